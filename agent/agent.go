@@ -44,6 +44,7 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/telemetry"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/serve/feedback"
 )
 
 // Config describes a node and the settings that it passes to its tasks.
@@ -158,6 +159,7 @@ type Agent struct {
 	detacher process.Detacher
 	gateway  *gateway.Supervisor
 	routes   *gateway.Routes
+	labels   feedback.LabelUploader
 
 	supervisors sync.WaitGroup
 	// drained is closed at shutdown, once all tasks have exited and only their exits remain to be reported.

@@ -202,9 +202,9 @@ func (a *Agent) heartbeat() *weirv1.NodeReport {
 	defer a.mu.Unlock()
 	load := a.load
 	if a.load = nil; load != nil {
-		return &weirv1.NodeReport{Report: &weirv1.NodeReport_ServingLoad{ServingLoad: load}}
+		return &weirv1.NodeReport{Report: &weirv1.NodeReport_ServingLoad{ServingLoad: load}, LabelsStoredUntil: a.labels.StoredUntil()}
 	}
-	return &weirv1.NodeReport{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}}
+	return &weirv1.NodeReport{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}, LabelsStoredUntil: a.labels.StoredUntil()}
 }
 
 // checkFiles determines which input files exist on this node as they were submitted, and queues the reply for the

@@ -27,6 +27,7 @@ func (a *Agent) startServing() (stop func(), err error) {
 		return nil, err
 	}
 	a.detacher = detacher
+	a.labels.Dir, a.labels.Store, a.labels.Node = filepath.Join(a.serving.path, feedback.DirName), a.store, a.cfg.Node
 	a.routes = gateway.NewRoutes(a.serving.path, a.logger)
 	cfg := gateway.Config{
 		Dir: a.serving.path, Host: a.cfg.Host, Port: a.cfg.ServePorts.First, IsFree: a.ports.isFree, Version: a.cfg.Version,
@@ -54,6 +55,7 @@ func (a *Agent) startServing() (stop func(), err error) {
 		wg.Wait()
 		if a.cfg.StopServingOnExit || !a.routes.Exist() { // The gateway of a node that never joined has no routes, and would only occupy the port.
 			a.gateway.Stop()
+			a.uploadLabels(ctx) // The gateway has completed its last journal.
 		} else {
 			a.gateway.Detach()
 		}
@@ -68,7 +70,7 @@ func (a *Agent) uploadFeedback(ctx context.Context) {
 
 // uploadLabels does the same for the requests and feedback of deployments with labels.
 func (a *Agent) uploadLabels(ctx context.Context) {
-	a.uploadJournals(ctx, feedback.LabelUploadInterval, func(ctx context.Context, dir string) error { return feedback.UploadLabels(ctx, dir, a.store) })
+	a.uploadJournals(ctx, feedback.LabelUploadInterval, func(ctx context.Context, _ string) error { return a.labels.Upload(ctx) })
 }
 
 func (a *Agent) uploadJournals(ctx context.Context, interval time.Duration, upload func(ctx context.Context, dir string) error) {

@@ -225,7 +225,7 @@ func (r *runner) scratchOf(launch *process.Launch, w *workdir.Dir) (task scratch
 // trackScratch watches the disk usage of a started task. finish is called after the exit. If the task has exceeded its
 // limit or was evicted, finish makes the exit a permanent failure, which keeps a retry from filling the next disk.
 func (r *runner) trackScratch(task scratch.Task, proc process.Process) (finish func(*weirv1.Exit)) {
-	task.Kill = func() { proc.Signal(syscall.SIGKILL) }
+	task.PID, task.Kill = proc.PID(), func() { proc.Signal(syscall.SIGKILL) }
 	stop := r.scratch.Track(task)
 	return func(exit *weirv1.Exit) {
 		if reason := stop(); reason != "" {

@@ -47,6 +47,11 @@ func (r *runner) checkSoftware(ctx context.Context, launch process.Launch, w *wo
 	}
 	record, err := r.inspect(ctx, launch, w, check.GetCacheable())
 	if err != nil {
+		err = fmt.Errorf("the installed software could not be recorded: %w", err)
+	} else if check.GetCacheable() {
+		err = r.checkCovered(ctx, launch.Spec, w)
+	}
+	if err != nil {
 		return &weirv1.Software{Problem: strings.ToValidUTF8(err.Error(), "?")}, false
 	}
 	if record.Python == "" && !check.GetCacheable() {
@@ -62,6 +67,26 @@ func (r *runner) checkSoftware(ctx context.Context, launch process.Launch, w *wo
 		Digest: cas.Digest(content), Python: record.Python, Executable: record.Executable, PackageCount: uint32(len(record.Packages)),
 	}
 	return found, slices.Contains(check.GetCached(), found.Digest)
+}
+
+// checkCovered returns an error if a task can reach files through its inputs or its code that its cache key does not cover.
+func (r *runner) checkCovered(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir) error {
+	if w.Unverified != "" {
+		return errors.New(w.Unverified)
+	}
+	code := spec.GetFolder().GetCode()
+	if code == nil {
+		return nil
+	}
+	archive, err := cas.New(scope.ForTask(r.store, spec)).Open(ctx, code.GetDigest())
+	if err != nil {
+		return err
+	}
+	link, err := cas.FindExternalLink(archive)
+	if link != "" {
+		return fmt.Errorf("%s links to files outside the code, so changes to them would go unnoticed; pass them as an input of type 'file'", link)
+	}
+	return err
 }
 
 // inspect collects the record of a task. A cacheable command that mentions no interpreter may still start one, so the

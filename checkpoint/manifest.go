@@ -52,6 +52,9 @@ type Manifest struct {
 	Created  time.Time `json:"created"`
 	// Parts has one entry per partition, in ascending order.
 	Parts []Part `json:"parts"`
+	// Stream is the encoded weirv1.Stream of a streaming job. It lists at least the segments that the checkpoint was
+	// trained on. Readers of the model do not need it, so it needs no new format.
+	Stream []byte `json:"stream,omitempty"`
 }
 
 // Part describes one stored partition, as reported by the parameter server that wrote it.

@@ -247,8 +247,8 @@ func (d *codeDir) followLinks() {
 			err = errors.New("the link target is an absolute path that contains no source code")
 		}
 		if err != nil {
-			d.warnings = append(d.warnings, fmt.Sprintf("%s: uploaded as a link, because %v; the link's target must exist on the nodes, and the step "+
-				"cache does not detect changes to it; if it is data, declare it as an input of type 'file'", path.Join(d.name, name), err))
+			d.warnings = append(d.warnings, fmt.Sprintf("%s: uploaded as a link, because %v; the link's target must exist on the nodes, and steps with "+
+				"this code are not cached; if it is data, declare it as an input of type 'file'", path.Join(d.name, name), err))
 			continue
 		}
 		if filepath.IsAbs(linkText) && len(target.Names) > 0 {

@@ -159,6 +159,9 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 			if result := next.message.GetExamined(); result != nil {
 				t.diagnostics.Deliver(result)
 			}
+			if until := next.message.GetLabelsStoredUntil(); until != 0 {
+				t.rollout.Labels().RecordWatermark(node.Name, until)
+			}
 			if load := next.message.GetServingLoad(); load != nil {
 				t.rollout.RecordLoad(node.Name, load)
 			}

@@ -120,7 +120,8 @@ func collectLabels(ch chan<- prometheus.Metric, deployment string, s *weirv1.Lab
 	for event, n := range map[string]uint64{
 		"labeled_record": s.Records, "unlabeled_record": s.UnlabeledRecords, "lost_request": s.LostRequests,
 		"request_without_id": s.RequestsWithoutId, "repeated_request": s.RepeatedRequests, "damaged_segment": s.DamagedSegments,
-		"matched": s.Matched, "late": s.Late, "duplicate": s.Duplicate, "malformed": s.Malformed, "unmatched": s.Unmatched, "rejected": s.Rejected,
+		"conflicting_request": s.ConflictingRequests,
+		"matched":             s.Matched, "late": s.Late, "duplicate": s.Duplicate, "malformed": s.Malformed, "unmatched": s.Unmatched, "rejected": s.Rejected,
 	} {
 		ch <- prometheus.MustNewConstMetric(labelEventsDesc, prometheus.CounterValue, float64(n), deployment, event)
 	}

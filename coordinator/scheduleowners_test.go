@@ -115,7 +115,7 @@ func TestSchedulesOfARemovedUserWaitForATakeover(t *testing.T) {
 			t.Fatalf("the removal suspends %v, %v", removed.GetSuspendedSchedules(), err)
 		}
 		time.Sleep(time.Minute) // Virtual time, in which every active schedule fires.
-		if s := f.schedule("nightly"); s.Firings > 0 || s.Next != nil || !strings.Contains(s.Problem, "lea was removed from the cluster; take it over") {
+		if s := f.schedule("nightly"); s.RunNumber > 0 || s.Dropped != 1 || s.Next != nil || !strings.Contains(s.Problem, "lea was removed from the cluster; take it over") {
 			t.Errorf("the suspended schedule: %v", s)
 		}
 		if s := f.schedule("cleanup"); s.RunNumber == 0 {
@@ -139,7 +139,7 @@ func TestSchedulesOfARemovedUserWaitForATakeover(t *testing.T) {
 		time.Sleep(time.Minute)
 		s := f.schedule("nightly")
 		run, err := f.root.GetRun(f.ctx, &weirv1.GetRunRequest{Run: s.RunId})
-		if err != nil || run.Run.User != "max" || run.Run.Team != "vision" || s.Firings != 1 || s.Problem != "" {
+		if err != nil || run.Run.User != "max" || run.Run.Team != "vision" || s.Firings != 2 || s.Problem != "" {
 			t.Errorf("after the takeover: %v, run %v, %v", s, run, err)
 		}
 	})

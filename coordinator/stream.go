@@ -1,10 +1,13 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
@@ -14,8 +17,8 @@ import (
 	"github.com/weir-ml/weir/internal/stream"
 )
 
-// maxSourceFiles keeps the list of a source within one message.
-const maxSourceFiles = 20_000
+// pageFiles and maxSourceFiles keep the list of a source within one message, with and without a cursor.
+const pageFiles, maxSourceFiles = 10_000, 20_000
 
 // appendSegments commits the segments that a task has found. The task repeats an append that has no effect.
 func (c *taskSession) appendSegments(ctx context.Context, change *weirv1.StreamAppend) error {
@@ -27,29 +30,48 @@ func (c *taskSession) appendSegments(ctx context.Context, change *weirv1.StreamA
 	return err
 }
 
-// sendSourceFiles responds to a task that follows a dataset or a deployment.
-func (c *taskSession) sendSourceFiles(ctx context.Context, name string) error {
-	response := &weirv1.SourceFiles{Source: name}
-	files, err := c.sourceFiles(ctx, name)
-	if err == nil && len(files) > maxSourceFiles {
-		err = fmt.Errorf("%s: it has %d files, but at most %d can be followed; remove old ones", name, len(files), maxSourceFiles)
+// sendSourceFiles responds to a task that follows a dataset or a deployment. cursor is nil for a worker of an earlier
+// release, which expects all files.
+func (c *taskSession) sendSourceFiles(ctx context.Context, name string, cursor *string) error {
+	page := sourcePage{limit: pageFiles}
+	if cursor == nil {
+		page.limit = maxSourceFiles
+	} else if lifetime, number, ok := strings.Cut(*cursor, "@"); ok {
+		page.lifetime = lifetime
+		page.after, _ = strconv.ParseUint(number, 10, 64) // An invalid cursor starts from the beginning.
 	}
+	err := c.fillPage(ctx, name, &page)
+	if err == nil && page.hasMore && cursor == nil {
+		err = fmt.Errorf("%s: it has more than %d files, which the release of this worker's node cannot follow; upgrade the node", name, maxSourceFiles)
+	}
+	response := &weirv1.SourceFiles{Source: name, Cursor: fmt.Sprintf("%s@%d", page.lifetime, page.after), HasMore: page.hasMore}
 	if err != nil {
-		response.Error, files = err.Error(), nil
+		response, page.files = &weirv1.SourceFiles{Source: name, Error: err.Error()}, nil
 	}
-	for _, file := range files {
+	for _, file := range page.files {
 		response.Paths = append(response.Paths, source.PathOf(file))
 	}
 	return c.send(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_SourceFiles{SourceFiles: response}})
 }
 
-// sourceFiles returns the files of a source that belongs to the task's team, oldest first.
-func (c *taskSession) sourceFiles(ctx context.Context, source string) (files []cas.File, err error) {
+// sourcePage holds the files of a source after a cursor, oldest first. Filling it moves the cursor past them.
+type sourcePage struct {
+	// The cursor is the number of a labeled file or a version. It is valid for one lifetime of a deployment's name.
+	lifetime string
+	after    uint64
+	limit    int
+
+	files   []cas.File
+	hasMore bool
+}
+
+// fillPage reads the next files of a source that belongs to the task's team.
+func (c *taskSession) fillPage(ctx context.Context, source string, page *sourcePage) error {
 	var team string
 	c.ViewAll(func(m *state.Machine) { team = m.ScopeOfTask(c.taskID).GetTeam() })
 	kind, name, _ := stream.ParseSource(source)
 	if kind == stream.Deployment {
-		return c.labeledFiles(ctx, team, name)
+		return c.fillLabeled(ctx, team, name, page)
 	}
 	var versions []*weirv1.NamedVersion
 	c.ViewAll(func(m *state.Machine) {
@@ -58,21 +80,23 @@ func (c *taskSession) sourceFiles(ctx context.Context, source string) (files []c
 		}
 	})
 	if len(versions) == 0 {
-		return nil, fmt.Errorf("dataset %s: not found in team %s; add its first version", name, team)
+		return fmt.Errorf("dataset %s: not found in team %s; add its first version", name, team)
 	}
-	slices.SortFunc(versions, func(a, b *weirv1.NamedVersion) int { return int(a.Version) - int(b.Version) })
-	for _, version := range versions {
+	versions = slices.DeleteFunc(versions, func(v *weirv1.NamedVersion) bool { return v.Version <= page.after })
+	slices.SortFunc(versions, func(a, b *weirv1.NamedVersion) int { return cmp.Compare(a.Version, b.Version) })
+	page.hasMore = len(versions) > page.limit
+	for _, version := range versions[:min(len(versions), page.limit)] {
 		var file cas.File
 		if json.Unmarshal([]byte(version.Value), &file) != nil || file.Digest == "" {
-			return nil, fmt.Errorf("dataset %s@%d: not a stored file or directory; remove this version", name, version.Version)
+			return fmt.Errorf("dataset %s@%d: not a stored file or directory; remove this version", name, version.Version)
 		}
-		files = append(files, file)
+		page.files, page.after = append(page.files, file), version.Version
 	}
-	return files, nil
+	return nil
 }
 
-// labeledFiles returns the files into which a team's deployment has joined its requests with their feedback.
-func (c *taskSession) labeledFiles(ctx context.Context, team, name string) (files []cas.File, err error) {
+// fillLabeled reads the files into which a team's deployment has joined its requests with their feedback.
+func (c *taskSession) fillLabeled(ctx context.Context, team, name string, page *sourcePage) error {
 	var found []*weirv1.Deployment
 	c.ViewAll(func(m *state.Machine) {
 		if team != "" && m.Owner(state.Object{Kind: state.KindDeployment, Name: name}, nil).Team == team {
@@ -80,11 +104,17 @@ func (c *taskSession) labeledFiles(ctx context.Context, team, name string) (file
 		}
 	})
 	if len(found) != 1 {
-		return nil, fmt.Errorf("deployment %s: not found in team %s; deploy it with 'labels'", name, team)
+		return fmt.Errorf("deployment %s: not found in team %s; deploy it with 'labels'", name, team)
 	}
-	labeled, err := labeling.Files(ctx, c.Blobs(), found[0])
+	if dir := labeling.Dir(found[0]); page.lifetime != dir {
+		page.lifetime, page.after = dir, 0
+	}
+	labeled, through, err := c.rollout.Labels().FilesAfter(ctx, found[0], page.after)
+	if page.after, page.hasMore = through, len(labeled) > page.limit; page.hasMore {
+		labeled, page.after = labeled[:page.limit], labeled[page.limit-1].Number
+	}
 	for _, f := range labeled {
-		files = append(files, f.File)
+		page.files = append(page.files, f.File)
 	}
-	return files, err
+	return err
 }

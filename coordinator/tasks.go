@@ -67,6 +67,9 @@ func (s *taskService) Join(stream weirv1.TaskService_JoinServer) error {
 		probes, unregisterProbes = c.liveness.Prober().Register(c.taskID)
 		defer unregisterProbes()
 	}
+	if hello.Frames && !hello.Layouts {
+		defer c.NoteOutdatedServer(c.taskID)()
+	}
 	if err := c.recordJoin(ctx, hello); err != nil {
 		return err
 	}
@@ -284,7 +287,7 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	case *weirv1.TaskReport_AppendSegments:
 		return c.appendSegments(ctx, r.AppendSegments)
 	case *weirv1.TaskReport_ListSource:
-		return c.sendSourceFiles(ctx, r.ListSource)
+		return c.sendSourceFiles(ctx, r.ListSource, report.SourceCursor)
 	case *weirv1.TaskReport_Accusation:
 		c.liveness.ReportLinkFailure(c.taskID, r.Accusation)
 		return nil

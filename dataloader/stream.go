@@ -14,11 +14,20 @@ type Stream struct {
 	// Window is the number of records that are shuffled together; 0 keeps the order of the files.
 	Window int         `json:"window,omitempty"`
 	Read   ReadOptions `json:"read,omitzero"`
+	// Format is the format of the files whose names indicate none. If it is empty, they are not read.
+	Format string `json:"format,omitempty"`
 }
 
 // Check decodes a file with the schema of d, and returns its numbers of valid and invalid records. If it succeeds, Open
 // accepts the file. It allows d.BadRecords invalid records.
 func (d Dataset) Check(ctx context.Context, open Opener, f File) (valid, invalid int, err error) {
+	return d.HashRecords(ctx, open, f, func(uint64) {})
+}
+
+// HashRecords is Check, and also passes a hash of each valid record to visit. It covers the values that the schema reads,
+// so it does not depend on the file's format or on the order of its columns. If the schema has raw columns, which are not
+// decoded, visit is not called.
+func (d Dataset) HashRecords(ctx context.Context, open Opener, f File, visit func(hash uint64)) (valid, invalid int, err error) {
 	d.Files, d.Selection, d.Records = []File{f}, nil, 0
 	b, err := newBuilder(d)
 	if err != nil {
@@ -26,7 +35,9 @@ func (d Dataset) Check(ctx context.Context, open Opener, f File) (valid, invalid
 	}
 	bad := &tabular.BadRecords{Allowed: d.BadRecords}
 	_, err = scan(ctx, open, f, d.rules(), b.binder(bad), func(block *tabular.Block) error {
-		valid += block.Rows
+		if valid += block.Rows; len(d.Schema.Raw) == 0 {
+			block.Hash(visit)
+		}
 		b.features.values, b.labels.values, b.targets.values = b.features.values[:0], b.labels.values[:0], b.targets.values[:0]
 		return b.addNumbers(block) // Normalization can overflow.
 	})

@@ -58,7 +58,7 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 	next = s
 	note := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
 
-	if s.canUpgrade(earlier) {
+	if s.canUpgrade(earlier) && !earlier.Edition.Has(edition.Third) {
 		note("from: the earlier model uses edition %d and the new one uses edition %d; parameters and normalization carry "+
 			"over, and files are now read by the new rules", earlier.Edition, s.Edition)
 	}
@@ -172,10 +172,10 @@ func indexOfFeature(features []Feature, f Feature) int {
 	return slices.IndexFunc(features, func(e Feature) bool { return e.Name == f.Name && e.Indicator == f.Indicator })
 }
 
-// canUpgrade reports whether a model of an earlier edition can continue under that of s. Edition 3 gives categories and
-// classes the keys and names that they have in edition 2. Edition 2 changed those of edition 1.
+// canUpgrade reports whether a model of an earlier edition can continue under that of s. Later editions give categories
+// and classes the keys and names that they have in edition 2. Edition 2 changed those of edition 1.
 func (s Schema) canUpgrade(earlier Schema) bool {
-	return s.Edition == edition.Third && earlier.Edition == edition.Third-1
+	return earlier.Edition > edition.First && s.Edition > earlier.Edition
 }
 
 // joinVocabularies returns the union of both vocabularies for each column. It omits a column whose vocabulary is

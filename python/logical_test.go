@@ -11,7 +11,7 @@ import (
 
 func TestLogicalTimeInStepsAndWorkflows(t *testing.T) {
 	const script = `
-import datetime as dt, enum, os, weir
+import datetime as dt, enum, os, warnings, weir
 from weir.kinds import kind_of
 
 @weir.operator
@@ -52,6 +52,21 @@ if __name__ == "__main__":
     run = weir.logical_time()
     assert run.interval_start + dt.timedelta(days=1) == run.interval_end == run.time, run
     assert run.interval_end - run.interval_start == dt.timedelta(hours=23), run
+    for annotation, value in [
+        (dict[int, float], {10: 1.5}),
+        (dict[float, list[tuple[int, str]]], {0.5: [(1, "a")]}),
+        (dict[bool, int] | None, {True: 1}),
+        (dict[str, int], {"10": 1}),
+        (list[float], [0.5, float("inf")]),
+        (tuple[int, ...], (3, 4)),
+        (tuple, (3, "a")),
+    ]:
+        kind = kind_of(annotation)
+        assert kind.matches(value) and repr(kind.read(kind.write(value).replace("Infinity", '"Infinity"'))) == repr(value), annotation
+    assert kind_of(list[float]).accepts(kind_of(list[int])) and kind_of(tuple[int, int] | str)
+    with warnings.catch_warnings(record=True) as caught:
+        warnings.simplefilter("always")
+        assert kind_of(dict[int, int]).read('{"a": 1}') == {"a": 1} and "key of type int" in str(caught[0].message)
     os.environ.update(WEIR_RUN_ID="r", WEIR_RUN_TIME="")  # as in a cached step
     try:
         raise SystemExit(f"a cached step got {weir.logical_time()}")

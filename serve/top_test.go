@@ -217,6 +217,26 @@ func TestTopOmitsCandidatesThatTheCatalogLacks(t *testing.T) {
 	}
 }
 
+func TestMisnamedCandidatesDoNotSearchTheCatalog(t *testing.T) {
+	s := newShop(t, model.Spec{Factors: 8, Catalog: &model.CatalogSpec{By: "item"}}, "item", "user")
+	for _, c := range []struct {
+		path, inputs string
+		isRefused    bool
+	}{
+		{protocol.PathPredictV1, `"inputs":{"user":[7],"stock":[1,2]}`, true},
+		{protocol.PathPredictV1, `"inputs":{"user":[7,8],"visit":[1,2]}`, false},
+		{protocol.PathPredictV1, `"instances":[{"user":7,"items":1},{"user":7,"items":2}]`, true},
+		{protocol.PathPredict, `"records":[{"user":"7","stock":[1,2]}]`, true},
+		{protocol.PathPredict, `"records":[{"user":"7","visit":1}]`, false},
+		{"infer", `"inputs":[{"name":"user","datatype":"BYTES","shape":[1],"data":["7"]},{"name":"stock","datatype":"BYTES","shape":[2],"data":["1","2"]}]`, true},
+	} {
+		got := outcome(newRequestJob(t, s, c.path, `{`+c.inputs+`,"parameters":{"top":1}}`))
+		if strings.Contains(got, "whole catalog") != c.isRefused || strings.Contains(got, `"score"`) == c.isRefused {
+			t.Errorf("%s: %s", c.inputs, got)
+		}
+	}
+}
+
 func TestInvalidRankingRequests(t *testing.T) {
 	s := newShop(t, model.Spec{Factors: 8}, "item", "user")
 	for _, c := range []struct{ user, parameters, want string }{
@@ -227,6 +247,13 @@ func TestInvalidRankingRequests(t *testing.T) {
 		{"7", `"top":3,"by":"sku"`, `no input "sku"`},
 		{"7", `"top":3,"score":"buy"`, "class or label"},
 		{"7", `"top":3,"explain":true`, "cannot be combined"},
+		{"7", `"top":3,"excludes":["1"]`, `did you mean "exclude"`},
+		{"7", `"top_k":3`, `did you mean "top"`},
+		{"7", `"top":3,"scor":"1"`, `did you mean "score"`},
+		{"7", `"top":3,"filter":"x","stop":1,"content_type":"pd"`, `"unused_parameters":["filter","stop"]}`},
+		{"7", `"scores":1`, `"unused_parameters":["scores"]}`},
+		{"7", `"top":3},"parameter":{`, `did you mean "parameters"`},
+		{"7", `},"top":3,"x":{`, `put it in "parameters"`},
 		{"7", `"exclude":["1"]`, "only with the parameter top"},
 		{"7", `"exclude":7,"by":[1]`, `"predictions"`},
 		{`"` + strings.Repeat("u", maxTestBytes/500) + `"`, "", "repeated for 600 records"},

@@ -236,7 +236,7 @@ func (t *trainer) reportDigest(ctx context.Context, a *weirv1.Assignment, versio
 	}
 	t.cfg.Faults.At(fault.DigestComputed, version)
 	err := t.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Digest{Digest: &weirv1.CheckpointDigest{
-		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: version, ModelDigest: digest, Best: best,
+		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: version, ModelDigest: digest, Best: best, Losses: t.reportLosses(version),
 	}}})
 	t.cfg.Faults.At(fault.DigestReported, version)
 	return err

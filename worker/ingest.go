@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -25,9 +24,11 @@ const (
 	segmentShare = 4
 	// maxFinalListings is the number of attempts to list the source when the stream ends.
 	maxFinalListings = 3
+	// listingShare is the inverse of the share of its time that the ingester may spend on listing a large directory.
+	listingShare = 10
 )
 
-// leaderLink implements operator.Leader with a task's session. Only one goroutine may use it.
+// leaderLink implements operator.Leader and operator.Pager with a task's session. Only one goroutine may use it.
 type leaderLink struct {
 	session  Session
 	orders   *orderState
@@ -35,17 +36,26 @@ type leaderLink struct {
 }
 
 func (l *leaderLink) SourceFiles(ctx context.Context, source string) ([]string, error) {
+	files, err := l.list(ctx, source, nil)
+	return files.GetPaths(), err
+}
+
+func (l *leaderLink) NextSourceFiles(ctx context.Context, source, cursor string) (*weirv1.SourceFiles, error) {
+	return l.list(ctx, source, &cursor)
+}
+
+func (l *leaderLink) list(ctx context.Context, source string, cursor *string) (*weirv1.SourceFiles, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, leaderTimeout, fmt.Errorf("list %s: the leader did not respond", source))
 	defer cancel()
 	l.orders.mu.Lock()
 	l.orders.sourceFiles = nil
 	l.orders.mu.Unlock()
-	l.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_ListSource{ListSource: source}})
+	l.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_ListSource{ListSource: source}, SourceCursor: cursor})
 	files, err := await(ctx, l.orders, func(o *orderState) *weirv1.SourceFiles { return o.sourceFiles })
 	if files.GetError() != "" {
 		err = errors.New(files.Error)
 	}
-	return files.GetPaths(), err
+	return files, err
 }
 
 func (l *leaderLink) SetObstacle(reason string) {
@@ -62,31 +72,36 @@ type ingester struct {
 	known func(dataloader.File) int
 	index *stream.Index
 
+	cursor      string    // see operator.Listing
+	nextListing time.Time // when the source is listed again
+	// reports are broken segments from the last listing that have not been proposed yet.
+	reports []*weirv1.Segment
+	// isFinal is set if the last listing was complete and began after the end of the stream was requested.
+	isFinal       bool
 	finalListings int // failed since the stream began to end
 }
 
 // ingest runs until ctx is done. It retries after any error, which it reports as an obstacle.
 func (t *trainer) ingest(ctx context.Context) {
-	in := &ingester{trainer: t, known: t.warmStart.KnownRecords(), index: stream.NewIndex()}
+	in := &ingester{trainer: t, known: t.warmStart.KnownRecords(), index: stream.NewIndex(t.config.Data.Schema.Edition)}
 	for ctx.Err() == nil {
-		appended, reason := false, ""
+		delay, reason := operator.PollInterval, ""
 		if leadWorker(t.orders.latest()) == t.cfg.TaskID {
 			var err error
-			if appended, err = in.appendNew(ctx); err != nil && ctx.Err() == nil {
-				reason = "cannot read new segments: " + err.Error()
+			if delay, err = in.appendNew(ctx); err != nil && ctx.Err() == nil {
+				delay, reason, in.isFinal = operator.PollInterval, "cannot read new segments: "+err.Error(), false
 			}
 		}
-		if t.step.Leader.SetObstacle(reason); !appended {
-			wait.Sleep(ctx, operator.PollInterval)
-		}
+		t.step.Leader.SetObstacle(reason)
+		wait.Sleep(ctx, delay)
 	}
 }
 
-// appendNew proposes one append if there is anything to add, and reports whether the stream has changed.
-func (in *ingester) appendNew(ctx context.Context) (bool, error) {
+// appendNew proposes one append if there is anything to add, and returns how long to wait before the next call.
+func (in *ingester) appendNew(ctx context.Context) (delay time.Duration, err error) {
 	objects := cas.New(in.cfg.Store)
 	if err := in.log.Update(ctx, objects, in.orders.latestStream()); err != nil {
-		return false, err
+		return 0, err
 	}
 	in.index.Update(&in.log)
 	state, layout := in.log.State, in.feed.layout
@@ -94,111 +109,120 @@ func (in *ingester) appendNew(ctx context.Context) (bool, error) {
 		return in.propose(ctx, &weirv1.StreamAppend{After: state.GetCount()}), nil // The stream is new, or a retry has changed the batch size.
 	}
 	if state.GetEnded() {
-		return false, nil
+		return operator.PollInterval, nil
 	}
-	paths, unlisted, err := in.list(ctx, state.GetEnding())
-	if err != nil {
-		return false, err
+	if isDue := state.GetEnding() || !time.Now().Before(in.nextListing); isDue && !in.isFinal && len(in.reports) == 0 {
+		if err := in.list(ctx, state.GetEnding()); err != nil {
+			return 0, err
+		}
 	}
-	added, due := in.index.Select(paths, state.GetEnding())
-	paths, segments, err := in.checkKnown(ctx, due)
-	if err != nil {
-		return false, err
-	}
-	segments = append(segments, unlisted...)
-	paths = append(added, paths...)
-	settled := in.step.Settled(ctx, paths[:min(len(paths), stream.MaxAppend-len(segments))])
+	segments := slices.Clone(in.reports[:min(len(in.reports), stream.MaxAppend)])
+	in.reports = in.reports[len(segments):] // If the append fails, a later listing finds them again.
+	stampOf := func(path string) stream.Stamp { return in.step.StampOf(ctx, path) }
+	settled, isSettling := in.index.Settled(time.Now(), state.GetEnding(), stream.MaxAppend-len(segments), stampOf)
 	for _, path := range settled {
 		segment, err := in.read(ctx, path, segments)
 		if err != nil {
-			return false, err
+			return 0, err
 		}
 		segments = append(segments, segment)
 	}
-	ends := state.GetEnding() && len(settled) == len(paths) && len(segments) < stream.MaxAppend // A full append may omit reports.
-	if len(segments) == 0 && !ends {
-		return false, nil
+	segments = append(segments, in.index.Warnings(stream.MaxAppend-len(segments))...)
+	ends := in.isFinal && len(settled) == in.index.NumWaiting() && len(segments) < stream.MaxAppend // A full append may omit reports.
+	switch {
+	case len(segments) > 0 || ends:
+	case state.GetEnding() && !isSettling && in.index.Growing() != "":
+		return 0, fmt.Errorf("%s keeps changing, so the stream cannot end; stop its writer, or remove the file", in.index.Growing())
+	case isSettling:
+		return stream.SettleTime, nil
+	default:
+		return min(max(time.Until(in.nextListing), 0), operator.PollInterval), nil
 	}
 	change, err := in.log.Append(ctx, objects, segments)
 	if err != nil {
-		return false, err
+		return 0, err
 	}
 	change.End = ends
 	return in.propose(ctx, change), nil
 }
 
-// list returns the files of the source. A source that has disappeared must not prevent the end of the stream, so the
-// last of several failures is then returned as a broken segment.
-func (in *ingester) list(ctx context.Context, isEnding bool) (paths []string, broken []*weirv1.Segment, err error) {
-	source := in.config.Data.Stream.Source
-	if paths, err = in.step.ListSource(ctx, source); err == nil || !isEnding {
-		return paths, nil, err
+// list finds the new and the changed files of the source (SG8). A source that has disappeared must not prevent the end of
+// the stream, so the last of several failures is then reported as a broken segment.
+func (in *ingester) list(ctx context.Context, isEnding bool) error {
+	source, start := in.config.Data.Stream.Source, time.Now()
+	listing, err := operator.List(ctx, in.step, source, in.cursor)
+	if err != nil && isEnding {
+		if in.finalListings++; in.finalListings >= maxFinalListings {
+			problem := fmt.Sprintf("%s: cannot list it at the end of the stream, so newer files may be unread: %v", source, err)
+			in.reports, in.isFinal = []*weirv1.Segment{{Name: source, Problem: problem}}, true
+			return nil
+		}
 	}
-	if in.finalListings++; in.finalListings < maxFinalListings {
-		return nil, nil, err
+	if err != nil {
+		return err
 	}
-	problem := fmt.Sprintf("%s: cannot list it at the end of the stream, so newer files may be unread: %v", source, err)
-	return nil, []*weirv1.Segment{{Name: source, Problem: problem}}, nil
+	added := in.index.Observe(listing.Paths, listing.IsComplete)
+	if listing.IsComplete {
+		dataloader.SortNames(added)
+	}
+	in.index.Enqueue(added...)
+	if in.cursor, in.nextListing = listing.Cursor, start; !listing.HasMore {
+		in.nextListing = start.Add(max(operator.PollInterval, listingShare*time.Since(start)))
+	}
+	for _, path := range in.index.Due(isEnding) {
+		stamp := in.step.StampOf(ctx, path)
+		if stamp.Bytes < 0 || !isEnding && in.index.JustReported(path, time.Now()) {
+			continue
+		}
+		report, err := in.index.Check(path, stamp, func() (string, error) { return in.step.DigestOf(ctx, path) })
+		if err != nil {
+			return err
+		}
+		if report != nil {
+			in.reports = append(in.reports, report)
+		}
+	}
+	in.isFinal = isEnding && !listing.HasMore
+	return nil
 }
 
-// propose sends an append, and reports whether the stream has changed in time.
-func (in *ingester) propose(ctx context.Context, change *weirv1.StreamAppend) bool {
+// propose sends an append, and returns how long to wait before the next one.
+func (in *ingester) propose(ctx context.Context, change *weirv1.StreamAppend) time.Duration {
 	change.WindowRecords, change.WindowSteps = in.feed.layout.WindowRecords(), in.feed.layout.WindowSteps
 	in.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_AppendSegments{AppendSegments: change}})
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
-	_, err := await(ctx, in.orders, func(o *orderState) *weirv1.Stream {
-		if o.stream == in.log.State {
-			return nil
+	if _, err := await(ctx, in.orders, func(o *orderState) *weirv1.Stream {
+		if s := o.stream; s == in.log.State || s.GetCount() == change.After && len(change.Segments) > 0 {
+			return nil // The stream also changes with each checkpoint.
 		}
 		return o.stream
-	})
-	return err == nil
-}
-
-// checkKnown finds the changes of files that are already segments (SG8). It returns the files to read again, and broken
-// segments that report the others.
-func (in *ingester) checkKnown(ctx context.Context, paths []string) (again []string, reports []*weirv1.Segment, err error) {
-	for _, path := range paths {
-		if isStored(path) || len(reports) == stream.MaxAppend || !in.log.State.GetEnding() && in.index.JustReported(path, time.Now()) {
-			continue
-		}
-		stamp := in.step.StampOf(ctx, path)
-		if stamp.Bytes < 0 {
-			continue
-		}
-		readAgain, report, err := in.index.Check(path, stamp, func() (string, error) { return in.step.DigestOf(ctx, path) })
-		switch {
-		case err != nil:
-			return nil, nil, err
-		case readAgain:
-			again = append(again, path)
-		case report != nil:
-			reports = append(reports, report)
-		}
+	}); err != nil {
+		in.isFinal = false // The reports in the append are lost.
+		return operator.PollInterval
 	}
-	return again, reports, nil
+	return 0
 }
-
-// isStored reports whether a file is in the blob store, where it cannot change.
-func isStored(path string) bool { return strings.HasPrefix(path, "stored:") }
 
 // read stores and checks a new file. pending are the earlier segments of the same append.
 func (in *ingester) read(ctx context.Context, path string, pending []*weirv1.Segment) (*weirv1.Segment, error) {
-	data := in.config.Data
+	data, scan := in.config.Data, in.index.NewScan()
 	in.index.Propose(path, in.step.StampOf(ctx, path)) // before the copy, so that a change during it is noticed
-	segment, file, err := in.step.StoreSegment(ctx, path, dataloader.Preparation{ReadOptions: data.Stream.Read, Header: data.Header, Verbatim: data.Schema.RawNames()})
+	segment, file, err := operator.StoreSegment(ctx, in.step, path, data.Stream.Format, dataloader.Preparation{
+		ReadOptions: data.Stream.Read, Header: data.Header, Verbatim: data.Schema.RawNames(),
+	})
 	var invalid int
 	if err == nil && segment.Problem == "" {
 		err = in.step.ReadSegment(ctx, segment, func(open dataloader.Opener) (err error) {
-			data.Records, invalid, err = data.Check(ctx, open, file)
+			scan = in.index.NewScan()
+			data.Records, invalid, err = data.HashRecords(ctx, open, file, scan.Add)
 			return err
 		})
 	}
 	if err != nil {
 		return nil, err
 	}
-	if segment.Problem != "" && segment.Digest != "" && !isStored(path) {
+	if segment.Problem != "" && segment.Digest != "" && !stream.IsStored(path) {
 		segment.Problem += "; if it was incomplete, " + stream.RenameHint
 	}
 	data.Files = []dataloader.File{file}
@@ -217,6 +241,7 @@ func (in *ingester) read(ctx context.Context, path string, pending []*weirv1.Seg
 		known = min(in.known(file), data.Records)
 	}
 	segment.Records, segment.KnownRecords, segment.BadRecords = uint64(data.Records-known), uint64(known), uint64(invalid)
+	in.index.Match(segment, scan)
 	if file.Options != nil {
 		options, err := json.Marshal(file.Options)
 		segment.Options = string(options)

@@ -10,6 +10,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/stream"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
@@ -27,6 +28,7 @@ type streamFeed struct {
 	// scores accumulates the progressive validation of scored records since the last checkpoint.
 	scores *model.Evaluation
 	scored int
+	losses segmentLosses
 }
 
 type loadedSpan struct {
@@ -210,6 +212,9 @@ func (t *trainer) finishStream(outputs map[string]any) {
 	if state.GetBroken()+state.GetBadRecords() > 0 {
 		t.step.Notes.Notef("%d of %d segments were broken, and the others had %d invalid records; all were skipped, see 'weir run segments'",
 			state.GetBroken(), state.GetCount(), state.GetBadRecords())
+	}
+	if state.GetWarnings() > 0 {
+		t.step.Notes.Notef("the stream has %s; see 'weir run segments'", humanize.Amount(int(state.Warnings), "warning"))
 	}
 	trained := outputs["model"].(model.Trained)
 	trained.History.Data = t.warmStart.DataAfter(t.feed.log.Digests())

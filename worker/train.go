@@ -308,6 +308,9 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 		if t.async {
 			s.advanceClocks(version + 1)
 		}
+		if err := t.observeLoss(client, version+1, isLeadWorker); err != nil {
+			return err
+		}
 		if summary.Frozen || t.async && freeze {
 			t.requestedCheckpoint = version + 1
 			t.timer.recordRequest(computeEnd)

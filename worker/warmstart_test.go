@@ -304,10 +304,20 @@ func TestChainContinuesAcrossEditions(t *testing.T) {
 	if want := newChain(t).train(config, all); got.Digest != want.Digest {
 		t.Errorf("the chain has digest %s, one job of edition 2 has %s", got.Digest, want.Digest)
 	}
-	if c.last.Schema.Edition != edition.Third || !c.last.History.RestartsSchedule || strings.Contains(got.Notes, "schedule") {
+	if c.last.Schema.Edition != edition.Newest || !c.last.History.RestartsSchedule || strings.Contains(got.Notes, "schedule") {
 		t.Errorf("edition %d, history %+v, notes %s", c.last.Schema.Edition, c.last.History, got.Notes)
 	}
 	wantText(t, c.failure(config, splitClicks(t, clickFiles(t, rand.New(rand.NewPCG(6, 0)), 1, 8), second)), "upgrade all nodes")
+}
+
+func TestEveryEditionAfterTheFirstWarmStartsTheNewest(t *testing.T) {
+	files, config := clickFiles(t, rand.New(rand.NewPCG(5, 0)), 2, 80), clicksConfig()
+	for e := edition.First + 1; e < edition.Newest; e++ {
+		c := newChain(t)
+		c.train(config, splitClicks(t, files[:1], func(d *dataloader.Description) { d.Edition = e }))
+		c.export()
+		wantText(t, c.train(config, splitClicks(t, files)).Notes, "already trained on 1 of the 2 files")
+	}
 }
 
 func TestInputsOfAProgramAreMatchedByName(t *testing.T) {

@@ -317,7 +317,7 @@ func (p *planner) advanceWaiting(i int) bool {
 	if skipped > 0 && skipped == len(step.After) {
 		return p.skip(i, "all steps before it were skipped")
 	}
-	if ready && skipped > 0 {
+	if ready && (skipped > 0 || slices.ContainsFunc(p.run.Steps, (*weirv1.Step).GetSkippedApproval)) {
 		return p.queueIfApproved(i)
 	}
 	return ready && p.queue(i, false)

@@ -115,6 +115,11 @@ func NeedsApproval(steps []*weirv1.Step) bool {
 	return slices.ContainsFunc(steps, (*weirv1.Step).GetNeedsApproval)
 }
 
+// SkippedApproval reports whether a step has ended without asking for one of its approvals.
+func SkippedApproval(step *weirv1.Step) bool {
+	return step.NeedsApproval && step.State == weirv1.StepState_STEP_STATE_SKIPPED || step.SkippedApproval && step.State == weirv1.StepState_STEP_STATE_SUCCEEDED
+}
+
 // approvalsGuarding returns the other steps with an approval on which the named steps depend, directly or not. Failure
 // handlers run with or without an approval, so they do not count. steps must be in topological order.
 func approvalsGuarding(steps []*weirv1.Step, names []string) (approvals []string) {
@@ -133,14 +138,16 @@ func approvalsGuarding(steps []*weirv1.Step, names []string) (approvals []string
 	return approvals
 }
 
-// queueIfApproved queues step i, some of whose dependencies were skipped, once all approvals that guard it have been
-// granted (AP4). A skipped dependency would otherwise hide them, whether they are skipped, pending or rejected.
+// queueIfApproved queues step i once all approvals that guard it have been granted (AP4). A skipped dependency would
+// otherwise hide them, whether they are skipped, pending or rejected, and so would a child run that skipped one.
 func (p *planner) queueIfApproved(i int) bool {
 	granted := true
 	for _, name := range approvalsGuarding(p.run.Steps, []string{p.run.Steps[i].Name}) {
 		switch state := p.states[p.index(name)]; {
 		case state == weirv1.StepState_STEP_STATE_SKIPPED:
 			return p.skip(i, fmt.Sprintf("it needs the approval in step %s, which was skipped", name))
+		case state == weirv1.StepState_STEP_STATE_SUCCEEDED && p.run.Steps[p.index(name)].SkippedApproval:
+			return p.skip(i, fmt.Sprintf("it needs an approval inside step %s, which was skipped", name))
 		case state == weirv1.StepState_STEP_STATE_SUCCEEDED:
 		case StepEnded(state):
 			return p.cancel(i, fmt.Sprintf("it needs the approval in step %s, which was not granted", name))

@@ -351,7 +351,7 @@ func CompileRun(run, origin *weirv1.Run, names Names) (*Workflow, error) {
 	if d.root.Get("seed") == nil || isInline {
 		w.Seed = run.Seed
 	}
-	w.givenInputs, w.edition, w.environments = run.Inputs, s.minEdition, s.environments
+	w.givenInputs, w.need, w.environments = run.Inputs, s.need, s.environments
 	return w, nil
 }
 

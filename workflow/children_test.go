@@ -159,6 +159,13 @@ steps:
       score: {operator: command, with: {command: [echo, "${each.n}${steps.a.value}"]}}
       tell: {operator: command, when: steps.score.value > 30 and each.n < 9, with: {command: [echo, "${steps.score.value} of ${steps.a.value}"]}}
   z: {operator: command, with: {command: [echo, "${steps.t.best.tell.said}; ${steps.t.best.each.n}; ${steps.t.tell.said}"]}}`, `57 of 7; 5; [null,"57 of 7","37 of 7"]`},
+		{"a condition that reads fields of a list's item twice", `
+steps:
+  t:
+    each: [{n: 1}, {n: 2}, {n: 3}]
+    steps:
+      tell: {operator: command, when: each.n == 1 or each.n == 3, with: {command: [echo, hi]}}
+  z: {operator: command, with: {command: [echo, "=${steps.t.tell.said}"]}}`, `=["hi",null,"hi"]`},
 		{"the lowest score, and the first in a tie", `
 steps:
   t: {operator: command, each: {n: [4, 2, 9, 2], m: [x]}, best: lowest value, with: {command: [echo, "${each.n}"]}}

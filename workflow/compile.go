@@ -66,7 +66,7 @@ type Workflow struct {
 	environments      map[string]*weirv1.PythonEnvironment
 	givenInputs       map[string]string
 	files             []Input
-	edition           edition.Edition
+	need              edition.Need
 	// document is the parsed source, for checks that run after compilation.
 	document *document
 }
@@ -96,7 +96,10 @@ func (w *Workflow) Values() map[string]string {
 func (w *Workflow) DefaultFiles() []Input { return w.files }
 
 // Edition returns the oldest edition that supports everything in the spec. Older nodes cannot run it.
-func (w *Workflow) Edition() edition.Edition { return w.edition }
+func (w *Workflow) Edition() edition.Edition { return w.need.Edition }
+
+// NewestFeature names a feature of the workflow that requires its Edition. It is empty for the first edition.
+func (w *Workflow) NewestFeature() string { return w.need.Feature }
 
 // Steps returns the steps in topological order, and otherwise in source order. Their settings are complete except for
 // references to other steps. The caller owns them.
@@ -139,7 +142,7 @@ func compile(file, source string, o Options, onInput func(input string, t Type))
 	if err := s.err(); err != nil {
 		return nil, c, err
 	}
-	w.sources, w.givenInputs, w.files, w.edition, w.document = s.used, s.Inputs, s.defaultFiles, s.minEdition, d
+	w.sources, w.givenInputs, w.files, w.need, w.document = s.used, s.Inputs, s.defaultFiles, s.need, d
 	w.code, w.environments = s.code, s.environments
 	return w, c, nil
 }
@@ -157,8 +160,8 @@ type session struct {
 	environments map[string]*weirv1.PythonEnvironment
 	// defaultFiles are the file defaults in use whose paths are still relative.
 	defaultFiles []Input
-	// minEdition is the oldest edition that supports everything compiled so far.
-	minEdition edition.Edition
+	// need covers everything compiled so far.
+	need edition.Need
 	// onInput applies only to the inputs of the spec itself; see compile.
 	onInput func(input string, t Type)
 }
@@ -175,7 +178,7 @@ type document struct {
 }
 
 func newSession(o Options) *session {
-	s := &session{Options: o, documents: make(map[string]*document), sources: make(map[string]string), used: make(map[string]string), minEdition: edition.First}
+	s := &session{Options: o, documents: make(map[string]*document), sources: make(map[string]string), used: make(map[string]string), need: edition.Need{Edition: edition.First}}
 	s.environments = make(map[string]*weirv1.PythonEnvironment)
 	maps.Copy(s.sources, o.Workflows)
 	s.Inputs = make(map[string]string) // copied, because the file inputs of registered workflows are added
@@ -262,7 +265,7 @@ func (s *session) newCompiler(d *document, outer *compiler) *compiler {
 func (c *compiler) compileWorkflow() *Workflow {
 	w := &Workflow{inputs: c.inputs}
 	if slices.ContainsFunc(c.inputs, func(in Input) bool { return in.Kind == List }) {
-		c.minEdition = max(c.minEdition, edition.ListValues)
+		c.need.Add(edition.ListValues, "an input of type list")
 	}
 	if steps := c.root.Get("steps"); steps != nil {
 		c.signatures = c.signaturesOf(steps)
@@ -332,7 +335,8 @@ func (c *compiler) compileSteps(section *syntax.Node) []*weirv1.Step {
 		byName[f.Name] = c.compileStep(f)
 		graph.add(f.Name, c.deps)
 	}
-	c.deps, c.inHandler, c.minEdition = nil, false, max(c.minEdition, c.checker.MinEdition)
+	c.deps, c.inHandler = nil, false
+	c.need.Add(c.checker.Need.Edition, c.checker.Need.Feature)
 	waitForAll(&graph, byName)
 	order, cycle, at := graph.sort()
 	if cycle != nil {

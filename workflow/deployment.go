@@ -53,7 +53,7 @@ func CompileDeployment(settings string, names Names) (config string, minEdition 
 		return "", 0, fmt.Errorf("not a JSON object: %w", err)
 	}
 	var problems []string
-	c := operator.Checker{Names: names, MinEdition: edition.First, Report: func(_ syntax.Span, format string, args ...any) {
+	c := operator.Checker{Names: names, Need: edition.Need{Edition: edition.First}, Report: func(_ syntax.Span, format string, args ...any) {
 		problems = append(problems, fmt.Sprintf(format, args...))
 	}}
 	with := syntax.NodeOf(decoded, syntax.Span{})
@@ -69,7 +69,7 @@ func CompileDeployment(settings string, names Names) (config string, minEdition 
 		preferred := strings.NewReplacer("canary.worse", "canary.max_regression", "canary.slower", "canary.max_latency_ratio")
 		return "", 0, errors.New(preferred.Replace(wording.Display(strings.Join(problems, "; "))))
 	}
-	return syntax.EncodeJSON(value), c.MinEdition, nil
+	return syntax.EncodeJSON(value), c.Need.Edition, nil
 }
 
 // DeploymentWarnings returns the distinct warnings about the metrics of deployments, given their settings as JSON.

@@ -183,6 +183,6 @@ func (c *compiler) checkSearch(f syntax.Field, children *weirv1.Children, numSam
 	if jobs := halvedJobs(steps); len(jobs) != 1 {
 		c.Report(at, "'halving' requires exactly one train step in the loop, or else one replicate step, got %d", len(jobs))
 	} else if TraitsOf(jobs[0].Operator).CustomLoop {
-		c.minEdition = max(c.minEdition, edition.PausedLoops)
+		c.need.Add(edition.PausedLoops, "halving of a replicate step")
 	}
 }

@@ -40,7 +40,7 @@ func (c *compiler) referToRun(name string, at syntax.Span) (operator.Referent, b
 		c.Report(at, "${%s} is available only in a failure handler; add 'when: failed' or 'when: always' to the step", name)
 		return operator.Referent{}, false
 	}
-	c.minEdition = max(c.minEdition, edition.FailureValues)
+	c.need.Add(edition.FailureValues, "${"+name+"}")
 	c.capture(owner, name)
 	kind := Text
 	switch name {

@@ -86,7 +86,7 @@ func (c *compiler) checkLoopSize(f syntax.Field, each any) {
 	case count > sweep.MaxRuns && f.Value.Get("search") != nil:
 		c.Report(f.Value.Get("each").At, "each has %d values; the limit for a loop with 'search' is %d", count, sweep.MaxRuns)
 	case count > sweep.MaxRuns:
-		c.minEdition = max(c.minEdition, edition.LargeLoops)
+		c.need.Add(edition.LargeLoops, fmt.Sprintf("a loop of more than %d items", sweep.MaxRuns))
 	}
 }
 

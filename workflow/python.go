@@ -64,7 +64,7 @@ func (c *compiler) compilePython(step *weirv1.Step, f syntax.Field) {
 		return
 	}
 	if step.Python = c.readPython(n); step.Python != nil {
-		c.minEdition = max(c.minEdition, edition.PythonEnvironments)
+		c.need.Add(edition.PythonEnvironments, "the setting python")
 		c.environments[step.Python.Name] = step.Python
 	}
 }

@@ -118,7 +118,7 @@ func (c *compiler) referToStep(path []string, at syntax.Span) (operator.Referent
 	sig := owner.signatures[path[1]]
 	kind, consumed, problem := sig.output(path[2:])
 	if problem != "" && owner.inHandler && len(path) == 3 && path[2] == reasonOutput {
-		c.minEdition = max(c.minEdition, edition.FailureValues)
+		c.need.Add(edition.FailureValues, "the reason of a failed step")
 		c.capture(owner, strings.Join(path, "."))
 		return operator.Referent{Kind: Text, FromStep: true, SameRun: owner == c}, true
 	}

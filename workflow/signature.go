@@ -79,7 +79,7 @@ func (c *compiler) signatureOf(f syntax.Field) *signature {
 		c.Report(name.At, "unknown operator %q%s", text, Suggest(text, operator.AllNames()))
 		return sig
 	}
-	c.minEdition = max(c.minEdition, op.Since)
+	c.need.Add(op.Since, "the operator "+op.Name)
 	sig.operator = op.ForStep(f.Value.Get("with"))
 	return sig
 }

@@ -36,6 +36,12 @@ func StreamingStep(run *weirv1.Run, name string) (found *weirv1.Step, err error)
 	return nil, fmt.Errorf("run %d: the job has not started to train on the stream yet; try again shortly, or see what it waits for with 'weir run show %[1]d'", run.Number)
 }
 
+// MayReadStream reports whether a step trains on a stream, or may do so once it starts.
+func MayReadStream(run *weirv1.Run, step *weirv1.Step) bool {
+	isStreamSplit := func(s *weirv1.Step) bool { return slices.Contains(step.Needs, s.Name) && follows(s) }
+	return step.Stream != nil || TraitsOf(step.Operator).BuiltInLoop() && slices.ContainsFunc(run.Steps, isStreamSplit)
+}
+
 // follows reports whether a step is a split of a growing source. Its result depends on when it runs.
 func follows(step *weirv1.Step) bool {
 	if !TraitsOf(step.Operator).Splits {
@@ -50,6 +56,7 @@ func follows(step *weirv1.Step) bool {
 func replayOf(s *weirv1.Stream) *weirv1.Stream {
 	s = proto.CloneOf(s)
 	s.Ending, s.Ended, s.CleanLineage = true, true, 0
+	s.Losses, s.Spikes, s.ScoredVersion = nil, nil, 0
 	return s
 }
 

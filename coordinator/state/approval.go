@@ -42,6 +42,9 @@ func (c change) startProcessless(run *weirv1.Run) (started bool) {
 
 func (c change) requestApproval(run *weirv1.Run, step *weirv1.Step) error {
 	authors := slices.Concat([]string{run.User}, c.rootRun(run).GetEditors())
+	if user := c.rootRun(run).GetTriggeredBy(); user != "" {
+		authors = append(authors, user)
+	}
 	if err := workflow.RequestApproval(run, step, authors, c.now); err != nil {
 		return err
 	}

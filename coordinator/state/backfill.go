@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/intervals"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -55,6 +56,8 @@ func (c change) startBackfill(s *weirv1.Schedule, b *weirv1.Backfill) error {
 	s.Backfill = &weirv1.Backfill{
 		Id: c.index, First: b.First, Last: b.Last, Concurrency: b.Concurrency, Rerun: b.Rerun, Total: b.Total, User: b.User, StartedAt: c.timestamp(),
 	}
+	c.extendPeriod(s, b.First)
+	c.flushDrops(s) // An alert after the backfill would be outdated.
 	return nil
 }
 
@@ -108,18 +111,27 @@ func (c change) admitBackfillRun(run *weirv1.Run) error {
 		return fmt.Errorf("%w: backfill of schedule %q at %v", ErrStale, run.Schedule, run.FiredAt.AsTime())
 	}
 	b.Cursor, b.Active = proto.CloneOf(run.FiredAt), append(b.Active, run.Id)
+	if c.Has(RuleStandingDecisions) {
+		run.TriggeredBy = b.User
+	}
 	if run.StartError != "" { // All further runs would fail in the same way.
 		c.stopBackfill(b, "a run could not start: "+run.StartError)
 	}
 	return nil
 }
 
-// reportToBackfill counts a run that has ended, and frees its slot. A later retry of the run does not count.
-func (c change) reportToBackfill(run *weirv1.Run) {
-	if run.Backfill == 0 || !workflow.RunEnded(run.State) {
+// reportToSchedule notifies of the triggers that were dropped during a run that has ended. If the run is part of a
+// backfill, it is counted and frees its slot. A later retry of the run does not count.
+func (c change) reportToSchedule(run *weirv1.Run) {
+	if run.Schedule == "" || !workflow.RunEnded(run.State) {
 		return
 	}
-	b := c.schedule(run.Schedule).GetBackfill()
+	s := c.schedule(run.Schedule)
+	if s.GetReportedDuring() == run.Id {
+		s.ReportedDuring = ""
+		c.reportDrops(s)
+	}
+	b := s.GetBackfill()
 	i := slices.Index(b.GetActive(), run.Id)
 	if i < 0 {
 		return
@@ -139,6 +151,36 @@ func (c change) reportToBackfill(run *weirv1.Run) {
 // DueBackfills returns copies of the schedules whose backfills can start another run.
 func (m *Machine) DueBackfills() []*weirv1.Schedule {
 	return cloneMatching(m.state.Schedules, func(s *weirv1.Schedule) bool {
-		return hasTimesLeft(s.Backfill) && len(s.Backfill.Active) < int(s.Backfill.Concurrency) && !m.isUnmigrated(s) && m.isScheduleVisible(s)
+		return hasTimesLeft(s.Backfill) && len(s.Backfill.Active) < int(s.Backfill.Concurrency) && !m.isUnmigrated(s) &&
+			m.isScheduleVisible(s) && m.fullDownstream(s) == nil
 	})
+}
+
+// fullDownstream returns a schedule in which so many triggers from a backfill of s wait that the backfill must pause, or
+// nil (V14).
+func (m *Machine) fullDownstream(s *weirv1.Schedule) *weirv1.Schedule {
+	isOurs := func(f *weirv1.Firing) bool { return !m.isCurrent(f) && f.Chain[0] == s.Name }
+	for _, other := range m.state.Schedules {
+		if len(other.Waiting) >= maxCatchingUp && slices.ContainsFunc(other.Waiting[maxCatchingUp-1:], isOurs) {
+			return other
+		}
+	}
+	return nil
+}
+
+// StoppedDownstream returns the paused and suspended schedules that the runs of a schedule would trigger, directly or not.
+func (m *Machine) StoppedDownstream(name string) (stopped []string) {
+	for reached, i := []string{name}, 0; i < len(reached); i++ {
+		for _, s := range m.state.Schedules {
+			switch {
+			case !slices.ContainsFunc(s.Starts, trigger{kind: kindRun, name: reached[i]}.matches):
+			case !m.isScheduleVisible(s) || slices.Contains(reached, s.Name) || slices.Contains(stopped, s.Name):
+			case intervals.IsStopped(s):
+				stopped = append(stopped, s.Name)
+			default:
+				reached = append(reached, s.Name)
+			}
+		}
+	}
+	return stopped
 }

@@ -207,6 +207,9 @@ func (c change) reportToParent(run *weirv1.Run) error {
 		return nil // The decision is final, even if the run finishes first or is retried.
 	}
 	workflow.Report(step, slot, run)
+	if Rule(parent.LogFormat) >= RuleStandingDecisions && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && slices.ContainsFunc(run.Steps, workflow.SkippedApproval) {
+		step.SkippedApproval = true
+	}
 	if !isActive(step) {
 		c.touch(parent)
 		return nil

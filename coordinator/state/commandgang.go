@@ -24,6 +24,9 @@ func roundOf(step *weirv1.Step) uint32 {
 	return max(step.Gang.Round, 1)
 }
 
+// nextRound returns the round in which a command gang that has no processes is placed.
+func nextRound(step *weirv1.Step) uint32 { return max(roundOf(step), step.SkippedRounds+1) }
+
 // waitingGangSlots returns the slots that a command gang needs, or none while the current round is placed or a
 // process of an earlier round or attempt is alive.
 func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
@@ -32,7 +35,7 @@ func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
 			return nil
 		}
 	}
-	return commandSlots(run, step, 0, step.Groups[0].Count)
+	return commandSlots(run, step, nextRound(step), 0, step.Groups[0].Count)
 }
 
 // startRound records that a round of a command gang is being placed. It pins the checkpoint version, so that all

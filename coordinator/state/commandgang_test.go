@@ -244,3 +244,23 @@ func TestNoDeviceIsAllocatedTwice(t *testing.T) {
 		}
 	}
 }
+
+func TestRoundAfterARestoreHasNewTaskIDs(t *testing.T) {
+	l := newLog()
+	l.mustApply(t, nodeJoined("n1"))
+	l.mustApply(t, submit("A", gangStep(2, 0)))
+	l.place(t)
+	before := desiredIDs(l)
+	l.mustApply(t, recovery(&weirv1.Recovery{Coordinator: member("c1", "host", true)}))
+	l.mustApply(t, nodeJoined("n1"))
+	if got := desiredIDs(l); !slices.Equal(got, before) {
+		t.Fatalf("the processes %v do not continue: %v", before, got)
+	}
+	for _, id := range before {
+		l.mustApply(t, taskStatus(id, lost, &weirv1.Exit{WithNode: true}, nil))
+	}
+	l.now = l.now.Add(time.Minute)
+	if l.place(t); !slices.Equal(desiredIDs(l), []string{"A/gang/1/command/0/102", "A/gang/1/command/1/102"}) {
+		t.Errorf("the next round has the processes %v", desiredIDs(l))
+	}
+}

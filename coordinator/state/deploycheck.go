@@ -117,7 +117,7 @@ func (c change) deployAll(deploys *weirv1.Deploys) error {
 			problems = append(problems, c.deployStep(d, id))
 			continue
 		}
-		req := deployRequest{alias: d.GetAlias(), user: deploys.User, id: id, secret: d.GetSecret(), layout: d.GetLayout()}
+		req := deployRequest{alias: d.GetAlias(), user: deploys.User, id: id, secret: d.GetSecret(), layout: d.GetLayout(), warning: d.GetWarning()}
 		if deploys.User == "" && d.GetAlias() != "" {
 			req.reason = d.Alias + " names it now"
 		}
@@ -177,7 +177,7 @@ func (c change) deployStep(d *weirv1.Deploying, id string) error {
 	if c.checkCompared(&req.config, d) != nil {
 		return nil // The leader will check again.
 	}
-	req.id, req.secret, req.revised, req.layout = id, d.Secret, d.Config, d.Layout
+	req.id, req.secret, req.revised, req.layout, req.warning = id, d.Secret, d.Config, d.Layout, d.Warning
 	return c.update(run, func() error {
 		if d.Problem != "" {
 			c.failDeploy(run, step, d.Problem)

@@ -132,6 +132,9 @@ func (c change) configure(d *weirv1.Deployment, req *deployRequest, replaces boo
 	if !replaces && req.config.Tried() && req.config.Shards > 0 && req.config.Shards != int(max(d.Shards, 1)) {
 		changes = append(changes, "shards is not applied, because a rollout uses the current processes")
 	}
+	if req.warning != "" && c.Has(RuleDeployWarnings) {
+		changes = append(changes, req.warning)
+	}
 	c.recordSettings(d, req.note(noteSettings, ""), changes)
 	return nil
 }

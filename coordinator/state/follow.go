@@ -2,6 +2,7 @@ package state
 
 import (
 	"encoding/json"
+	"math"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -16,6 +17,11 @@ import (
 // LatestCheckpoint returns, as a model with the given name, the checkpoint that a deployment following a training job
 // should serve. Its version is 0 if there is no checkpoint yet. ok is false if the job is no longer in the state.
 func (m *Machine) LatestCheckpoint(trainingID, name string) (found model.Exported, ok bool) {
+	return m.checkpointUpTo(trainingID, name, math.MaxUint64)
+}
+
+// checkpointUpTo is LatestCheckpoint for the checkpoints up to a version.
+func (m *Machine) checkpointUpTo(trainingID, name string, limit uint64) (found model.Exported, ok bool) {
 	found.Name = name
 	run, step, err := m.findTraining(trainingID)
 	if err != nil {
@@ -23,13 +29,13 @@ func (m *Machine) LatestCheckpoint(trainingID, name string) (found model.Exporte
 	}
 	var newest *weirv1.Checkpoint
 	for _, c := range m.state.Checkpoints {
-		if c.Training == trainingID {
+		if c.Training == trainingID && c.Version <= limit {
 			newest = c
 		}
 	}
 	if manifest := outputManifest(step); manifest != "" {
 		for _, c := range m.state.Checkpoints {
-			if c.Manifest == manifest {
+			if c.Manifest == manifest && c.Version <= limit {
 				newest = c
 			}
 		}
@@ -60,18 +66,29 @@ func outputManifest(step *weirv1.Step) string {
 // checkpointUpdate returns the check for the next checkpoint that a following deployment should serve, or nil. Only one
 // checkpoint loads at a time, so some are skipped if the job produces them faster.
 func (m *Machine) checkpointUpdate(d *weirv1.Deployment) *DeployCheck {
-	var check DeployCheck
 	isBusy := d.Trial != nil && !(m.candidateFollows(d) && d.Trial.Ready && d.Trial.Next == nil)
-	if d.Next != nil || isBusy || json.Unmarshal([]byte(d.Settings.Config), &check.Config) != nil {
+	if d.Next != nil || isBusy {
 		return nil
 	}
-	found, ok := m.LatestCheckpoint(d.Settings.Training, check.Config.Model.Name)
+	config, ok := followedConfig(d)
+	if !ok {
+		return nil
+	}
+	check := DeployCheck{Config: config}
+	limit, _ := m.holdLimit(&config)
+	found, ok := m.checkpointUpTo(d.Settings.Training, config.Model.Name, limit)
 	if !ok || found.Version == 0 || found.Point == d.Settings.Point || m.keepsNewer(d, found) {
 		return nil
 	}
 	check.Config.Model = found
 	check.Current = m.ReplacedVersion(&check.Config)
 	return &check
+}
+
+// followedConfig returns the settings with which a deployment loads the next version of what it follows.
+func followedConfig(d *weirv1.Deployment) (config workflow.DeployConfig, ok bool) {
+	ok = json.Unmarshal([]byte(d.Settings.GetConfig()), &config) == nil
+	return config, ok
 }
 
 // keepsNewer reports whether a deployment should keep serving a checkpoint that its job has rolled back from. In sync

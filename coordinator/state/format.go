@@ -224,6 +224,21 @@ const (
 	// RuleInterleaved: a lineage on several nodes starts with neighboring partitions on different servers. Without the
 	// rule, each server leads a contiguous range. See training.Interleave.
 	RuleInterleaved Rule = 7
+	// RuleIntervals: the intervals of a schedule continue across a change of its triggers, and every trigger that starts
+	// no run is recorded and notified. The overlap policy and the deadline do not drop the triggers of a backfill. It
+	// added Drop and the fields from Schedule.drops on. See drops.go.
+	RuleIntervals Rule = 7
+	// RuleStandingDecisions: a user who triggers or backfills a schedule is an author of its runs, and an approval that
+	// is skipped in a child run skips the steps that it guards. It added Run.triggered_by and Step.skipped_approval.
+	RuleStandingDecisions Rule = 7
+	// RuleStreamAccounts: segments can have warnings, checkpoints report the losses of segments, a deployment can hold its
+	// checkpoint after a loss spike, and a restore adopts a stream's checkpoint only with its segments. See stream.go.
+	RuleStreamAccounts Rule = 7
+	// RuleDeployWarnings: the leader's warning about a deploy becomes a note. It added Deploying.warning.
+	RuleDeployWarnings Rule = 7
+	// RuleSkippedRounds: after a restore, the next round of a command gang has a number that no process can have had. It
+	// added Step.skipped_rounds.
+	RuleSkippedRounds Rule = 7
 )
 
 // Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.

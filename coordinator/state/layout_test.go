@@ -23,4 +23,11 @@ func TestLayoutsAvoidNodesOfEarlierReleases(t *testing.T) {
 	if l.place(t); len(l.Desired()) != 1 || !l.SupportsLayout(nil) {
 		t.Errorf("after the upgrade: processes %v, layouts %v", l.Desired(), l.SupportsLayout(nil))
 	}
+	process := l.Desired()[0].TaskId
+	for e, want := range []bool{3: true, 4: false}[3:] { // Only a newer agent replaces a process that does not announce support.
+		upgraded.GetNodeJoined().Edition = uint32(3 + e)
+		if l.mustApply(t, upgraded); l.SupportsLayout(nil, process) != want {
+			t.Errorf("with an outdated process on a node of edition %d, layouts are supported: %t", 3+e, !want)
+		}
+	}
 }

@@ -163,6 +163,27 @@ func (m *Machine) Edition() edition.Edition {
 	return e
 }
 
+// CheckFeature returns an error that names what must be upgraded before a feature can be used, which needs a rule of the
+// coordinators and an edition of the nodes (F4).
+func (m *Machine) CheckFeature(feature string, rule Rule, e edition.Edition) error {
+	var outdated []string
+	for _, node := range m.state.Nodes {
+		if !isEvacuating(node) && !edition.Edition(node.Edition).Has(e) {
+			outdated = append(outdated, node.Name)
+		}
+	}
+	switch {
+	case len(outdated) == 1:
+		return fmt.Errorf("%s: node %s runs an earlier release that does not support it; upgrade or drain that node", feature, outdated[0])
+	case len(outdated) > 1:
+		return fmt.Errorf("%s: node %s and %d more run an earlier release that does not support it; upgrade or drain them (see 'weir node ls')",
+			feature, outdated[0], len(outdated)-1)
+	case !m.Has(rule):
+		return fmt.Errorf("%s: some coordinators run an earlier release that does not support it; upgrade them all", feature)
+	}
+	return nil
+}
+
 // LegacyPorts returns the ports on a node at which replicas of the first release serve, or served until their agent
 // stopped, by task id. Clients of that release call these ports directly. A stopped replica's port is returned only
 // until its replacement is placed.

@@ -65,7 +65,7 @@ func waitingGangs(run *weirv1.Run) (gangs []waitingGang) {
 		if len(stepGangs) == 0 {
 			stepGangs = growthGangs(run, step)
 		} else if isElasticCommand(step) {
-			stepGangs[0].Optional = commandSlots(run, step, step.Groups[0].Count, step.Groups[0].Most)
+			stepGangs[0].Optional = commandSlots(run, step, nextRound(step), step.Groups[0].Count, step.Groups[0].Most)
 		}
 		if len(stepGangs) == 0 && !g.notBefore.IsZero() {
 			gangs = append(gangs, g)

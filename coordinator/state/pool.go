@@ -167,8 +167,15 @@ func (m *Machine) poolNamed(name string) *weirv1.Deployment {
 
 // SupportsLayout reports whether the version that replaces current may have a layout. Any node may be running the
 // deployment's processes, unless current has a layout too; see editionOf.
-func (m *Machine) SupportsLayout(current *weirv1.ServedVersion) bool {
-	return m.Has(RuleLayouts) && (current.GetLayout() != nil || m.Edition().Has(edition.ImportedModels))
+// outdated are the serving processes that do not announce support. An upgraded agent has yet to replace those on its
+// node, which may be of any earlier release.
+func (m *Machine) SupportsLayout(current *weirv1.ServedVersion, outdated ...string) bool {
+	awaitsReplacement := func(taskID string) bool {
+		o, err := m.findTask(taskID)
+		return err == nil && edition.Edition(m.node(o.task.Node).GetEdition()) > edition.Third
+	}
+	return m.Has(RuleLayouts) &&
+		(current.GetLayout() != nil || m.Edition().Has(edition.ImportedModels) && !slices.ContainsFunc(outdated, awaitsReplacement))
 }
 
 // editionOf returns the edition that a node must support to run a process of a pool or deployment.

@@ -70,9 +70,12 @@ func (c change) startTimeline(r *weirv1.Recovery) error {
 		}
 	}
 	for _, s := range c.state.Schedules {
-		c.dropFirings(s, len(s.Waiting))
+		c.dropFirings(s, weirv1.DropReason_DROP_REASON_RESTORED, anyFiring)
+		c.reportDrops(s)
 		c.stopBackfill(s.Backfill, "the cluster was restored, and further intervals may have run since the backup")
-		if c.now.After(s.Decided.AsTime()) {
+		if c.Has(RuleIntervals) {
+			s.RestoredAt = c.timestamp()
+		} else if c.now.After(s.Decided.AsTime()) {
 			s.Decided = c.timestamp()
 		}
 	}
@@ -93,14 +96,19 @@ func (c change) recoverRun(run *weirv1.Run, r *weirv1.Recovery, gap uint32) erro
 				step.Checkpoint = proto.CloneOf(intact[len(intact)-1])
 			}
 		}
-		for _, found := range r.Checkpoints {
-			if found.GetTraining() == trainingID && found.Version > step.Checkpoint.GetVersion() {
-				found.CommittedAt = c.timestamp()
-				c.state.Checkpoints = append(c.state.Checkpoints, found)
-				step.Checkpoint = proto.CloneOf(found)
+		if c.Has(RuleStreamAccounts) && workflow.MayReadStream(run, step) {
+			c.recoverStream(step, trainingID, r)
+		} else {
+			for _, found := range r.Checkpoints {
+				if found.GetTraining() == trainingID && found.Version > step.Checkpoint.GetVersion() {
+					c.adoptCheckpoint(step, found)
+				}
 			}
 		}
 		step.SkippedIncarnations += gap
+		if step.Gang != nil && c.Has(RuleSkippedRounds) {
+			step.SkippedRounds = max(step.SkippedRounds, roundOf(step)) + gap
+		}
 		if step.Assignment != nil {
 			step.Assignment = proto.CloneOf(step.Assignment)
 			step.Assignment.Lineage += gap
@@ -124,4 +132,10 @@ func (c change) recoverRun(run *weirv1.Run, r *weirv1.Recovery, gap uint32) erro
 		}
 	}
 	return nil
+}
+
+func (c change) adoptCheckpoint(step *weirv1.Step, found *weirv1.Checkpoint) {
+	found.CommittedAt = c.timestamp()
+	c.state.Checkpoints = append(c.state.Checkpoints, found)
+	step.Checkpoint = proto.CloneOf(found)
 }

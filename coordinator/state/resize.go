@@ -18,10 +18,10 @@ func isElasticCommand(step *weirv1.Step) bool {
 }
 
 // commandSlots returns the slots of a command gang's current round with the indexes from first to end−1.
-func commandSlots(run *weirv1.Run, step *weirv1.Step, first, end uint32) (slots []schedule.Task) {
+func commandSlots(run *weirv1.Run, step *weirv1.Step, round, first, end uint32) (slots []schedule.Task) {
 	group := step.Groups[0]
 	for index := first; index < end; index++ {
-		id := TaskID{Run: run.Id, Step: step.Name, Attempt: step.Attempt, Role: group.Role, Index: index, Incarnation: roundOf(step)}
+		id := TaskID{Run: run.Id, Step: step.Name, Attempt: step.Attempt, Role: group.Role, Index: index, Incarnation: round}
 		slots = append(slots, schedule.Task{TaskID: id.String(), Role: group.Role, Resources: schedule.FromProto(group.Resources)})
 	}
 	return slots
@@ -42,7 +42,7 @@ func growthGangs(run *weirv1.Run, step *weirv1.Step) []schedule.Gang {
 	if !isResizable(step) || size >= step.Groups[0].Most {
 		return nil
 	}
-	gangs := gangsFor(run, step, run.Id+"/"+step.Name, []demand{{schedule.Spare, commandSlots(run, step, size, size+1)}})
+	gangs := gangsFor(run, step, run.Id+"/"+step.Name, []demand{{schedule.Spare, commandSlots(run, step, roundOf(step), size, size+1)}})
 	gangs[0].Saved = step.Checkpoint.CommittedAt.AsTime()
 	return gangs
 }

@@ -57,6 +57,8 @@ type deployRequest struct {
 	secret []byte
 	// layout is the order in which the version must serve the deployment's clients, or nil for its own.
 	layout *weirv1.Layout
+	// warning is recorded with the changed settings.
+	warning string
 }
 
 func (req *deployRequest) name() string { return cmp.Or(req.config.Name, req.config.Model.Name) }
@@ -385,6 +387,14 @@ func (m *Machine) CreationTimes() map[string]time.Time {
 		times[d.Name] = d.CreatedAt.AsTime()
 	}
 	return times
+}
+
+// CreationTime returns when a deployment was created, or the zero time if there is none of that name.
+func (m *Machine) CreationTime(name string) time.Time {
+	if d := m.deployment(name); d != nil {
+		return d.CreatedAt.AsTime()
+	}
+	return time.Time{}
 }
 
 // Autoscaled describes a deployment whose replica count is autoscaled.

@@ -229,7 +229,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	if run.State != runBefore && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.Fraction == 0 && !workflow.IsJob(run) {
 		c.fire(trigger{kind: kindRun, name: run.Workflow, version: run.Number}, run)
 	}
-	c.reportToBackfill(run)
+	c.reportToSchedule(run)
 	c.touch(run)
 	for i, step := range run.Steps {
 		if step.State != stepsBefore[i] {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/intervals"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
@@ -45,8 +46,10 @@ func (c change) putSchedule(s *weirv1.Schedule) error {
 	old := c.state.Schedules[i]
 	s.Paused, s.Waiting, s.Firings, s.Dropped = old.Paused, old.Waiting, old.Firings, old.Dropped
 	s.RunId, s.RunNumber, s.RunAt = old.RunId, old.RunNumber, old.RunAt
+	s.Drops, s.Unreported, s.ReportedDuring, s.RestoredAt = old.Drops, old.Unreported, old.ReportedDuring, old.RestoredAt
 	c.inheritProgress(s, old)
 	c.state.Schedules[i] = s
+	c.reportDrops(s)
 	return nil
 }
 
@@ -66,7 +69,7 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME:
 		if s.Paused {
 			s.Paused = false
-			c.skipStoppedTimes(s)
+			c.endStop(s)
 		}
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER:
 		if s.Overlap == workflow.OverlapSkip && c.isScheduleBusy(s) {
@@ -76,8 +79,12 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 		if request.Time != "" && c.Has(RuleLogicalTime) {
 			firing.LogicalTime = &weirv1.LogicalTime{Time: request.Time}
 		}
+		if c.Has(RuleStandingDecisions) {
+			firing.TriggeredBy = request.User
+		}
 		c.addFiring(s, firing)
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_REMOVE:
+		c.flushDrops(s)
 		c.state.Schedules = slices.DeleteFunc(c.state.Schedules, func(other *weirv1.Schedule) bool { return other == s })
 	default:
 		return fmt.Errorf("%w: unknown schedule action %v", ErrInvalid, request.GetAction())
@@ -88,18 +95,16 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 // fireAtInstant fires a schedule for a scheduled time, unless that time or a later one was already processed.
 func (c change) fireAtInstant(reached *weirv1.ScheduleInstant) error {
 	s, instant := c.schedule(reached.GetSchedule()), reached.GetInstant().AsTime()
-	if s == nil || isScheduleStopped(s) || !instant.After(s.Decided.AsTime()) {
+	if s == nil || !c.processesTimes(s) || !instant.After(s.Decided.AsTime()) || reached.After != nil && !proto.Equal(reached.After, s.Decided) {
 		return fmt.Errorf("%w: schedule %q at %v", ErrStale, reached.GetSchedule(), instant)
 	}
-	s.Decided = reached.Instant
-	s.Firings += reached.Missed
-	s.Dropped += reached.Missed
-	if reached.Skipped && c.Has(RuleLogicalTime) {
-		s.Firings++
-		s.Dropped++
-		return nil
+	skipped := reached.Skipped && c.Has(RuleLogicalTime) || intervals.IsStopped(s)
+	c.dropPassed(s, reached, skipped)
+	c.extendPeriod(s, cmp.Or(reached.First, reached.Instant))
+	if s.Decided = reached.Instant; !skipped {
+		c.addFiring(s, &weirv1.Firing{Time: reached.Instant, Chain: []string{s.Name}})
 	}
-	c.addFiring(s, &weirv1.Firing{Time: reached.Instant, Chain: []string{s.Name}})
+	c.reportDrops(s)
 	return nil
 }
 
@@ -137,44 +142,64 @@ func (o trigger) matches(start *weirv1.Start) bool {
 func (c change) fire(o trigger, cause *weirv1.Run) {
 	for _, s := range c.state.Schedules {
 		inChain := cause.GetWorkflow() == s.Name || slices.Contains(cause.GetChain(), s.Name)
-		if !isScheduleStopped(s) && !inChain && slices.ContainsFunc(s.Starts, o.matches) && c.isTriggerVisible(o, cause, s) {
-			firing := &weirv1.Firing{Time: c.timestamp(), Cause: o.String(), Chain: append(slices.Clone(cause.GetChain()), s.Name)}
-			if o.kind != kindRun {
-				ref := o.name + "@" + cmp.Or(o.alias, workflow.Latest)
-				firing.Version = &weirv1.NameUse{Kind: o.kind, Name: o.name, Version: o.version, Written: ref}
-			} else {
-				firing.LogicalTime = proto.CloneOf(cause.GetLogicalTime())
-			}
+		if inChain || !slices.ContainsFunc(s.Starts, o.matches) || !c.isTriggerVisible(o, cause, s) {
+			continue
+		}
+		firing := &weirv1.Firing{Time: c.timestamp(), Cause: o.String(), Chain: append(slices.Clone(cause.GetChain()), s.Name), TriggeredBy: cause.GetTriggeredBy()}
+		if o.kind != kindRun {
+			ref := o.name + "@" + cmp.Or(o.alias, workflow.Latest)
+			firing.Version = &weirv1.NameUse{Kind: o.kind, Name: o.name, Version: o.version, Written: ref}
+		} else {
+			firing.LogicalTime = proto.CloneOf(cause.GetLogicalTime())
+		}
+		if !intervals.IsStopped(s) {
 			c.addFiring(s, firing)
+		} else if c.Has(RuleIntervals) {
+			s.Firings++
+			firing.Number = s.Firings
+			c.drop(s, intervals.DropOf(firing, dropReasonOfStop(s)))
 		}
 	}
 }
 
-// addFiring numbers a firing, and queues or drops it according to the schedule's overlap policy.
+// addFiring numbers a firing, and queues or drops it according to the schedule's overlap policy. Current triggers go ahead
+// of those of a backfill, to which the policy does not apply (V14).
 func (c change) addFiring(s *weirv1.Schedule, firing *weirv1.Firing) {
 	s.Firings++
 	firing.Number, firing.DeadlineAt = s.Firings, c.firingDeadline(s, firing)
 	c.lookup.scheduleFired = true
-	if s.Overlap == workflow.OverlapSkip && c.isScheduleBusy(s) {
-		s.Dropped++
-		return
+	defer c.reportDrops(s)
+	if !c.isCurrent(firing) {
+		s.Waiting = append(s.Waiting, firing)
+	} else if s.Overlap == workflow.OverlapSkip && c.isScheduleBusy(s) {
+		c.drop(s, intervals.DropOf(firing, weirv1.DropReason_DROP_REASON_OVERLAP))
+	} else {
+		if s.Overlap == workflow.OverlapReplace {
+			c.dropFirings(s, weirv1.DropReason_DROP_REASON_REPLACED, c.isCurrent)
+		}
+		position := len(s.Waiting)
+		for position > 0 && !c.isCurrent(s.Waiting[position-1]) {
+			position--
+		}
+		s.Waiting = slices.Insert(s.Waiting, position, firing)
 	}
-	if s.Overlap == workflow.OverlapReplace {
-		c.dropFirings(s, len(s.Waiting))
+	if len(s.Waiting) > maxWaiting {
+		c.dropFirst(s, weirv1.DropReason_DROP_REASON_BACKLOG)
 	}
-	s.Waiting = append(s.Waiting, firing)
-	c.dropFirings(s, max(len(s.Waiting)-maxWaiting, 0))
 }
 
-// isScheduleBusy reports whether a schedule has an active run or a pending firing.
+// isCurrent reports whether the overlap policy and the deadline apply to a firing.
+func (m *Machine) isCurrent(firing *weirv1.Firing) bool {
+	return !m.Has(RuleIntervals) || !intervals.IsBackfill(firing)
+}
+
+// isScheduleBusy reports whether a schedule has an active run or a pending firing, apart from those of a backfill.
 func (m *Machine) isScheduleBusy(s *weirv1.Schedule) bool {
-	return len(s.Waiting) > 0 || m.hasActiveRun(s)
+	return slices.ContainsFunc(s.Waiting, m.isCurrent) || m.hasCurrentRun(s)
 }
 
-// dropFirings drops the oldest count pending firings.
-func (c change) dropFirings(s *weirv1.Schedule, count int) {
-	s.Waiting = slices.Delete(s.Waiting, 0, count)
-	s.Dropped += uint64(count)
+func (m *Machine) hasCurrentRun(s *weirv1.Schedule) bool {
+	return m.hasActiveRun(s) && m.isCurrent(&weirv1.Firing{LogicalTime: m.run(s.RunId).LogicalTime})
 }
 
 // hasActiveRun reports whether the last run of a schedule is unfinished or still has processes.
@@ -195,7 +220,7 @@ func (c change) consumeFiring(run *weirv1.Run, number uint64) error {
 	if busy && (firing.DeadlineAt == nil || c.now.Before(firing.DeadlineAt.AsTime())) {
 		return fmt.Errorf("%w: run %d of schedule %s is still active", ErrStale, s.RunNumber, s.Name)
 	}
-	run.FiredAt, run.Cause, run.DeadlineAt = firing.Time, firing.Cause, firing.DeadlineAt
+	run.FiredAt, run.Cause, run.DeadlineAt, run.TriggeredBy = firing.Time, firing.Cause, firing.DeadlineAt, firing.TriggeredBy
 	s.Waiting = slices.Delete(s.Waiting, 0, 1)
 	if busy {
 		return nil // The run only records the missed deadline. The next firing still waits for the active run.
@@ -220,17 +245,26 @@ func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
 		return err
 	}
 	c.notifyStartFailure(s, s.Waiting[0], failure.Problem)
-	c.dropFirings(s, 1)
+	c.dropFirst(s, weirv1.DropReason_DROP_REASON_START_FAILURE)
 	s.Problem = failure.Problem
 	return nil
 }
 
-// ActiveSchedules returns the schedules that are neither paused nor suspended, and can take another firing. Only Name,
-// Starts, CatchUp, Decided and CreatedAt are set. The caller must not modify them.
+// processesTimes reports whether the scheduled times of a schedule are decided as they pass. Those of a stopped schedule
+// wait if it catches up, and are dropped otherwise.
+func (m *Machine) processesTimes(s *weirv1.Schedule) bool {
+	return !intervals.IsStopped(s) || m.Has(RuleIntervals) && !CatchesUp(s)
+}
+
+// ActiveSchedules returns the schedules that can process another scheduled time, with only the fields that
+// intervals.Next and timetable.Of read. The caller must not modify them.
 func (m *Machine) ActiveSchedules() (schedules []*weirv1.Schedule) {
 	for _, s := range m.state.Schedules {
-		if !isScheduleStopped(s) && !isBacklogFull(s) && m.isScheduleVisible(s) {
-			schedules = append(schedules, &weirv1.Schedule{Name: s.Name, Starts: s.Starts, CatchUp: s.CatchUp, Decided: s.Decided, CreatedAt: s.CreatedAt})
+		if m.processesTimes(s) && !m.isBacklogFull(s) && m.isScheduleVisible(s) {
+			schedules = append(schedules, &weirv1.Schedule{
+				Name: s.Name, Starts: s.Starts, Earlier: s.Earlier, CatchUp: s.CatchUp, Decided: s.Decided, CreatedAt: s.CreatedAt,
+				RestoredAt: s.RestoredAt, Paused: s.Paused, Suspended: s.Suspended,
+			})
 		}
 	}
 	return schedules
@@ -249,8 +283,9 @@ type Due struct {
 	Unmigrated bool
 	// Names are those that Request inherited from its base.
 	Names []*weirv1.NameUse
-	// Starts are the schedule's triggers, and must not be modified.
-	Starts []*weirv1.Start
+	// Starts and Earlier are the schedule's triggers, and must not be modified.
+	Starts  []*weirv1.Start
+	Earlier []*weirv1.EarlierTriggers
 	// NotBefore is set while the previous run is active. It is the firing's deadline, when a run must record the miss.
 	NotBefore time.Time
 	// Backfill is set if the run is for a backfill instead of a pending firing.
@@ -267,14 +302,14 @@ func (m *Machine) Due() (due []Due) {
 		oldest := func(notBefore time.Time) Due {
 			return Due{
 				Schedule: s.Name, Team: s.Team, User: s.User, Firing: proto.CloneOf(s.Waiting[0]), Request: proto.CloneOf(s.Request),
-				Unmigrated: m.isUnmigrated(s), Names: cloneAll(s.Names), Starts: s.Starts, NotBefore: notBefore,
+				Unmigrated: m.isUnmigrated(s), Names: cloneAll(s.Names), Starts: s.Starts, Earlier: s.Earlier, NotBefore: notBefore,
 			}
 		}
 		switch {
 		case len(s.Waiting) == 0:
 		case !m.hasActiveRun(s):
 			due = append(due, oldest(time.Time{}))
-		case s.Overlap == workflow.OverlapReplace && !workflow.RunEnded(run.State) && !run.Cancelling:
+		case s.Overlap == workflow.OverlapReplace && m.isCurrent(s.Waiting[0]) && m.hasCurrentRun(s) && !workflow.RunEnded(run.State) && !run.Cancelling:
 			due = append(due, Due{Schedule: s.Name, Replaces: s.RunId, Unmigrated: m.isUnmigrated(s)})
 		case s.Waiting[0].DeadlineAt != nil:
 			due = append(due, oldest(s.Waiting[0].DeadlineAt.AsTime()))
@@ -295,8 +330,14 @@ func (m *Machine) Schedules(name string) []*weirv1.Schedule {
 			Starts: s.Starts, Overlap: s.Overlap, Paused: s.Paused, CreatedAt: s.CreatedAt, Decided: s.Decided, Waiting: s.Waiting,
 			Firings: s.Firings, Dropped: s.Dropped, RunId: s.RunId, RunNumber: s.RunNumber, RunAt: s.RunAt, Problem: s.Problem, User: s.User, Team: s.Team,
 			Authority: s.Authority, Suspended: s.Suspended, CatchUp: s.CatchUp, DeadlineMs: s.DeadlineMs, Backfill: s.Backfill,
+			Drops: s.Drops[max(len(s.Drops)-1, 0):], Earlier: s.Earlier,
 		}
-		found = append(found, proto.CloneOf(summary))
+		if summary = proto.CloneOf(summary); hasTimesLeft(s.Backfill) {
+			if full := m.fullDownstream(s); full != nil && m.isScheduleVisible(full) {
+				summary.Backfill.WaitsFor = full.Name
+			}
+		}
+		found = append(found, summary)
 	}
 	return found
 }

@@ -13,9 +13,6 @@ import (
 // also suspends the schedule. The suspension is stored rather than derived, so it outlasts the return of that user name,
 // which may belong to a different person by then.
 
-// isScheduleStopped reports whether a schedule ignores its triggers.
-func isScheduleStopped(s *weirv1.Schedule) bool { return s.Paused || s.Suspended != "" }
-
 // MissingRole explains why a user may not own a schedule that needs role in team. It returns "" if the user may.
 func (m *Machine) MissingRole(user, team string, role rbac.Role) string {
 	team = teamName(team)
@@ -72,7 +69,7 @@ func (c change) setScheduleOwner(owner *weirv1.ScheduleOwner) error {
 	}
 	if s.Suspended != "" {
 		s.Suspended = ""
-		c.skipStoppedTimes(s)
+		c.endStop(s)
 	}
 	s.User, s.Request.User, s.Authority = owner.User, owner.User, owner.Authority
 	c.lookup.scheduleFired = true

@@ -82,12 +82,12 @@ func TestSuspendedScheduleWaitsForATakeover(t *testing.T) {
 	l.mustApply(t, addUser("lea", "vision", rbac.Operator)) // Possibly a different person.
 
 	missed := l.now
-	wantRejected(t, l, instantEntry("nightly", missed, 0), state.ErrStale, "nightly")
+	l.mustApply(t, instantEntry("nightly", missed, 0))
 	l.mustApply(t, forTeam("vision", addVersion("data", "clicks", "monday")))
 	for _, action := range []weirv1.ScheduleAction{weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER, weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME} {
 		wantRejected(t, l, changeSchedule("nightly", action), state.ErrInvalid, "weir schedule take-over nightly")
 	}
-	if len(l.Due())+len(l.ActiveSchedules()) > 0 || !slices.Equal(l.SuspendedSchedules(), []string{"nightly"}) {
+	if len(l.Due()) > 0 || l.Schedule("nightly").Dropped != 2 || !slices.Equal(l.SuspendedSchedules(), []string{"nightly"}) {
 		t.Fatalf("due %v, active %v, suspended %v", l.Due(), l.ActiveSchedules(), l.SuspendedSchedules())
 	}
 	if seen := l.For(rbac.Teams{"speech"}).SuspendedSchedules(); len(seen) > 0 {

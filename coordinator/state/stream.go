@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"fmt"
 	"math/bits"
 	"slices"
@@ -37,6 +38,10 @@ func (c change) appendSegments(change *weirv1.StreamAppend) error {
 			s.Count++
 			segment.Number, segment.AddedAt = s.Count, c.timestamp()
 			s.Segments, s.Records, s.BadRecords = append(s.Segments, segment), s.Records+segment.Records, s.BadRecords+segment.BadRecords
+			if segment.Warning != "" && c.Has(RuleStreamAccounts) {
+				s.Warnings++
+				c.emit(o.run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: o.step.Name, Message: o.step.Name + " warns: " + segment.Warning})
+			}
 			if segment.Problem != "" {
 				s.Broken++
 				c.emit(o.run, &weirv1.Event{
@@ -74,6 +79,7 @@ func (c change) rewindStream(run *weirv1.Run, retry *weirv1.RunRetry) {
 	s, trainingID := step.Stream, run.Id+"/"+step.Name
 	s.Removed = slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Removed, rewind.Segments))))
 	s.CleanLineage = step.Assignment.GetLineage()
+	forgetLosses(s, rewind.Version)
 	c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool {
 		return c.Training == trainingID && c.Version > rewind.Version
 	})
@@ -85,6 +91,35 @@ func (c change) rewindStream(run *weirv1.Run, retry *weirv1.RunRetry) {
 		Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name,
 		Message: fmt.Sprintf("%s returns to step %d to train without the segments %v", step.Name, step.Checkpoint.GetVersion(), rewind.Segments),
 	})
+}
+
+// recoverStream adopts the newest checkpoint of a stream that a restore has found, together with the segments that it was
+// trained on (SG11). The source cannot supply them again: its files may be gone, or arrive in another order. A checkpoint
+// that lists no segments is ignored.
+func (c change) recoverStream(step *weirv1.Step, trainingID string, r *weirv1.Recovery) {
+	var newest *weirv1.Checkpoint
+	for _, found := range r.Checkpoints {
+		isUsable := found.Training == trainingID && r.Streams[found.Manifest] != nil && step.Stream != nil && found.Lineage >= step.Stream.CleanLineage
+		if isUsable && cmp.Or(cmp.Compare(found.Lineage, newest.GetLineage()), cmp.Compare(found.Version, newest.GetVersion())) > 0 {
+			newest = found
+		}
+	}
+	if newest == nil {
+		return
+	}
+	listed := r.Streams[newest.Manifest]
+	wasRewound := !slices.Equal(listed.Removed, step.Stream.Removed)
+	if !wasRewound && newest.Version <= step.Checkpoint.GetVersion() {
+		return
+	}
+	if wasRewound || listed.Count >= step.Stream.Count {
+		listed.Ending = listed.Ending || step.Stream.Ending
+		step.Stream = listed
+	}
+	if wasRewound {
+		c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(known *weirv1.Checkpoint) bool { return known.Training == trainingID })
+	}
+	c.adoptCheckpoint(step, newest)
 }
 
 // mayHaveRemovedSegments reports whether a checkpoint of a step predates the last removal of a segment.

@@ -57,7 +57,8 @@ func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
 	if c.Has(RuleDamage) && checkpoint.Lineage < step.Assignment.GetLineage() {
 		return nil
 	}
-	checkpoint.CommittedAt = c.timestamp()
+	losses := checkpoint.Losses
+	checkpoint.CommittedAt, checkpoint.Losses = c.timestamp(), nil
 	checkpoint.Best = checkpoint.Best && c.Has(RuleBest)
 	if checkpoint.Best {
 		for _, existing := range c.state.Checkpoints {
@@ -73,6 +74,7 @@ func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
 			Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: step.Name, Version: checkpoint.Version,
 			Message: fmt.Sprintf("%s has a checkpoint of version %d", step.Name, checkpoint.Version),
 		})
+		c.recordLosses(run, step, losses)
 		if step.Assignment.GetShortSince() != nil { // The grace period for replacement servers may have expired.
 			return c.assign(run, step)
 		}

@@ -51,7 +51,7 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 			l.Warnings = append(l.Warnings, unappliedLog(root, format))
 		}
 	case format == nil && l.which == streamFiles:
-		names, err = directory.Every(tree, rank, ".")
+		names, err = directory.Every(tree, streamRank, ".")
 	case format == nil:
 		names, err = l.walk(root, tree)
 	case *format == directory.Delta:

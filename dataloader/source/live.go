@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/weir-ml/weir/dataloader/internal/directory"
@@ -20,19 +21,35 @@ func (f inputFile) ModTime() time.Time {
 	return info.ModTime()
 }
 
-// FindSoFar is Find for a name that gains files over time. A directory contributes its data files at every depth, and
+// streamRank ranks every visible file as one that may hold records, so that a stream reports those that it cannot read.
+func streamRank(name string) directory.Rank {
+	if strings.HasSuffix(name, "$folder$") { // Hadoop's marker of a directory in a bucket
+		return directory.Never
+	}
+	return max(rank(name), rank(name+".txt"))
+}
+
+// refusal is an error that waiting does not resolve.
+type refusal struct{ error }
+
+func (r refusal) Unwrap() error { return r.error }
+
+// IsRefusal reports whether an error of FindSoFar is permanent.
+func IsRefusal(err error) bool { return errors.Is(err, errPrivate) || errors.As(err, new(refusal)) }
+
+// FindSoFar is Find for a name that gains files over time. A directory contributes its visible files at every depth, and
 // may have none.
 func (f *Files) FindSoFar(ctx context.Context, name string) ([]string, error) {
 	listing, err := f.list(ctx, name, streamFiles)
 	if errors.Is(err, errNoData) {
 		return nil, nil
 	}
-	if err == nil && len(listing.Paths) > 0 {
-		err = listing.Unsupported
+	if err == nil && len(listing.Paths) > 0 && listing.Unsupported != nil {
+		err = refusal{listing.Unsupported}
 	}
 	for _, path := range listing.Paths {
 		if dir, ok := parent(path); ok && lastSegment(dir) == directory.Delta.Dir {
-			return nil, errors.New(name + ": a Delta Lake table cannot be followed, because it rewrites its files; write new records to a plain directory")
+			return nil, refusal{errors.New(name + ": a Delta Lake table cannot be followed, because it rewrites its files; write new records to a plain directory")}
 		}
 	}
 	return listing.Paths, err

@@ -19,6 +19,7 @@ const (
 	Deadline     = "deadline"
 	StartFailure = "start_failure"
 	Approval     = "approval"
+	LossSpike    = "loss_spike"
 	Drift        = "drift"
 	Rollout      = "rollout"
 	// Test is sent only on an admin's request.
@@ -27,7 +28,7 @@ const (
 
 // The events that a workflow and a deployment can subscribe to, and those of a subscription that lists none.
 var (
-	WorkflowEvents        = []string{Failure, Success, Deadline, StartFailure, Approval}
+	WorkflowEvents        = []string{Failure, Success, Deadline, StartFailure, Approval, LossSpike}
 	DefaultWorkflowEvents = []string{Failure, Approval}
 	DeploymentEvents      = []string{Drift, Rollout}
 )
@@ -49,10 +50,10 @@ const (
 	NameForm    = "a destination name of lowercase letters, digits and '-', not a URL (see 'weir notify ls')"
 )
 
-// Matches returns the distinct destinations that subscribe to an event. A missed deadline and a schedule that cannot
-// start are failures too, so that subscribing to failure alone misses nothing.
+// Matches returns the distinct destinations that subscribe to an event. A missed deadline, a schedule that cannot
+// start and a loss spike are failures too, so that subscribing to failure alone misses nothing.
 func Matches(subscriptions []*weirv1.Subscription, event string) (destinations []string) {
-	isFailure := event == Deadline || event == StartFailure
+	isFailure := event == Deadline || event == StartFailure || event == LossSpike
 	for _, s := range subscriptions {
 		matches := slices.Contains(s.GetEvents(), event) || isFailure && slices.Contains(s.GetEvents(), Failure)
 		if matches && !slices.Contains(destinations, s.To) {

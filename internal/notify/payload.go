@@ -49,10 +49,13 @@ type payloadData struct {
 	Step        string    `json:"step,omitempty"`
 	Schedule    string    `json:"schedule,omitempty"`
 	ScheduledAt time.Time `json:"scheduled_at,omitzero"`
-	Deployment  string    `json:"deployment,omitempty"`
-	Model       string    `json:"model,omitempty"`
-	Version     uint64    `json:"version,omitempty"`
-	Outcome     string    `json:"outcome,omitempty"`
+	// Dropped counts the triggers from ScheduledAt to DroppedThrough that started no run.
+	Dropped        uint64    `json:"dropped,omitempty"`
+	DroppedThrough time.Time `json:"dropped_through,omitzero"`
+	Deployment     string    `json:"deployment,omitempty"`
+	Model          string    `json:"model,omitempty"`
+	Version        uint64    `json:"version,omitempty"`
+	Outcome        string    `json:"outcome,omitempty"`
 }
 
 // render returns the request body for a notification.
@@ -64,6 +67,9 @@ func render(n *weirv1.Notification, format, consoleURL string) []byte {
 	}
 	if n.Event != Approval { // That text is the user's own.
 		data.Cause = Excerpt(wording.Display(n.Cause))
+	}
+	if data.Dropped = n.Dropped; n.Dropped > 0 {
+		data.DroppedThrough = n.DroppedThrough.AsTime()
 	}
 	if n.ScheduledAt != nil {
 		data.ScheduledAt = n.ScheduledAt.AsTime()

@@ -105,6 +105,9 @@ func (s *Span) Count(t uint64) int {
 // FileOf returns the stored copy of a segment.
 func FileOf(segment *weirv1.Segment) (dataloader.File, error) {
 	name, _, _ := strings.Cut(segment.Name, "?") // A URL may have parameters.
+	if segment.Format != "" {
+		name += "." + segment.Format
+	}
 	file := dataloader.File{
 		Path: source.PathOf(cas.File{Digest: segment.Digest, Name: path.Base(name)}), SHA256: segment.Digest, Bytes: int64(segment.Bytes),
 		Records: int(segment.KnownRecords + segment.Records), Skip: int(segment.KnownRecords),

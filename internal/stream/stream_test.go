@@ -13,6 +13,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // named returns segments of 10 bytes that were added at time 100. The digest of each is its name.
@@ -36,7 +37,7 @@ func update(t *testing.T, x *Index, segments []*weirv1.Segment, removed ...uint6
 }
 
 func TestSourceHasFilesAtEveryDepth(t *testing.T) {
-	root, want := t.TempDir(), []string{"backfill.csv", "day=1/a.csv", "day=2/c.csv", "late/d.json"}
+	root, want := t.TempDir(), []string{"backfill.csv", "part-00000", "day=1/a.csv", "day=2/c.csv", "late/d.json"}
 	for _, name := range append([]string{".e.csv", "_temporary/f.csv", "_SUCCESS"}, want...) {
 		path := filepath.Join(root, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -68,22 +69,23 @@ func TestCheck(t *testing.T) {
 		{name: "still broken", stamp: Stamp{10, 50}, broken: true},
 		{name: "completed", stamp: Stamp{20, 200}, broken: true, again: true},
 	} {
-		x, segments := NewIndex(), named("a")
+		x, segments := NewIndex(edition.Newest), named("a")
 		if c.broken {
-			segments[0].Digest, segments[0].Records = "", 0
+			segments[0].Digest, segments[0].Records, segments[0].Problem = "", 0, "broken"
 		}
 		x.Propose("a", Stamp{10, 50})
 		update(t, x, segments)
 		hash := func() (string, error) { return c.digest, nil }
 		var report *weirv1.Segment
 		for range 2 { // An append may be lost.
-			again, got, err := x.Check("a", c.stamp, hash)
+			got, err := x.Check("a", c.stamp, hash)
+			again := x.NumWaiting() == 1
 			if report = got; err != nil || again != c.again || (got != nil) != c.report {
 				t.Errorf("%s: read again %t, report %v, %v", c.name, again, got, err)
 			}
 		}
 		if report != nil {
-			if _, got, _ := update(t, x, append(segments, report)).Check("a", c.stamp, hash); got != nil {
+			if got, _ := update(t, x, append(segments, report)).Check("a", c.stamp, hash); got != nil {
 				t.Errorf("%s: reported twice", c.name)
 			}
 		}
@@ -95,9 +97,9 @@ func TestEveryFileIsCheckedInTurn(t *testing.T) {
 	for i := range newestChecked + 3*olderChecked {
 		paths = append(paths, fmt.Sprint(i))
 	}
-	x, checked := update(t, NewIndex(), named(paths...)), make(map[string]bool)
+	x, checked := update(t, NewIndex(edition.Newest), named(paths...)), make(map[string]bool)
 	for range 3 {
-		added, due := x.Select(append(paths, "new"), false)
+		added, due := x.Observe(append(paths, "new"), true), x.Due(false)
 		if !slices.Equal(added, []string{"new"}) || len(due) != newestChecked+olderChecked {
 			t.Fatalf("added %q, due %q", added, due)
 		}
@@ -105,14 +107,51 @@ func TestEveryFileIsCheckedInTurn(t *testing.T) {
 			checked[path] = true
 		}
 	}
-	if _, due := x.Select(paths, true); len(checked) != len(paths) || len(due) != len(paths) {
+	if due := x.Due(true); len(checked) != len(paths) || len(due) != len(paths) {
 		t.Errorf("checked %d of %d files in turn, and %d at the end", len(checked), len(paths), len(due))
 	}
 }
 
 func TestRemovedContentIsNew(t *testing.T) {
-	if x := update(t, NewIndex(), named("a", "b"), 2); !x.Trains("a") || x.Trains("b") {
+	if x := update(t, NewIndex(edition.Newest), named("a", "b"), 2); !x.Trains("a") || x.Trains("b") {
 		t.Errorf("trains on a: %t, on the removed b: %t", x.Trains("a"), x.Trains("b"))
+	}
+}
+
+func TestRemovedFileIsReadAgainOnlyIfItChanges(t *testing.T) {
+	for _, c := range []struct {
+		edition       edition.Edition
+		digest        string
+		again, report bool
+	}{{edition.Newest, "a", false, false}, {edition.Newest, "other", true, false}, {edition.Third, "other", false, true}} {
+		x := update(t, NewIndex(c.edition), named("a"), 1)
+		if report, err := x.Check("a", Stamp{10, 200}, func() (string, error) { return c.digest, nil }); err != nil || (report != nil) != c.report || (x.NumWaiting() == 1) != c.again {
+			t.Errorf("%+v: report %v, %d waiting, %v", c, report, x.NumWaiting(), err)
+		}
+	}
+}
+
+// The steps of this stream have 10 records, and the loss of each is its version.
+func TestLossesOfSegments(t *testing.T) {
+	segments := named("a", "tiny", "tiny too", "empty", "large", "last")
+	for i, records := range []uint64{20, 3, 4, 0, 200, 5} {
+		segments[i].Records = records
+	}
+	var log Log
+	if err := log.Update(t.Context(), cas.New(nil), &weirv1.Stream{Segments: segments, Count: 6, WindowRecords: 10, WindowSteps: 1, Ended: true}); err != nil {
+		t.Fatal(err)
+	}
+	var meter Meter
+	var got []string
+	for version := uint64(1); version <= 24; version++ {
+		if loss, scored := meter.Observe(&log, version, 10, 10*float64(version)); loss != nil {
+			got = append(got, fmt.Sprintf("%d-%d after %d: %g", loss.FirstSegment, loss.LastSegment, loss.Version, loss.Loss))
+		} else if version == 5 && scored != 2 {
+			t.Errorf("while the large segment is measured, version %d counts as scored", scored)
+		}
+	}
+	if want := []string{"1-1 after 0: 1.5", "2-3 after 2: 3", "5-5 after 2: 7.5", "6-6 after 22: 23"}; !slices.Equal(got, want) {
+		t.Errorf("losses %q, want %q", got, want)
 	}
 }
 

@@ -142,7 +142,10 @@ class Cluster:
             **inputs: The workflow inputs.
         """
         request = submission.prepare(self, submission.read(workflow), inputs)
-        return Schedule(self, self.call("POST", "/schedules", {"run": request})["schedule"]["name"])
+        response = self.call("POST", "/schedules", {"run": request})
+        for warning in response.get("warnings", ()):
+            warnings.warn(warning, stacklevel=2)
+        return Schedule(self, response["schedule"]["name"])
 
     def schedule(self, name: str) -> Schedule:
         """Return an existing schedule.

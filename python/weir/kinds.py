@@ -8,6 +8,7 @@ import enum
 import json
 import types
 import typing
+import warnings
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, Union
 
@@ -48,7 +49,7 @@ class Kind:
     optional: bool = False
     # For a list of files, such as a loop's output, the kind of each element.
     items: str = ""
-    # The annotation that values are decoded as, if it has dates, enums or dataclasses. The name is that of their JSON.
+    # The annotation that values are decoded as, if JSON lacks or alters its types. The name is that of their JSON.
     annotation: Any = None
     # For a list of strings, numbers or booleans, the kind of each element.
     scalars: str = dataclasses.field(default="", compare=False)
@@ -74,7 +75,13 @@ class Kind:
         if self.optional and text == "null":
             return None
         value = self._parse(text)
-        return value if self.annotation is None else values.decode(self.annotation, value)
+        try:
+            return value if self.annotation is None else values.decode(self.annotation, value)
+        except ValueError as error:
+            if values.needs_decoding(self.annotation):
+                raise
+            warnings.warn(f"a value does not match its annotation {self}, and is passed as JSON decodes it: {error}", stacklevel=2)
+            return value
 
     def _parse(self, text: str) -> Any:
         if self.name == "table":
@@ -111,7 +118,8 @@ class Kind:
             return arrays.is_array(value)
         if self.name in ("file", "folder"):
             return isinstance(value, (str, Path))
-        if isinstance(self.annotation, type):  # A datetime is an instance of date, but is not read back as one.
+        if isinstance(self.annotation, type) and values.needs_decoding(self.annotation):
+            # A datetime is an instance of date, but is not read back as one.
             return isinstance(value, self.annotation) and not (self.annotation is dt.date and isinstance(value, dt.datetime))
         value = to_builtin(value)
         expected: Any = {"number": (int, float), "integer": int, "boolean": bool, "string": str, "list": (list, tuple, dict)}.get(
@@ -120,7 +128,7 @@ class Kind:
         return isinstance(value, expected) and (not isinstance(value, bool) or self.name not in ("number", "integer"))
 
     def __str__(self) -> str:
-        if isinstance(self.annotation, type):
+        if isinstance(self.annotation, type) and not typing.get_args(self.annotation):
             return self.annotation.__name__
         if self.annotation is not None:
             return str(self.annotation)
@@ -139,11 +147,12 @@ def to_builtin(value: Any) -> Any:
 def kind_of(annotation: Any) -> Kind | None:
     """Return the kind for an annotation, or None if such values cannot be passed between steps."""
     kind = _stored_kind(annotation)
-    if kind is None or not values.needs_decoding(annotation):
+    is_required = values.needs_decoding(annotation)
+    if kind is None or not (is_required or values.is_altered(annotation)):
         return kind
     annotation = values.without_none(annotation)
     if typing.get_origin(annotation) in (Union, types.UnionType):  # JSON does not record which of the types a value has.
-        return None
+        return None if is_required else kind
     return dataclasses.replace(kind, annotation=annotation)
 
 

@@ -29,6 +29,7 @@ class Interval:
         state: The state of the run, or else `"queued"` or `"no run"`.
         steps: The state of each step, by name.
         failure: Why the run failed.
+        dropped: Why the schedule started no run for this time, such as `"overlap"` or `"paused"`; otherwise empty.
     """
 
     logical_time: LogicalTime
@@ -36,6 +37,7 @@ class Interval:
     state: str
     steps: dict[str, str]
     failure: str
+    dropped: str = ""
 
 
 @dataclass(frozen=True)
@@ -151,7 +153,8 @@ class Schedule:
             for row in page.get("intervals", ()):
                 state = row["state"] if row.get("runs") else "queued" if row.get("queued") else "no run"
                 steps = {name: row["steps"][name] for name in page.get("steps", ()) if name in row.get("steps", {})}
-                yield Interval(logical.parse(row["logical_time"]), row.get("run_number") or None, state, steps, row.get("failure", ""))
+                time, dropped = logical.parse(row["logical_time"]), row.get("dropped", "").replace("unspecified", "")
+                yield Interval(time, row.get("run_number") or None, state, steps, row.get("failure", ""), dropped)
             if not page.get("next_to"):
                 return
             query["to"] = page["next_to"]

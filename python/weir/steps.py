@@ -453,6 +453,7 @@ def split(
     read: SplitRead | None = None,
     follow: bool | None = None,
     window: int | None = None,
+    format: Literal["csv", "tsv", "jsonl", "libsvm", "tfrecord", "parquet"] | None = None,
     label: str | Sequence[str] | None = None,
     positives: bool | None = None,
     predict: Literal["class", "number"] | Mapping[str, Literal["class", "number"]] | None = None,
@@ -488,6 +489,7 @@ def split(
     read: Parsing options for CSV and .xlsx files. Options that are not set are inferred from the start of each file, and the step reports what it inferred.
     follow: Streaming training: the train step keeps reading the files that are added to 'data', which is a directory, a bucket prefix, dataset:NAME or deployment:NAME. The first file fixes the columns, classes and scaling. No records are held out. See docs/guides/streaming.md.
     window: With 'follow': number of consecutive records to shuffle together, rounded up to whole training steps. Training waits until a window is full. Default: no shuffling.
+    format: With 'follow': format of the files whose names have no known extension, such as part-00000. Default: they are reported and not read.
     label: Target column to predict, or a list of them for a multi-task model (see docs/guides/multi-task.md). All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories. Required unless the data trains a model with a 'catalog'.
     positives: The data has no label, because every record is a positive example, such as a click. Default: true if 'label' is omitted and a train step with a 'catalog' reads the training set.
     predict: Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. With several labels, use a mapping such as {seconds: number}; each class must then be 0 or 1. Default: class.

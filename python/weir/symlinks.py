@@ -43,7 +43,7 @@ def follow(directory: Path, names: Iterable[str], budget: int) -> Target:
         except OSError as error:
             warnings.warn(
                 f"{link}: this symlink was uploaded without its target, because {error}; "
-                "the target must exist on the nodes, and the step cache does not detect changes to it. "
+                "the target must exist on the nodes, and steps with this code are not cached. "
                 "To pass data, declare an input of type 'file'",
                 stacklevel=2,
             )

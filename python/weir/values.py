@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import datetime as dt
 import enum
+import json
 import re
 import types
 import typing
@@ -46,6 +47,8 @@ def decode(annotation: Any, value: Any) -> Any:
         return decode(arguments[0], value)
     if origin is not None:
         return _decode_collection(origin, arguments, value)
+    if annotation is tuple and isinstance(value, list):
+        return tuple(value)
     if annotation in _TIME_FORMS:
         return _decode_time(annotation, value)
     if annotation is dt.timedelta:
@@ -64,6 +67,15 @@ def needs_decoding(annotation: Any) -> bool:
     return isinstance(annotation, type) and (
         annotation in _TIME_FORMS or annotation is dt.timedelta or is_enum(annotation) or dataclasses.is_dataclass(annotation)
     )
+
+
+def is_altered(annotation: Any) -> bool:
+    """Report whether JSON alters values of an annotation: tuples, keys that are not strings, or floats in a collection."""
+    origin, arguments = typing.get_origin(annotation) or annotation, typing.get_args(annotation)
+    is_collection = isinstance(origin, type) and origin is not types.UnionType
+    if origin is tuple or is_collection and issubclass(origin, Mapping) and arguments and _bare(arguments[0]) not in (str, Any):
+        return True
+    return any(is_collection and _bare(argument) is float or is_altered(argument) for argument in arguments)
 
 
 def is_assignable(expected: Any, got: Any) -> bool:
@@ -120,7 +132,7 @@ def _decode_collection(origin: Any, arguments: tuple[Any, ...], value: Any) -> A
         return value
     if issubclass(origin, Mapping):
         items = _expect(dict, "a dictionary", value).items()
-        return {decode(arguments[0], name): decode(arguments[1], item) for name, item in items}
+        return {_decode_key(arguments[0], name): decode(arguments[1], item) for name, item in items}
     items = _expect(list, "a list", value)
     if origin is not tuple:
         return [decode(arguments[0], item) for item in items]
@@ -128,6 +140,19 @@ def _decode_collection(origin: Any, arguments: tuple[Any, ...], value: Any) -> A
     if len(positions) != len(items):
         raise ValueError(f"expected {len(positions)} items, got {value!r}")
     return tuple(map(decode, positions, items))
+
+
+def _decode_key(annotation: Any, name: Any) -> Any:
+    """Return a key of a JSON object, which is a string, as an instance of an annotation."""
+    bare = _bare(annotation)
+    choices = typing.get_args(bare) if typing.get_origin(bare) in (Union, types.UnionType, typing.Literal) else (bare,)
+    expected = {choice if isinstance(choice, type) else type(choice) for choice in choices}
+    if not isinstance(name, str) or not expected <= {int, float, bool, dt.timedelta, type(None)}:
+        return decode(annotation, name)
+    try:
+        return decode(annotation, json.loads(name))
+    except ValueError:
+        raise ValueError(f"expected a key of type {getattr(bare, '__name__', bare)}, got {name!r}") from None
 
 
 def _decode_time(time_type: Any, value: Any) -> Any:

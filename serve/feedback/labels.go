@@ -7,7 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -37,23 +39,57 @@ func LabelDir(id uint64) string { return fmt.Sprintf("labels/%016x/", id) }
 // LabelSegmentDir is the subdirectory of LabelDir for segments that have been uploaded.
 const LabelSegmentDir = "journal/"
 
-// UploadLabels is Upload for the label journals below dir.
-func UploadLabels(ctx context.Context, dir string, store blob.Store) error {
-	return uploadAll(filepath.Join(dir, labelDirName), func(name string, journal []byte) error {
+// LabelUploader moves the label journals of a node's gateways to the blob store, and tracks how far it has come (J16).
+// Only StoredUntil may be called concurrently with Upload.
+type LabelUploader struct {
+	// Dir is the directory of the Journal.
+	Dir   string
+	Store blob.Store
+	Node  string
+
+	// lastListing is when the last Upload began. since has, for each journal that was still open, a time before its first
+	// event. Times are in Unix microseconds.
+	lastListing uint64
+	since       map[string]uint64
+	storedUntil atomic.Uint64
+}
+
+// Upload is like the function Upload.
+func (u *LabelUploader) Upload(ctx context.Context) error {
+	start := uint64(time.Now().UnixMicro())
+	from, _ := proto.Marshal(&weirv1.LabelEvents{Node: strings.ToValidUTF8(u.Node, "?")}) // Marshaling valid UTF-8 cannot fail.
+	open, err := uploadAll(filepath.Join(u.Dir, labelDirName), func(name string, journal []byte) error {
 		for id, events := range splitFrames(journal) {
-			compressed, err := compress(events)
+			compressed, err := compress(append(events, from...))
 			if err != nil {
 				return err
 			}
-			if err := store.Put(ctx, LabelDir(id)+LabelSegmentDir+name, compressed); err != nil {
+			if err := u.Store.Put(ctx, LabelDir(id)+LabelSegmentDir+name, compressed); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+	until, since := start, make(map[string]uint64)
+	for _, name := range open {
+		first, wasOpen := u.since[name]
+		if !wasOpen {
+			first = u.lastListing
+		}
+		since[name], until = first, min(until, first)
+	}
+	u.lastListing, u.since = start, since
+	u.storedUntil.Store(until)
+	return nil
 }
 
-// DecodeLabelSegment decodes a segment that UploadLabels has stored.
+// StoredUntil returns the time, in Unix microseconds, before which all events are in the blob store, or 0 if unknown.
+func (u *LabelUploader) StoredUntil() uint64 { return u.storedUntil.Load() }
+
+// DecodeLabelSegment decodes a segment that a LabelUploader has stored.
 func DecodeLabelSegment(content []byte) (*weirv1.LabelEvents, error) {
 	events := new(weirv1.LabelEvents)
 	return events, decompress(content, events)
@@ -72,6 +108,7 @@ type labelJournal struct {
 	written int               // bytes in the open file
 	isFull  bool              // the backlog exceeds maxLabelBacklog
 	lost    map[uint64]uint64 // requests that could not be written, by log id
+	logs    map[uint64]bool   // the log ids that have had events
 }
 
 // append writes events to the open file. The caller holds mu.
@@ -93,7 +130,7 @@ func (l *labelJournal) append(id uint64, events *weirv1.LabelEvents) error {
 	if err := l.files.open(); err != nil {
 		return err
 	}
-	l.written += len(encoded)
+	l.written, l.logs[id] = l.written+len(encoded), true
 	if _, err = l.files.file.Write(appendFrame(nil, id, encoded)); err != nil {
 		l.written = maxLabelFileBytes // Nothing may follow a partial frame.
 	}
@@ -150,9 +187,21 @@ func (l *labelJournal) run(ctx context.Context) {
 		select {
 		case <-ticks:
 		case <-ctx.Done():
+			l.recordStop()
 		}
 		if err := l.rotate(); err != nil {
 			l.logger.Error("cannot write the label journal", "error", err)
+		}
+	}
+}
+
+// recordStop records that this gateway accepts no further feedback, so that its node can leave without loss.
+func (l *labelJournal) recordStop() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id := range l.logs {
+		if l.append(id, &weirv1.LabelEvents{Stopped: uint64(time.Now().UnixMicro())}) != nil {
+			return // The gateway then counts as lost.
 		}
 	}
 }

@@ -15,13 +15,14 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/serve/traffic"
 )
 
 // Upload moves the completed journals in dir, including those of gateways that crashed, to the blob store and tags them
 // with the node's name. The agent calls it every UploadInterval, and the next call resumes after an error. It is
 // idempotent: a journal that is uploaded again after a crash gets the same keys.
 func Upload(ctx context.Context, dir string, store blob.Store, node string) error {
-	return uploadAll(dir, func(name string, journal []byte) error {
+	_, err := uploadAll(dir, func(name string, journal []byte) error {
 		for rollout, events := range splitByRollout(journal, node) {
 			compressed, err := compress(events)
 			if err != nil {
@@ -33,30 +34,32 @@ func Upload(ctx context.Context, dir string, store blob.Store, node string) erro
 		}
 		return nil
 	})
+	return err
 }
 
-// uploadAll passes each completed journal in dir to put, and then deletes it.
-func uploadAll(dir string, put func(name string, journal []byte) error) error {
+// uploadAll passes each completed journal in dir to put, and then deletes it. It returns the names of the others.
+func uploadAll(dir string, put func(name string, journal []byte) error) (open []string, err error) {
 	entries, err := os.ReadDir(dir) // sorted by name, so each gateway's journals are in order
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("feedback: %w", err)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("feedback: %w", err)
 	}
 	for _, entry := range entries {
 		name, isJournal := strings.CutSuffix(entry.Name(), journalSuffix)
 		if !isJournal {
 			continue
 		}
-		if err := uploadFile(filepath.Join(dir, entry.Name()), name, put); err != nil {
-			return fmt.Errorf("feedback: upload %s: %w", entry.Name(), err)
+		if err := uploadFile(filepath.Join(dir, entry.Name()), name, put); errors.Is(err, errOpen) {
+			open = append(open, name)
+		} else if err != nil {
+			return nil, fmt.Errorf("feedback: upload %s: %w", entry.Name(), err)
 		}
 	}
-	return nil
+	return open, nil
 }
 
-// uploadFile uploads and deletes one journal, unless a gateway is still writing to it.
+var errOpen = errors.New("a gateway is still writing to the journal")
+
+// uploadFile uploads and deletes one journal.
 func uploadFile(path, name string, put func(name string, journal []byte) error) error {
 	file, err := os.Open(path)
 	if err != nil {
@@ -64,7 +67,7 @@ func uploadFile(path, name string, put func(name string, journal []byte) error) 
 	}
 	defer file.Close()
 	if err := tryLock(file); errors.Is(err, unix.EWOULDBLOCK) {
-		return nil
+		return errOpen
 	} else if err != nil {
 		return err
 	}
@@ -107,6 +110,9 @@ const (
 	prefix     = "trials/"
 	segmentDir = "news/"
 )
+
+// Dir returns the blob store directory of a rollout, or of a DeploymentID.
+func Dir(id string) string { return rolloutPrefix(traffic.TrialHash(id)) }
 
 func rolloutPrefix(rollout uint64) string { return fmt.Sprintf("%s%016x/", prefix, rollout) }
 

@@ -65,7 +65,8 @@ func (q *Query) appendExplanation(outputs []output, e *Explanation) ([]output, e
 // nameList is a response parameter with a list of names. It is JSON in a string, because parameters are scalars.
 type nameList struct{ name, json string }
 
-// nameLists returns the parameters that name the values of outputs, where the version's metadata does not.
+// nameLists returns the parameters that name the values of outputs, where the version's metadata does not, and
+// the unused parameters of the request.
 func (q *Query) nameLists(result *Result) (lists []nameList) {
 	add := func(name string, names []string) {
 		content, _ := json.Marshal(names) // Strings always marshal.
@@ -73,6 +74,9 @@ func (q *Query) nameLists(result *Result) (lists []nameList) {
 	}
 	if q.model.classOrder != nil || q.model.signature.Decision != nil { // The label need not be the most probable class.
 		add("classes", q.model.public.Classes)
+	}
+	if len(q.options.unused) > 0 {
+		add(parameterUnused, q.options.unused)
 	}
 	if e := result.Explanation; q.options.explain {
 		if add("explained_columns", e.Columns); len(e.Classes) > 0 {

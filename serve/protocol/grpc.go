@@ -1,6 +1,8 @@
 package protocol
 
 import (
+	"maps"
+	"slices"
 	"strconv"
 
 	"google.golang.org/protobuf/proto"
@@ -27,6 +29,9 @@ func (q *Query) decodeGRPC(body []byte) error {
 	}
 	if err := q.options.top.readGRPC(r.GetParameters()); err != nil {
 		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.GetParameters())) {
+		q.options.noteParameter(name)
 	}
 	for _, output := range r.GetOutputs() {
 		w := outputRequest{name: output.GetName(), classes: int(output.GetParameters()["classification"].GetInt64Param())}

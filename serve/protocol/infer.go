@@ -79,6 +79,7 @@ func (q *Query) decodeV2(body []byte, jsonBytes int) error {
 			err = r.list(q.readOutputRequest)
 		default:
 			isV1, isRecord = isV1 || field == "instances", true
+			q.options.noteUnused(field)
 			err = r.skip()
 		}
 		return err
@@ -220,6 +221,7 @@ func (q *Query) openInput(h *tensorHead) (t *inputTensor, elements int, err erro
 	}
 	g := q.model.find(h.name, lastDimension(h.shape))
 	if g == nil {
+		q.noteUnknownInput(h.name, slices.ContainsFunc(h.shape, func(n int64) bool { return n > 1 }))
 		q.unknownInputs = append(q.unknownInputs, *h)
 		q.unknownInputs[len(q.unknownInputs)-1].shape = slices.Clone(h.shape)
 		return nil, 0, nil

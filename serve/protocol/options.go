@@ -17,6 +17,10 @@ type responseOptions struct {
 	explain bool
 	top     Top
 	origins Origins
+	// unused lists the members and parameters that have no effect. misnamedItems and unusedList are unknown inputs that may
+	// hold the candidates of a search.
+	unused                    []string
+	misnamedItems, unusedList string
 	// outputs lists the requested outputs in order. Empty means all.
 	outputs []outputRequest
 }
@@ -54,6 +58,7 @@ func (q *Query) readParameter(name string) (err error) {
 		q.options.explain, err = q.reader.boolField("parameter explain")
 		return err
 	}
+	q.options.noteParameter(name)
 	return q.options.top.read(&q.reader, name)
 }
 

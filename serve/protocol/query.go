@@ -225,7 +225,7 @@ func errCount(name string, got, want int) error {
 
 // finish checks that the inputs are complete and consistent, and assembles Records or Tensors.
 func (q *Query) finish(maxBytes int) (err error) {
-	if err := q.prepareTop(); err != nil {
+	if err := cmp.Or(q.checkUnused(), q.prepareTop()); err != nil {
 		return err
 	}
 	if err := q.checkComplete(); err != nil {
@@ -238,7 +238,7 @@ func (q *Query) finish(maxBytes int) (err error) {
 	if m.public != m.signature {
 		q.replaceSplit()
 	}
-	if err := cmp.Or(q.checkExclude(), q.broadcast(maxBytes)); err != nil {
+	if err := cmp.Or(q.checkSearch(), q.checkExclude(), q.broadcast(maxBytes)); err != nil {
 		return err
 	}
 	if m.isImported {

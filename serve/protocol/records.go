@@ -150,6 +150,9 @@ func (rr *recordReader) readField(name []byte) (err error) {
 		}
 		g := rr.model.find(string(name), width)
 		switch {
+		case g == nil && rr.count == 1:
+			rr.noteUnknownInput(string(name), r.peekSeveral())
+			fallthrough
 		case g == nil:
 			return r.skip()
 		case rr.count > 1:

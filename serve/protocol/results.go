@@ -67,6 +67,7 @@ func (q *Query) encodeRecords(r *Request, result *Result, outputs []output) ([]b
 		}
 		b[len(b)-1] = ']'
 	}
+	b = q.appendUnused(b)
 	list, fields := "results", q.model.resultFields
 	if q.options.top.Count > 0 {
 		list, fields = "items", itemFields

@@ -65,6 +65,7 @@ func (q *Query) readV1Option(name []byte) (err error) {
 	case string(name) == "parameters" && next == '{':
 		return r.fields("parameters", q.readParameter)
 	}
+	q.options.noteUnused(string(name))
 	return r.skip()
 }
 
@@ -73,6 +74,7 @@ func (q *Query) readColumn(name []byte) error {
 	r := &q.reader
 	g := q.model.find(string(name), r.peekWidth())
 	if g == nil {
+		q.noteUnknownInput(string(name), r.peekSeveral())
 		return r.skip()
 	}
 	if r.peek() != '[' {
@@ -83,6 +85,16 @@ func (q *Query) readColumn(name []byte) error {
 		return err
 	}
 	return r.list(func() error { return q.readRecord(t) })
+}
+
+// peekSeveral reports whether a list of more than one value is next. It consumes nothing.
+func (r *reader) peekSeveral() bool {
+	start, depth, n := r.pos, r.depth, 0
+	defer func() { r.pos, r.depth = start, depth }()
+	if r.peek() == '[' {
+		_ = r.list(func() error { n++; return r.skip() }) // The caller reads the value again.
+	}
+	return n > 1
 }
 
 // peekWidth returns 2 if a list of lists is next, and otherwise 1. It consumes nothing.
@@ -175,6 +187,8 @@ func (q *Query) readMember(byName map[string]*inputTensor, name []byte) (err err
 			if t, err = q.addInput(g); err != nil {
 				return err
 			}
+		} else {
+			q.noteUnknownInput(string(name), r.peekSeveral())
 		}
 		byName[string(name)] = t
 	}

@@ -28,7 +28,7 @@ func (q *Query) encodeV1(outputs []output) []byte {
 		if len(outputs) > 1 {
 			b = append(b, '}')
 		}
-		return append(b, '}')
+		return append(q.appendUnused(b), '}')
 	}
 	next := make([]int, len(outputs))
 	for record := range int(outputs[0].shape[0]) {
@@ -51,7 +51,7 @@ func (q *Query) encodeV1(outputs []output) []byte {
 			b = append(b, '}')
 		}
 	}
-	return append(b, ']', '}')
+	return append(q.appendUnused(append(b, ']')), '}')
 }
 
 // appendNested appends values as nested lists of the given shape. It starts at index *next and advances it.
@@ -95,7 +95,7 @@ func (q *Query) encodeResults(result *Result) []byte {
 			b = append(b, ']')
 		}
 	}
-	return append(b, ']', '}')
+	return append(q.appendUnused(append(b, ']')), '}')
 }
 
 // statusV1 returns the status of an available version, with the fields of both KServe and TensorFlow Serving.

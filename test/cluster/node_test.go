@@ -51,6 +51,7 @@ func (c *cluster) startNode(name string, configure ...func(*agent.Config)) *laun
 	})
 	l.stop = func() { cancel(); running.Wait() }
 	c.t.Cleanup(l.stop)
+	c.nodes = append(c.nodes, l)
 	return l
 }
 
@@ -222,6 +223,8 @@ func (l *launcher) runTask(ctx context.Context, p *process, launch agent.Launch)
 		return runFakeCommand(ctx, launch)
 	}
 	hello := &weirv1.TaskHello{TaskId: spec.TaskId, Pid: uint32(p.pid), CpuClass: kernel.ISA(), Numerics: kernel.Numerics, Copies: spec.Role != weirv1.Role_ROLE_SERVE}
+	hello.Frames = spec.Role == weirv1.Role_ROLE_SERVE && l.cluster.hasPools
+	hello.Layouts = hello.Frames
 	var listener net.Listener
 	if spec.Role != weirv1.Role_ROLE_WORKER {
 		var err error

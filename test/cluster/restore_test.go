@@ -65,8 +65,12 @@ type restoreCluster struct {
 	admin *control.Client
 }
 
-func newRestoreCluster(t *testing.T, size int) *restoreCluster {
+// newRestoreCluster starts a cluster, whose blob store the functions in wrap can replace.
+func newRestoreCluster(t *testing.T, size int, wrap ...func(blob.Store) blob.Store) *restoreCluster {
 	d := &restoreCluster{cluster: newCluster(t, 0)}
+	for _, f := range wrap {
+		d.blobs = f(d.blobs)
+	}
 	d.store = &breakableStore{Store: d.blobs}
 	d.blobs = d.store
 	for i := range size {

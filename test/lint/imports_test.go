@@ -37,8 +37,8 @@ var areas = []area{
 		serve/traffic`, "platform model"},
 	{"workflow", "workflow/...", "model data training slurm inference"},
 	{"runtime", "internal/model/... internal/checkpoint/... internal/stream internal/warmstart", "platform model data checkpoint training inference workflow"},
-	{"state", `coordinator/state coordinator/schedule/... coordinator/runs/... internal/explain/...
-		internal/slurm/format`, "platform model training slurm inference workflow"},
+	{"state", `coordinator/state coordinator/schedule/... coordinator/runs/... coordinator/internal/intervals
+		internal/explain/... internal/slurm/format`, "platform model training slurm inference workflow"},
 
 	// Libraries for users' programs.
 	{"client", "client", "platform model data workflow"},
@@ -59,7 +59,7 @@ var areas = []area{
 
 	{"cli", `cmd/... internal/bench internal/bootstrap internal/cli/... internal/devcluster
 		internal/drill/... internal/trial`, "platform model data checkpoint training slurm inference workflow runtime state client paramserver worker serve agent http control coordinator"},
-	{"tools", "test/... training/sim web/notices web/openapi examples/experts", "platform training state sdk agent http"},
+	{"tools", "test/... training/sim web/notices web/openapi examples/experts", "platform training workflow state sdk agent http"},
 }
 
 // areaOf returns the index of the area that contains a package, or -1.

@@ -14,7 +14,7 @@ import (
 var pure = []string{
 	"coordinator/state", "coordinator/schedule", "coordinator/schedule/trace",
 	"coordinator/runs/filter", "coordinator/runs/summary", "coordinator/runs/tensorboard",
-	"coordinator/internal/driftsummary", "internal/evaluation",
+	"coordinator/internal/driftsummary", "coordinator/internal/intervals", "internal/evaluation",
 	"training", "training/codec", "training/ledger", "training/optim", "training/server", "training/shard",
 	"training/treelog", "training/worker", "internal/relay",
 	"workflow", "workflow/proposal", "model",

@@ -9,7 +9,9 @@ import (
 	"cmp"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -28,6 +30,8 @@ type Task struct {
 	Dir, Tmp, Home string
 	// RunTmp stores the private /tmp of the task's run. It counts as part of Home, and may be empty.
 	RunTmp string
+	// PID is the task's main process. The files that it has deleted but keeps open count as part of Dir.
+	PID int
 	// LimitBytes bounds their sum; 0 means no limit.
 	LimitBytes uint64
 	// Kill ends the task. It may be called after the task has exited.
@@ -94,7 +98,7 @@ func (t *Tracker) enforce(task *trackedTask, stop <-chan struct{}) {
 			home, runTmp = "", ""
 		}
 		t.mu.Unlock()
-		if used := usage(task.Dir) + usage(task.Tmp) + usage(home) + usage(runTmp); used > task.LimitBytes {
+		if used := task.ownUsage() + usage(home) + usage(runTmp); used > task.LimitBytes {
 			t.kill(task, fmt.Sprintf("exceeded its disk limit: it used %s of %s; raise resources.disk", formatMiB(used), formatMiB(task.LimitBytes)))
 			return
 		}
@@ -131,7 +135,7 @@ func (t *Tracker) Evict(diskUsedBytes uint64) (evicted bool) {
 			homes[task.Home] = usage(task.Home) + usage(task.RunTmp)
 			total += homes[task.Home]
 		}
-		taskBytes := usage(task.Dir) + usage(task.Tmp)
+		taskBytes := task.ownUsage()
 		total += taskBytes
 		if used := taskBytes + homes[task.Home]; used > largest {
 			victim, largest = task, used
@@ -142,6 +146,28 @@ func (t *Tracker) Evict(diskUsedBytes uint64) (evicted bool) {
 	}
 	t.kill(victim, fmt.Sprintf("was evicted: its node's disk stayed full, and this task used the most scratch space (%s); write less data, or use a node with a larger disk", formatMiB(largest)))
 	return true
+}
+
+func (t Task) ownUsage() uint64 { return usage(t.Dir) + usage(t.Tmp) + unlinkedUsage(t.PID) }
+
+// unlinkedUsage returns the bytes of the files without a name that a process has open on disk, such as SQLite's sort
+// files. It returns 0 where /proc does not exist.
+func unlinkedUsage(pid int) (bytes uint64) {
+	dir := fmt.Sprintf("/proc/%d/fd", pid)
+	entries, _ := os.ReadDir(dir) // The process may have exited.
+	seenInodes := make(map[uint64]bool)
+	for _, entry := range entries {
+		descriptor := filepath.Join(dir, entry.Name())
+		target, _ := os.Readlink(descriptor) // A descriptor that has been closed fails below too.
+		info, err := os.Stat(descriptor)
+		if err != nil || !info.Mode().IsRegular() || strings.HasPrefix(target, "/memfd:") || strings.HasPrefix(target, "/dev/shm/") {
+			continue
+		}
+		if stat := info.Sys().(*syscall.Stat_t); stat.Nlink == 0 && !seenInodes[stat.Ino] {
+			seenInodes[stat.Ino], bytes = true, bytes+uint64(stat.Blocks)*512
+		}
+	}
+	return bytes
 }
 
 // usage returns the bytes that are allocated below a directory. It follows no symbolic link, counts hard links once and

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -32,6 +33,22 @@ func TestUsageCountsOnlyAllocatedBytes(t *testing.T) {
 	}
 	if got := usage(dir); got < 1<<20 || got >= 2<<20 {
 		t.Errorf("usage is %d, want about 1 MiB", got)
+	}
+}
+
+func TestOpenFileWithoutANameCounts(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux lists the files of a process")
+	}
+	path := filepath.Join(dirWithData(t, 2), "data")
+	file, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	task := Task{Dir: filepath.Dir(path), PID: os.Getpid()}
+	if before, err := task.ownUsage(), os.Remove(path); err != nil || task.ownUsage() != before {
+		t.Errorf("usage is %d with the name and %d without: %v", before, task.ownUsage(), err)
 	}
 }
 

@@ -2,6 +2,7 @@ package workdir
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -25,6 +26,9 @@ type rewriter struct {
 	canRead func(string) bool
 	paths   []string          // candidates for replacement, longest first
 	known   map[string]string // caches their replacements
+	// notes and unverified are for Dir.Warnings and Dir.Unverified.
+	notes      []string
+	unverified string
 }
 
 func newRewriter(spec *weirv1.TaskSpec, dir string, stage func(cas.File) (string, error), canRead func(string) bool) *rewriter {
@@ -77,7 +81,7 @@ func (r *rewriter) localize(path string) (string, error) {
 	inPlace := !slices.ContainsFunc(files, func(file *weirv1.InputFile) bool { return !r.inPlace(file) })
 	local, err := path, error(nil)
 	switch {
-	case inPlace:
+	case inPlace && r.mayReadInPlace(context.Background(), path, files): // Listing a local directory ignores the context.
 	case len(files) == 1 && files[0].GetPath() == path:
 		local, err = r.fetch(files[0])
 	default:

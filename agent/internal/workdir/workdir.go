@@ -53,6 +53,8 @@ type Dir struct {
 	staged map[cas.File]string
 	// Warnings are added to the step's notes if the command succeeds.
 	Warnings []string
+	// Unverified names an input that the command can read but its cache key does not cover, or is empty.
+	Unverified string
 }
 
 // Remove deletes the directory. All of the task's processes must have exited.
@@ -122,6 +124,7 @@ func (w *Dir) fill(
 		return nil, fmt.Errorf("invalid command settings: %w", err)
 	}
 	paths := newRewriter(spec, filepath.Join(w.Path, "inputs"), stage, canRead)
+	defer func() { w.Warnings, w.Unverified = append(w.Warnings, paths.notes...), paths.unverified }()
 	spec.Command = nil
 	if spec.Environment == nil { // Otherwise it also has the variables of the logical time, which stay.
 		spec.Environment = make(map[string]string)

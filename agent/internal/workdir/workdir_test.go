@@ -104,6 +104,34 @@ func TestCommandsSeeInputsAsSubmitted(t *testing.T) {
 	}
 }
 
+func TestCachedCommandSeesOnlyWhatItsKeyCovers(t *testing.T) {
+	for _, c := range []struct {
+		added               string
+		isCached            bool
+		files               int
+		isNoted, unverified bool
+	}{
+		{added: "_SUCCESS", isCached: true, files: 2},
+		{added: "2.csv", isCached: true, files: 1, isNoted: true},
+		{added: "2.csv", files: 2, isNoted: true},
+		{added: "rates.yaml", isCached: true, files: 2, unverified: true},
+		{added: "rates.yaml", files: 2},
+	} {
+		dir, w := t.TempDir(), new(Dir)
+		spec := commandSpec(t, map[string]any{"command": []string{"ls", dir}})
+		spec.Files, spec.InputPaths = []*weirv1.InputFile{writeInput(t, filepath.Join(dir, "1.csv"), "a")}, []string{dir}
+		spec.SoftwareCheck = &weirv1.SoftwareCheck{Cacheable: c.isCached}
+		writeInput(t, filepath.Join(dir, c.added), "b")
+		resolved, err := newManager(t).Prepare(t.Context(), spec, w)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if seen, _ := os.ReadDir(resolved.Command[1]); len(seen) != c.files || (len(w.Warnings) > 0) != c.isNoted || (w.Unverified != "") != c.unverified {
+			t.Errorf("%+v: the command sees %v; notes %q, unverified %q", c, seen, w.Warnings, w.Unverified)
+		}
+	}
+}
+
 func TestChangedInputThatWasNotUploadedIsRejected(t *testing.T) {
 	m, dir := newManager(t), t.TempDir()
 	file := writeInput(t, filepath.Join(dir, "large.csv"), "before")

@@ -24,6 +24,80 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// DropReason is why a trigger of a schedule started no run.
+type DropReason int32
+
+const (
+	DropReason_DROP_REASON_UNSPECIFIED DropReason = 0
+	// The time passed during an outage or a pause, and catch_up does not cover it.
+	DropReason_DROP_REASON_MISSED DropReason = 1
+	// A run was active, and overlap is "skip".
+	DropReason_DROP_REASON_OVERLAP DropReason = 2
+	// A later trigger arrived while this one was waiting, and overlap is "replace".
+	DropReason_DROP_REASON_REPLACED  DropReason = 3
+	DropReason_DROP_REASON_PAUSED    DropReason = 4
+	DropReason_DROP_REASON_SUSPENDED DropReason = 5
+	// Too many triggers were waiting.
+	DropReason_DROP_REASON_BACKLOG DropReason = 6
+	// The cluster was restored, and the trigger may have run before.
+	DropReason_DROP_REASON_RESTORED DropReason = 7
+	// Not even a failed run could be recorded.
+	DropReason_DROP_REASON_START_FAILURE DropReason = 8
+)
+
+// Enum value maps for DropReason.
+var (
+	DropReason_name = map[int32]string{
+		0: "DROP_REASON_UNSPECIFIED",
+		1: "DROP_REASON_MISSED",
+		2: "DROP_REASON_OVERLAP",
+		3: "DROP_REASON_REPLACED",
+		4: "DROP_REASON_PAUSED",
+		5: "DROP_REASON_SUSPENDED",
+		6: "DROP_REASON_BACKLOG",
+		7: "DROP_REASON_RESTORED",
+		8: "DROP_REASON_START_FAILURE",
+	}
+	DropReason_value = map[string]int32{
+		"DROP_REASON_UNSPECIFIED":   0,
+		"DROP_REASON_MISSED":        1,
+		"DROP_REASON_OVERLAP":       2,
+		"DROP_REASON_REPLACED":      3,
+		"DROP_REASON_PAUSED":        4,
+		"DROP_REASON_SUSPENDED":     5,
+		"DROP_REASON_BACKLOG":       6,
+		"DROP_REASON_RESTORED":      7,
+		"DROP_REASON_START_FAILURE": 8,
+	}
+)
+
+func (x DropReason) Enum() *DropReason {
+	p := new(DropReason)
+	*p = x
+	return p
+}
+
+func (x DropReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DropReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_backfill_proto_enumTypes[0].Descriptor()
+}
+
+func (DropReason) Type() protoreflect.EnumType {
+	return &file_weir_v1_backfill_proto_enumTypes[0]
+}
+
+func (x DropReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DropReason.Descriptor instead.
+func (DropReason) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{0}
+}
+
 // Backfill runs a schedule's workflow for a range of past scheduled times, oldest first. Since log format 6.
 type Backfill struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -49,9 +123,11 @@ type Backfill struct {
 	// Why no further runs start, although intervals remain.
 	Stopped string `protobuf:"bytes,13,opt,name=stopped,proto3" json:"stopped,omitempty"`
 	// The user who requested the backfill. Its runs belong to the owner of the schedule.
-	User          string                 `protobuf:"bytes,14,opt,name=user,proto3" json:"user,omitempty"`
-	StartedAt     *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
-	EndedAt       *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
+	User      string                 `protobuf:"bytes,14,opt,name=user,proto3" json:"user,omitempty"`
+	StartedAt *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
+	EndedAt   *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
+	// Output only. The schedule whose queue of triggers from this backfill is full. No run starts until it has shrunk.
+	WaitsFor      string `protobuf:"bytes,17,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -198,6 +274,101 @@ func (x *Backfill) GetEndedAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Backfill) GetWaitsFor() string {
+	if x != nil {
+		return x.WaitsFor
+	}
+	return ""
+}
+
+// Drop is a range of consecutive scheduled times, or a single other trigger, that started no run. Since log format 7.
+type Drop struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The first and the last logical time.
+	First  *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=first,proto3" json:"first,omitempty"`
+	Last   *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=last,proto3" json:"last,omitempty"`
+	Count  uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	Reason DropReason             `protobuf:"varint,4,opt,name=reason,proto3,enum=weir.v1.DropReason" json:"reason,omitempty"`
+	// Firing.number of the last one.
+	Firing uint64 `protobuf:"varint,5,opt,name=firing,proto3" json:"firing,omitempty"`
+	// Unset for scheduled times. Otherwise the logical time of the triggering run, or only the field time.
+	LogicalTime   *LogicalTime `protobuf:"bytes,6,opt,name=logical_time,json=logicalTime,proto3" json:"logical_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Drop) Reset() {
+	*x = Drop{}
+	mi := &file_weir_v1_backfill_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Drop) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Drop) ProtoMessage() {}
+
+func (x *Drop) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_backfill_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Drop.ProtoReflect.Descriptor instead.
+func (*Drop) Descriptor() ([]byte, []int) {
+	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Drop) GetFirst() *timestamppb.Timestamp {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
+func (x *Drop) GetLast() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
+func (x *Drop) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Drop) GetReason() DropReason {
+	if x != nil {
+		return x.Reason
+	}
+	return DropReason_DROP_REASON_UNSPECIFIED
+}
+
+func (x *Drop) GetFiring() uint64 {
+	if x != nil {
+		return x.Firing
+	}
+	return 0
+}
+
+func (x *Drop) GetLogicalTime() *LogicalTime {
+	if x != nil {
+		return x.LogicalTime
+	}
+	return nil
+}
+
 // BackfillChange is the log entry that starts, advances or cancels the backfill of a schedule. Since log format 6.
 type BackfillChange struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -216,7 +387,7 @@ type BackfillChange struct {
 
 func (x *BackfillChange) Reset() {
 	*x = BackfillChange{}
-	mi := &file_weir_v1_backfill_proto_msgTypes[1]
+	mi := &file_weir_v1_backfill_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -228,7 +399,7 @@ func (x *BackfillChange) String() string {
 func (*BackfillChange) ProtoMessage() {}
 
 func (x *BackfillChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backfill_proto_msgTypes[1]
+	mi := &file_weir_v1_backfill_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -241,7 +412,7 @@ func (x *BackfillChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackfillChange.ProtoReflect.Descriptor instead.
 func (*BackfillChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *BackfillChange) GetSchedule() string {
@@ -329,7 +500,7 @@ type BackfillSkip struct {
 
 func (x *BackfillSkip) Reset() {
 	*x = BackfillSkip{}
-	mi := &file_weir_v1_backfill_proto_msgTypes[2]
+	mi := &file_weir_v1_backfill_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -341,7 +512,7 @@ func (x *BackfillSkip) String() string {
 func (*BackfillSkip) ProtoMessage() {}
 
 func (x *BackfillSkip) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backfill_proto_msgTypes[2]
+	mi := &file_weir_v1_backfill_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -354,7 +525,7 @@ func (x *BackfillSkip) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackfillSkip.ProtoReflect.Descriptor instead.
 func (*BackfillSkip) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *BackfillSkip) GetId() uint64 {
@@ -408,7 +579,7 @@ type StartBackfillRequest struct {
 
 func (x *StartBackfillRequest) Reset() {
 	*x = StartBackfillRequest{}
-	mi := &file_weir_v1_backfill_proto_msgTypes[3]
+	mi := &file_weir_v1_backfill_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -420,7 +591,7 @@ func (x *StartBackfillRequest) String() string {
 func (*StartBackfillRequest) ProtoMessage() {}
 
 func (x *StartBackfillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backfill_proto_msgTypes[3]
+	mi := &file_weir_v1_backfill_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -433,7 +604,7 @@ func (x *StartBackfillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartBackfillRequest.ProtoReflect.Descriptor instead.
 func (*StartBackfillRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StartBackfillRequest) GetRequestId() string {
@@ -500,7 +671,7 @@ type StartBackfillResponse struct {
 
 func (x *StartBackfillResponse) Reset() {
 	*x = StartBackfillResponse{}
-	mi := &file_weir_v1_backfill_proto_msgTypes[4]
+	mi := &file_weir_v1_backfill_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -512,7 +683,7 @@ func (x *StartBackfillResponse) String() string {
 func (*StartBackfillResponse) ProtoMessage() {}
 
 func (x *StartBackfillResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backfill_proto_msgTypes[4]
+	mi := &file_weir_v1_backfill_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -525,7 +696,7 @@ func (x *StartBackfillResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartBackfillResponse.ProtoReflect.Descriptor instead.
 func (*StartBackfillResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StartBackfillResponse) GetBackfill() *Backfill {
@@ -568,7 +739,7 @@ type CancelBackfillRequest struct {
 
 func (x *CancelBackfillRequest) Reset() {
 	*x = CancelBackfillRequest{}
-	mi := &file_weir_v1_backfill_proto_msgTypes[5]
+	mi := &file_weir_v1_backfill_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -580,7 +751,7 @@ func (x *CancelBackfillRequest) String() string {
 func (*CancelBackfillRequest) ProtoMessage() {}
 
 func (x *CancelBackfillRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backfill_proto_msgTypes[5]
+	mi := &file_weir_v1_backfill_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -593,7 +764,7 @@ func (x *CancelBackfillRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBackfillRequest.ProtoReflect.Descriptor instead.
 func (*CancelBackfillRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *CancelBackfillRequest) GetRequestId() string {
@@ -619,7 +790,7 @@ type CancelBackfillResponse struct {
 
 func (x *CancelBackfillResponse) Reset() {
 	*x = CancelBackfillResponse{}
-	mi := &file_weir_v1_backfill_proto_msgTypes[6]
+	mi := &file_weir_v1_backfill_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +802,7 @@ func (x *CancelBackfillResponse) String() string {
 func (*CancelBackfillResponse) ProtoMessage() {}
 
 func (x *CancelBackfillResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backfill_proto_msgTypes[6]
+	mi := &file_weir_v1_backfill_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +815,7 @@ func (x *CancelBackfillResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelBackfillResponse.ProtoReflect.Descriptor instead.
 func (*CancelBackfillResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CancelBackfillResponse) GetBackfill() *Backfill {
@@ -669,7 +840,7 @@ type ListIntervalsRequest struct {
 
 func (x *ListIntervalsRequest) Reset() {
 	*x = ListIntervalsRequest{}
-	mi := &file_weir_v1_backfill_proto_msgTypes[7]
+	mi := &file_weir_v1_backfill_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -681,7 +852,7 @@ func (x *ListIntervalsRequest) String() string {
 func (*ListIntervalsRequest) ProtoMessage() {}
 
 func (x *ListIntervalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backfill_proto_msgTypes[7]
+	mi := &file_weir_v1_backfill_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -694,7 +865,7 @@ func (x *ListIntervalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIntervalsRequest.ProtoReflect.Descriptor instead.
 func (*ListIntervalsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListIntervalsRequest) GetName() string {
@@ -739,7 +910,7 @@ type ListIntervalsResponse struct {
 
 func (x *ListIntervalsResponse) Reset() {
 	*x = ListIntervalsResponse{}
-	mi := &file_weir_v1_backfill_proto_msgTypes[8]
+	mi := &file_weir_v1_backfill_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -751,7 +922,7 @@ func (x *ListIntervalsResponse) String() string {
 func (*ListIntervalsResponse) ProtoMessage() {}
 
 func (x *ListIntervalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backfill_proto_msgTypes[8]
+	mi := &file_weir_v1_backfill_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -764,7 +935,7 @@ func (x *ListIntervalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListIntervalsResponse.ProtoReflect.Descriptor instead.
 func (*ListIntervalsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListIntervalsResponse) GetIntervals() []*Interval {
@@ -792,7 +963,7 @@ func (x *ListIntervalsResponse) GetNextTo() string {
 type Interval struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	LogicalTime *LogicalTime           `protobuf:"bytes,1,opt,name=logical_time,json=logicalTime,proto3" json:"logical_time,omitempty"`
-	// Number of runs for this time. If it is 0, the following fields are unset, except for queued.
+	// Number of runs for this time. If it is 0, the following fields are unset, except for queued and dropped.
 	Runs      uint32               `protobuf:"varint,2,opt,name=runs,proto3" json:"runs,omitempty"`
 	RunNumber uint64               `protobuf:"varint,3,opt,name=run_number,json=runNumber,proto3" json:"run_number,omitempty"`
 	State     RunState             `protobuf:"varint,4,opt,name=state,proto3,enum=weir.v1.RunState" json:"state,omitempty"`
@@ -802,14 +973,16 @@ type Interval struct {
 	StartedAt *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
 	EndedAt   *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
 	// A run for this time has yet to start: it waits for the previous run, or a backfill has not reached it.
-	Queued        bool `protobuf:"varint,9,opt,name=queued,proto3" json:"queued,omitempty"`
+	Queued bool `protobuf:"varint,9,opt,name=queued,proto3" json:"queued,omitempty"`
+	// Why the schedule dropped this time, if it has no run.
+	Dropped       DropReason `protobuf:"varint,10,opt,name=dropped,proto3,enum=weir.v1.DropReason" json:"dropped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Interval) Reset() {
 	*x = Interval{}
-	mi := &file_weir_v1_backfill_proto_msgTypes[9]
+	mi := &file_weir_v1_backfill_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -821,7 +994,7 @@ func (x *Interval) String() string {
 func (*Interval) ProtoMessage() {}
 
 func (x *Interval) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_backfill_proto_msgTypes[9]
+	mi := &file_weir_v1_backfill_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -834,7 +1007,7 @@ func (x *Interval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interval.ProtoReflect.Descriptor instead.
 func (*Interval) Descriptor() ([]byte, []int) {
-	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_backfill_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Interval) GetLogicalTime() *LogicalTime {
@@ -900,11 +1073,18 @@ func (x *Interval) GetQueued() bool {
 	return false
 }
 
+func (x *Interval) GetDropped() DropReason {
+	if x != nil {
+		return x.Dropped
+	}
+	return DropReason_DROP_REASON_UNSPECIFIED
+}
+
 var File_weir_v1_backfill_proto protoreflect.FileDescriptor
 
 const file_weir_v1_backfill_proto_rawDesc = "" +
 	"\n" +
-	"\x16weir/v1/backfill.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x11weir/v1/run.proto\"\xa4\x04\n" +
+	"\x16weir/v1/backfill.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x11weir/v1/run.proto\"\xc1\x04\n" +
 	"\bBackfill\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x120\n" +
 	"\x05first\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
@@ -923,7 +1103,15 @@ const file_weir_v1_backfill_proto_rawDesc = "" +
 	"\x04user\x18\x0e \x01(\tR\x04user\x129\n" +
 	"\n" +
 	"started_at\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\tstartedAt\x125\n" +
-	"\bended_at\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\aendedAt\"\xe3\x01\n" +
+	"\bended_at\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\aendedAt\x12\x1b\n" +
+	"\twaits_for\x18\x11 \x01(\tR\bwaitsFor\"\xfc\x01\n" +
+	"\x04Drop\x120\n" +
+	"\x05first\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
+	"\x04last\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\x12+\n" +
+	"\x06reason\x18\x04 \x01(\x0e2\x13.weir.v1.DropReasonR\x06reason\x12\x16\n" +
+	"\x06firing\x18\x05 \x01(\x04R\x06firing\x127\n" +
+	"\flogical_time\x18\x06 \x01(\v2\x14.weir.v1.LogicalTimeR\vlogicalTime\"\xe3\x01\n" +
 	"\x0eBackfillChange\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x129\n" +
 	"\n" +
@@ -965,7 +1153,7 @@ const file_weir_v1_backfill_proto_rawDesc = "" +
 	"\x15ListIntervalsResponse\x12/\n" +
 	"\tintervals\x18\x01 \x03(\v2\x11.weir.v1.IntervalR\tintervals\x12\x14\n" +
 	"\x05steps\x18\x02 \x03(\tR\x05steps\x12\x17\n" +
-	"\anext_to\x18\x03 \x01(\tR\x06nextTo\"\xc5\x03\n" +
+	"\anext_to\x18\x03 \x01(\tR\x06nextTo\"\xf4\x03\n" +
 	"\bInterval\x127\n" +
 	"\flogical_time\x18\x01 \x01(\v2\x14.weir.v1.LogicalTimeR\vlogicalTime\x12\x12\n" +
 	"\x04runs\x18\x02 \x01(\rR\x04runs\x12\x1d\n" +
@@ -977,11 +1165,24 @@ const file_weir_v1_backfill_proto_rawDesc = "" +
 	"\n" +
 	"started_at\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\tstartedAt\x125\n" +
 	"\bended_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\aendedAt\x12\x16\n" +
-	"\x06queued\x18\t \x01(\bR\x06queued\x1aL\n" +
+	"\x06queued\x18\t \x01(\bR\x06queued\x12-\n" +
+	"\adropped\x18\n" +
+	" \x01(\x0e2\x13.weir.v1.DropReasonR\adropped\x1aL\n" +
 	"\n" +
 	"StepsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12(\n" +
-	"\x05value\x18\x02 \x01(\x0e2\x12.weir.v1.StepStateR\x05value:\x028\x01B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x05value\x18\x02 \x01(\x0e2\x12.weir.v1.StepStateR\x05value:\x028\x01*\xf9\x01\n" +
+	"\n" +
+	"DropReason\x12\x1b\n" +
+	"\x17DROP_REASON_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12DROP_REASON_MISSED\x10\x01\x12\x17\n" +
+	"\x13DROP_REASON_OVERLAP\x10\x02\x12\x18\n" +
+	"\x14DROP_REASON_REPLACED\x10\x03\x12\x16\n" +
+	"\x12DROP_REASON_PAUSED\x10\x04\x12\x19\n" +
+	"\x15DROP_REASON_SUSPENDED\x10\x05\x12\x17\n" +
+	"\x13DROP_REASON_BACKLOG\x10\x06\x12\x18\n" +
+	"\x14DROP_REASON_RESTORED\x10\a\x12\x1d\n" +
+	"\x19DROP_REASON_START_FAILURE\x10\bB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_backfill_proto_rawDescOnce sync.Once
@@ -995,50 +1196,58 @@ func file_weir_v1_backfill_proto_rawDescGZIP() []byte {
 	return file_weir_v1_backfill_proto_rawDescData
 }
 
-var file_weir_v1_backfill_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_weir_v1_backfill_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_weir_v1_backfill_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_weir_v1_backfill_proto_goTypes = []any{
-	(*Backfill)(nil),               // 0: weir.v1.Backfill
-	(*BackfillChange)(nil),         // 1: weir.v1.BackfillChange
-	(*BackfillSkip)(nil),           // 2: weir.v1.BackfillSkip
-	(*StartBackfillRequest)(nil),   // 3: weir.v1.StartBackfillRequest
-	(*StartBackfillResponse)(nil),  // 4: weir.v1.StartBackfillResponse
-	(*CancelBackfillRequest)(nil),  // 5: weir.v1.CancelBackfillRequest
-	(*CancelBackfillResponse)(nil), // 6: weir.v1.CancelBackfillResponse
-	(*ListIntervalsRequest)(nil),   // 7: weir.v1.ListIntervalsRequest
-	(*ListIntervalsResponse)(nil),  // 8: weir.v1.ListIntervalsResponse
-	(*Interval)(nil),               // 9: weir.v1.Interval
-	nil,                            // 10: weir.v1.Interval.StepsEntry
-	(*timestamppb.Timestamp)(nil),  // 11: google.protobuf.Timestamp
-	(*LogicalTime)(nil),            // 12: weir.v1.LogicalTime
-	(RunState)(0),                  // 13: weir.v1.RunState
-	(StepState)(0),                 // 14: weir.v1.StepState
+	(DropReason)(0),                // 0: weir.v1.DropReason
+	(*Backfill)(nil),               // 1: weir.v1.Backfill
+	(*Drop)(nil),                   // 2: weir.v1.Drop
+	(*BackfillChange)(nil),         // 3: weir.v1.BackfillChange
+	(*BackfillSkip)(nil),           // 4: weir.v1.BackfillSkip
+	(*StartBackfillRequest)(nil),   // 5: weir.v1.StartBackfillRequest
+	(*StartBackfillResponse)(nil),  // 6: weir.v1.StartBackfillResponse
+	(*CancelBackfillRequest)(nil),  // 7: weir.v1.CancelBackfillRequest
+	(*CancelBackfillResponse)(nil), // 8: weir.v1.CancelBackfillResponse
+	(*ListIntervalsRequest)(nil),   // 9: weir.v1.ListIntervalsRequest
+	(*ListIntervalsResponse)(nil),  // 10: weir.v1.ListIntervalsResponse
+	(*Interval)(nil),               // 11: weir.v1.Interval
+	nil,                            // 12: weir.v1.Interval.StepsEntry
+	(*timestamppb.Timestamp)(nil),  // 13: google.protobuf.Timestamp
+	(*LogicalTime)(nil),            // 14: weir.v1.LogicalTime
+	(RunState)(0),                  // 15: weir.v1.RunState
+	(StepState)(0),                 // 16: weir.v1.StepState
 }
 var file_weir_v1_backfill_proto_depIdxs = []int32{
-	11, // 0: weir.v1.Backfill.first:type_name -> google.protobuf.Timestamp
-	11, // 1: weir.v1.Backfill.last:type_name -> google.protobuf.Timestamp
-	11, // 2: weir.v1.Backfill.cursor:type_name -> google.protobuf.Timestamp
-	11, // 3: weir.v1.Backfill.started_at:type_name -> google.protobuf.Timestamp
-	11, // 4: weir.v1.Backfill.ended_at:type_name -> google.protobuf.Timestamp
-	11, // 5: weir.v1.BackfillChange.created_at:type_name -> google.protobuf.Timestamp
-	0,  // 6: weir.v1.BackfillChange.start:type_name -> weir.v1.Backfill
-	2,  // 7: weir.v1.BackfillChange.skip:type_name -> weir.v1.BackfillSkip
-	11, // 8: weir.v1.BackfillSkip.cursor:type_name -> google.protobuf.Timestamp
-	11, // 9: weir.v1.BackfillSkip.through:type_name -> google.protobuf.Timestamp
-	0,  // 10: weir.v1.StartBackfillResponse.backfill:type_name -> weir.v1.Backfill
-	12, // 11: weir.v1.StartBackfillResponse.planned:type_name -> weir.v1.LogicalTime
-	0,  // 12: weir.v1.CancelBackfillResponse.backfill:type_name -> weir.v1.Backfill
-	9,  // 13: weir.v1.ListIntervalsResponse.intervals:type_name -> weir.v1.Interval
-	12, // 14: weir.v1.Interval.logical_time:type_name -> weir.v1.LogicalTime
-	13, // 15: weir.v1.Interval.state:type_name -> weir.v1.RunState
-	10, // 16: weir.v1.Interval.steps:type_name -> weir.v1.Interval.StepsEntry
-	11, // 17: weir.v1.Interval.started_at:type_name -> google.protobuf.Timestamp
-	11, // 18: weir.v1.Interval.ended_at:type_name -> google.protobuf.Timestamp
-	14, // 19: weir.v1.Interval.StepsEntry.value:type_name -> weir.v1.StepState
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	13, // 0: weir.v1.Backfill.first:type_name -> google.protobuf.Timestamp
+	13, // 1: weir.v1.Backfill.last:type_name -> google.protobuf.Timestamp
+	13, // 2: weir.v1.Backfill.cursor:type_name -> google.protobuf.Timestamp
+	13, // 3: weir.v1.Backfill.started_at:type_name -> google.protobuf.Timestamp
+	13, // 4: weir.v1.Backfill.ended_at:type_name -> google.protobuf.Timestamp
+	13, // 5: weir.v1.Drop.first:type_name -> google.protobuf.Timestamp
+	13, // 6: weir.v1.Drop.last:type_name -> google.protobuf.Timestamp
+	0,  // 7: weir.v1.Drop.reason:type_name -> weir.v1.DropReason
+	14, // 8: weir.v1.Drop.logical_time:type_name -> weir.v1.LogicalTime
+	13, // 9: weir.v1.BackfillChange.created_at:type_name -> google.protobuf.Timestamp
+	1,  // 10: weir.v1.BackfillChange.start:type_name -> weir.v1.Backfill
+	4,  // 11: weir.v1.BackfillChange.skip:type_name -> weir.v1.BackfillSkip
+	13, // 12: weir.v1.BackfillSkip.cursor:type_name -> google.protobuf.Timestamp
+	13, // 13: weir.v1.BackfillSkip.through:type_name -> google.protobuf.Timestamp
+	1,  // 14: weir.v1.StartBackfillResponse.backfill:type_name -> weir.v1.Backfill
+	14, // 15: weir.v1.StartBackfillResponse.planned:type_name -> weir.v1.LogicalTime
+	1,  // 16: weir.v1.CancelBackfillResponse.backfill:type_name -> weir.v1.Backfill
+	11, // 17: weir.v1.ListIntervalsResponse.intervals:type_name -> weir.v1.Interval
+	14, // 18: weir.v1.Interval.logical_time:type_name -> weir.v1.LogicalTime
+	15, // 19: weir.v1.Interval.state:type_name -> weir.v1.RunState
+	12, // 20: weir.v1.Interval.steps:type_name -> weir.v1.Interval.StepsEntry
+	13, // 21: weir.v1.Interval.started_at:type_name -> google.protobuf.Timestamp
+	13, // 22: weir.v1.Interval.ended_at:type_name -> google.protobuf.Timestamp
+	0,  // 23: weir.v1.Interval.dropped:type_name -> weir.v1.DropReason
+	16, // 24: weir.v1.Interval.StepsEntry.value:type_name -> weir.v1.StepState
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_backfill_proto_init() }
@@ -1048,7 +1257,7 @@ func file_weir_v1_backfill_proto_init() {
 	}
 	file_weir_v1_logicaltime_proto_init()
 	file_weir_v1_run_proto_init()
-	file_weir_v1_backfill_proto_msgTypes[1].OneofWrappers = []any{
+	file_weir_v1_backfill_proto_msgTypes[2].OneofWrappers = []any{
 		(*BackfillChange_Start)(nil),
 		(*BackfillChange_Skip)(nil),
 		(*BackfillChange_Cancel)(nil),
@@ -1058,13 +1267,14 @@ func file_weir_v1_backfill_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_backfill_proto_rawDesc), len(file_weir_v1_backfill_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   11,
+			NumEnums:      1,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_weir_v1_backfill_proto_goTypes,
 		DependencyIndexes: file_weir_v1_backfill_proto_depIdxs,
+		EnumInfos:         file_weir_v1_backfill_proto_enumTypes,
 		MessageInfos:      file_weir_v1_backfill_proto_msgTypes,
 	}.Build()
 	File_weir_v1_backfill_proto = out.File

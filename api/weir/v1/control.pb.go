@@ -3796,7 +3796,7 @@ type Schedule struct {
 	Waiting []*Firing `protobuf:"bytes,8,rep,name=waiting,proto3" json:"waiting,omitempty"`
 	// Total number of firings.
 	Firings uint64 `protobuf:"varint,9,opt,name=firings,proto3" json:"firings,omitempty"`
-	// Number of firings that started no run, because another run was active or no coordinator was available.
+	// Number of firings that started no run. See DropReason.
 	Dropped uint64 `protobuf:"varint,10,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	// The last run that the schedule started.
 	RunId     string                 `protobuf:"bytes,11,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
@@ -3828,7 +3828,20 @@ type Schedule struct {
 	// The workflow's subscriptions, for events that occur without a compiled run. Since log format 6.
 	Notify []*Subscription `protobuf:"bytes,915,rep,name=notify,proto3" json:"notify,omitempty"`
 	// The registered names behind the values that the request took from its base. Since log format 6.
-	Names         []*NameUse `protobuf:"bytes,270,rep,name=names,proto3" json:"names,omitempty"`
+	Names []*NameUse `protobuf:"bytes,270,rep,name=names,proto3" json:"names,omitempty"`
+	// The latest triggers that started no run, oldest first. ListSchedules returns only the last entry. Since log format 7,
+	// as are the following fields.
+	Drops []*Drop `protobuf:"bytes,1000,rep,name=drops,proto3" json:"drops,omitempty"`
+	// The sum of the drops that have not been notified yet.
+	Unreported *Drop `protobuf:"bytes,1001,opt,name=unreported,proto3" json:"unreported,omitempty"`
+	// The run during which drops were last notified. Further ones are notified when it ends.
+	ReportedDuring string `protobuf:"bytes,1002,opt,name=reported_during,json=reportedDuring,proto3" json:"reported_during,omitempty"`
+	// The scheduled times up to this one may have run before a restore, so they are dropped.
+	RestoredAt *timestamppb.Timestamp `protobuf:"bytes,1003,opt,name=restored_at,json=restoredAt,proto3" json:"restored_at,omitempty"`
+	// The earliest scheduled time that has been processed or backfilled.
+	Since *timestamppb.Timestamp `protobuf:"bytes,1004,opt,name=since,proto3" json:"since,omitempty"`
+	// The cron triggers that the schedule had before, oldest first.
+	Earlier       []*EarlierTriggers `protobuf:"bytes,1005,rep,name=earlier,proto3" json:"earlier,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4045,6 +4058,110 @@ func (x *Schedule) GetNames() []*NameUse {
 	return nil
 }
 
+func (x *Schedule) GetDrops() []*Drop {
+	if x != nil {
+		return x.Drops
+	}
+	return nil
+}
+
+func (x *Schedule) GetUnreported() *Drop {
+	if x != nil {
+		return x.Unreported
+	}
+	return nil
+}
+
+func (x *Schedule) GetReportedDuring() string {
+	if x != nil {
+		return x.ReportedDuring
+	}
+	return ""
+}
+
+func (x *Schedule) GetRestoredAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RestoredAt
+	}
+	return nil
+}
+
+func (x *Schedule) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *Schedule) GetEarlier() []*EarlierTriggers {
+	if x != nil {
+		return x.Earlier
+	}
+	return nil
+}
+
+// EarlierTriggers are cron triggers that have been replaced. They still determine the intervals of their period, which
+// begins with the interval that ends at since.
+type EarlierTriggers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Starts        []*Start               `protobuf:"bytes,1,rep,name=starts,proto3" json:"starts,omitempty"`
+	Since         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
+	Until         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EarlierTriggers) Reset() {
+	*x = EarlierTriggers{}
+	mi := &file_weir_v1_control_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EarlierTriggers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EarlierTriggers) ProtoMessage() {}
+
+func (x *EarlierTriggers) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_control_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EarlierTriggers.ProtoReflect.Descriptor instead.
+func (*EarlierTriggers) Descriptor() ([]byte, []int) {
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *EarlierTriggers) GetStarts() []*Start {
+	if x != nil {
+		return x.Starts
+	}
+	return nil
+}
+
+func (x *EarlierTriggers) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *EarlierTriggers) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
 // Start is one trigger of a schedule.
 type Start struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4064,7 +4181,7 @@ type Start struct {
 
 func (x *Start) Reset() {
 	*x = Start{}
-	mi := &file_weir_v1_control_proto_msgTypes[55]
+	mi := &file_weir_v1_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4076,7 +4193,7 @@ func (x *Start) String() string {
 func (*Start) ProtoMessage() {}
 
 func (x *Start) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[55]
+	mi := &file_weir_v1_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4089,7 +4206,7 @@ func (x *Start) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Start.ProtoReflect.Descriptor instead.
 func (*Start) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{55}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Start) GetCron() string {
@@ -4142,14 +4259,16 @@ type Firing struct {
 	// The logical time that a user specified, or that of the triggering run. Since log format 6, as is the next field.
 	LogicalTime *LogicalTime `protobuf:"bytes,900,opt,name=logical_time,json=logicalTime,proto3" json:"logical_time,omitempty"`
 	// See Run.deadline_at. If it is unset, the deadline counts from the submission of the run.
-	DeadlineAt    *timestamppb.Timestamp `protobuf:"bytes,901,opt,name=deadline_at,json=deadlineAt,proto3" json:"deadline_at,omitempty"`
+	DeadlineAt *timestamppb.Timestamp `protobuf:"bytes,901,opt,name=deadline_at,json=deadlineAt,proto3" json:"deadline_at,omitempty"`
+	// See Run.triggered_by. Since log format 7.
+	TriggeredBy   string `protobuf:"bytes,1000,opt,name=triggered_by,json=triggeredBy,proto3" json:"triggered_by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Firing) Reset() {
 	*x = Firing{}
-	mi := &file_weir_v1_control_proto_msgTypes[56]
+	mi := &file_weir_v1_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4161,7 +4280,7 @@ func (x *Firing) String() string {
 func (*Firing) ProtoMessage() {}
 
 func (x *Firing) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[56]
+	mi := &file_weir_v1_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4174,7 +4293,7 @@ func (x *Firing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firing.ProtoReflect.Descriptor instead.
 func (*Firing) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{56}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Firing) GetNumber() uint64 {
@@ -4226,6 +4345,13 @@ func (x *Firing) GetDeadlineAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Firing) GetTriggeredBy() string {
+	if x != nil {
+		return x.TriggeredBy
+	}
+	return ""
+}
+
 type PutScheduleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Idempotency key.
@@ -4237,7 +4363,7 @@ type PutScheduleRequest struct {
 
 func (x *PutScheduleRequest) Reset() {
 	*x = PutScheduleRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[57]
+	mi := &file_weir_v1_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4249,7 +4375,7 @@ func (x *PutScheduleRequest) String() string {
 func (*PutScheduleRequest) ProtoMessage() {}
 
 func (x *PutScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[57]
+	mi := &file_weir_v1_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4262,7 +4388,7 @@ func (x *PutScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutScheduleRequest.ProtoReflect.Descriptor instead.
 func (*PutScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{57}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PutScheduleRequest) GetRequestId() string {
@@ -4280,16 +4406,19 @@ func (x *PutScheduleRequest) GetRun() *SubmitRunRequest {
 }
 
 type PutScheduleResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Schedule      *Schedule              `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	Replaced      bool                   `protobuf:"varint,2,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Schedule *Schedule              `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
+	Replaced bool                   `protobuf:"varint,2,opt,name=replaced,proto3" json:"replaced,omitempty"`
+	// If the cron triggers have changed: the interval that joins the old times to the new ones.
+	Transition    *LogicalTime `protobuf:"bytes,3,opt,name=transition,proto3" json:"transition,omitempty"`
+	Warnings      []string     `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PutScheduleResponse) Reset() {
 	*x = PutScheduleResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[58]
+	mi := &file_weir_v1_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4301,7 +4430,7 @@ func (x *PutScheduleResponse) String() string {
 func (*PutScheduleResponse) ProtoMessage() {}
 
 func (x *PutScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[58]
+	mi := &file_weir_v1_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4314,7 +4443,7 @@ func (x *PutScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutScheduleResponse.ProtoReflect.Descriptor instead.
 func (*PutScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{58}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PutScheduleResponse) GetSchedule() *Schedule {
@@ -4331,6 +4460,20 @@ func (x *PutScheduleResponse) GetReplaced() bool {
 	return false
 }
 
+func (x *PutScheduleResponse) GetTransition() *LogicalTime {
+	if x != nil {
+		return x.Transition
+	}
+	return nil
+}
+
+func (x *PutScheduleResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type ListSchedulesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Schedule name; empty for all schedules.
@@ -4341,7 +4484,7 @@ type ListSchedulesRequest struct {
 
 func (x *ListSchedulesRequest) Reset() {
 	*x = ListSchedulesRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[59]
+	mi := &file_weir_v1_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4353,7 +4496,7 @@ func (x *ListSchedulesRequest) String() string {
 func (*ListSchedulesRequest) ProtoMessage() {}
 
 func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[59]
+	mi := &file_weir_v1_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4366,7 +4509,7 @@ func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*ListSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{59}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListSchedulesRequest) GetName() string {
@@ -4386,7 +4529,7 @@ type ListSchedulesResponse struct {
 
 func (x *ListSchedulesResponse) Reset() {
 	*x = ListSchedulesResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[60]
+	mi := &file_weir_v1_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4398,7 +4541,7 @@ func (x *ListSchedulesResponse) String() string {
 func (*ListSchedulesResponse) ProtoMessage() {}
 
 func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[60]
+	mi := &file_weir_v1_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4411,7 +4554,7 @@ func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesResponse.ProtoReflect.Descriptor instead.
 func (*ListSchedulesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{60}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ListSchedulesResponse) GetSchedules() []*Schedule {
@@ -4430,14 +4573,16 @@ type ChangeScheduleRequest struct {
 	// The action: pause, resume, trigger, take_over or remove.
 	Action ScheduleAction `protobuf:"varint,3,opt,name=action,proto3,enum=weir.v1.ScheduleAction" json:"action,omitempty"`
 	// For trigger: the run's logical time, as in SubmitRunRequest. Default: now.
-	Time          string `protobuf:"bytes,900,opt,name=time,proto3" json:"time,omitempty"`
+	Time string `protobuf:"bytes,900,opt,name=time,proto3" json:"time,omitempty"`
+	// The caller, for trigger. The coordinator sets it. Since log format 7.
+	User          string `protobuf:"bytes,1000,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ChangeScheduleRequest) Reset() {
 	*x = ChangeScheduleRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[61]
+	mi := &file_weir_v1_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4449,7 +4594,7 @@ func (x *ChangeScheduleRequest) String() string {
 func (*ChangeScheduleRequest) ProtoMessage() {}
 
 func (x *ChangeScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[61]
+	mi := &file_weir_v1_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4462,7 +4607,7 @@ func (x *ChangeScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeScheduleRequest.ProtoReflect.Descriptor instead.
 func (*ChangeScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{61}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ChangeScheduleRequest) GetRequestId() string {
@@ -4493,6 +4638,13 @@ func (x *ChangeScheduleRequest) GetTime() string {
 	return ""
 }
 
+func (x *ChangeScheduleRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
 type ChangeScheduleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -4501,7 +4653,7 @@ type ChangeScheduleResponse struct {
 
 func (x *ChangeScheduleResponse) Reset() {
 	*x = ChangeScheduleResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[62]
+	mi := &file_weir_v1_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4513,7 +4665,7 @@ func (x *ChangeScheduleResponse) String() string {
 func (*ChangeScheduleResponse) ProtoMessage() {}
 
 func (x *ChangeScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[62]
+	mi := &file_weir_v1_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4526,7 +4678,7 @@ func (x *ChangeScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeScheduleResponse.ProtoReflect.Descriptor instead.
 func (*ChangeScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{62}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{63}
 }
 
 type LocateFilesRequest struct {
@@ -4538,7 +4690,7 @@ type LocateFilesRequest struct {
 
 func (x *LocateFilesRequest) Reset() {
 	*x = LocateFilesRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[63]
+	mi := &file_weir_v1_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4550,7 +4702,7 @@ func (x *LocateFilesRequest) String() string {
 func (*LocateFilesRequest) ProtoMessage() {}
 
 func (x *LocateFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[63]
+	mi := &file_weir_v1_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4563,7 +4715,7 @@ func (x *LocateFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateFilesRequest.ProtoReflect.Descriptor instead.
 func (*LocateFilesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{63}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *LocateFilesRequest) GetFiles() []*InputFile {
@@ -4583,7 +4735,7 @@ type LocateFilesResponse struct {
 
 func (x *LocateFilesResponse) Reset() {
 	*x = LocateFilesResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[64]
+	mi := &file_weir_v1_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4595,7 +4747,7 @@ func (x *LocateFilesResponse) String() string {
 func (*LocateFilesResponse) ProtoMessage() {}
 
 func (x *LocateFilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[64]
+	mi := &file_weir_v1_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4608,7 +4760,7 @@ func (x *LocateFilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateFilesResponse.ProtoReflect.Descriptor instead.
 func (*LocateFilesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{64}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *LocateFilesResponse) GetAbsent() []uint32 {
@@ -4630,7 +4782,7 @@ type StoreObjectsRequest struct {
 
 func (x *StoreObjectsRequest) Reset() {
 	*x = StoreObjectsRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[65]
+	mi := &file_weir_v1_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4642,7 +4794,7 @@ func (x *StoreObjectsRequest) String() string {
 func (*StoreObjectsRequest) ProtoMessage() {}
 
 func (x *StoreObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[65]
+	mi := &file_weir_v1_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4655,7 +4807,7 @@ func (x *StoreObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreObjectsRequest.ProtoReflect.Descriptor instead.
 func (*StoreObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{65}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *StoreObjectsRequest) GetContents() [][]byte {
@@ -4684,7 +4836,7 @@ type JoinedObject struct {
 
 func (x *JoinedObject) Reset() {
 	*x = JoinedObject{}
-	mi := &file_weir_v1_control_proto_msgTypes[66]
+	mi := &file_weir_v1_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4696,7 +4848,7 @@ func (x *JoinedObject) String() string {
 func (*JoinedObject) ProtoMessage() {}
 
 func (x *JoinedObject) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[66]
+	mi := &file_weir_v1_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4709,7 +4861,7 @@ func (x *JoinedObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinedObject.ProtoReflect.Descriptor instead.
 func (*JoinedObject) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{66}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *JoinedObject) GetContent() *Content {
@@ -4734,7 +4886,7 @@ type StoreObjectsResponse struct {
 
 func (x *StoreObjectsResponse) Reset() {
 	*x = StoreObjectsResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[67]
+	mi := &file_weir_v1_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4746,7 +4898,7 @@ func (x *StoreObjectsResponse) String() string {
 func (*StoreObjectsResponse) ProtoMessage() {}
 
 func (x *StoreObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[67]
+	mi := &file_weir_v1_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4759,7 +4911,7 @@ func (x *StoreObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreObjectsResponse.ProtoReflect.Descriptor instead.
 func (*StoreObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{67}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{68}
 }
 
 type FindObjectsRequest struct {
@@ -4771,7 +4923,7 @@ type FindObjectsRequest struct {
 
 func (x *FindObjectsRequest) Reset() {
 	*x = FindObjectsRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[68]
+	mi := &file_weir_v1_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4783,7 +4935,7 @@ func (x *FindObjectsRequest) String() string {
 func (*FindObjectsRequest) ProtoMessage() {}
 
 func (x *FindObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[68]
+	mi := &file_weir_v1_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4796,7 +4948,7 @@ func (x *FindObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindObjectsRequest.ProtoReflect.Descriptor instead.
 func (*FindObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{68}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *FindObjectsRequest) GetDigests() []string {
@@ -4815,7 +4967,7 @@ type FindObjectsResponse struct {
 
 func (x *FindObjectsResponse) Reset() {
 	*x = FindObjectsResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[69]
+	mi := &file_weir_v1_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4827,7 +4979,7 @@ func (x *FindObjectsResponse) String() string {
 func (*FindObjectsResponse) ProtoMessage() {}
 
 func (x *FindObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[69]
+	mi := &file_weir_v1_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4840,7 +4992,7 @@ func (x *FindObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindObjectsResponse.ProtoReflect.Descriptor instead.
 func (*FindObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{69}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *FindObjectsResponse) GetMissing() []string {
@@ -4858,7 +5010,7 @@ type ShowStoreRequest struct {
 
 func (x *ShowStoreRequest) Reset() {
 	*x = ShowStoreRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[70]
+	mi := &file_weir_v1_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4870,7 +5022,7 @@ func (x *ShowStoreRequest) String() string {
 func (*ShowStoreRequest) ProtoMessage() {}
 
 func (x *ShowStoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[70]
+	mi := &file_weir_v1_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4883,7 +5035,7 @@ func (x *ShowStoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowStoreRequest.ProtoReflect.Descriptor instead.
 func (*ShowStoreRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{70}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{71}
 }
 
 type ShowStoreResponse struct {
@@ -4903,7 +5055,7 @@ type ShowStoreResponse struct {
 
 func (x *ShowStoreResponse) Reset() {
 	*x = ShowStoreResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[71]
+	mi := &file_weir_v1_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4915,7 +5067,7 @@ func (x *ShowStoreResponse) String() string {
 func (*ShowStoreResponse) ProtoMessage() {}
 
 func (x *ShowStoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[71]
+	mi := &file_weir_v1_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4928,7 +5080,7 @@ func (x *ShowStoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowStoreResponse.ProtoReflect.Descriptor instead.
 func (*ShowStoreResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{71}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ShowStoreResponse) GetShares() []*StoreShare {
@@ -4981,7 +5133,7 @@ type StoreShare struct {
 
 func (x *StoreShare) Reset() {
 	*x = StoreShare{}
-	mi := &file_weir_v1_control_proto_msgTypes[72]
+	mi := &file_weir_v1_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4993,7 +5145,7 @@ func (x *StoreShare) String() string {
 func (*StoreShare) ProtoMessage() {}
 
 func (x *StoreShare) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[72]
+	mi := &file_weir_v1_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5006,7 +5158,7 @@ func (x *StoreShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreShare.ProtoReflect.Descriptor instead.
 func (*StoreShare) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{72}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *StoreShare) GetKind() string {
@@ -5049,7 +5201,7 @@ type StoredObject struct {
 
 func (x *StoredObject) Reset() {
 	*x = StoredObject{}
-	mi := &file_weir_v1_control_proto_msgTypes[73]
+	mi := &file_weir_v1_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5061,7 +5213,7 @@ func (x *StoredObject) String() string {
 func (*StoredObject) ProtoMessage() {}
 
 func (x *StoredObject) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[73]
+	mi := &file_weir_v1_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5074,7 +5226,7 @@ func (x *StoredObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredObject.ProtoReflect.Descriptor instead.
 func (*StoredObject) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{73}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *StoredObject) GetDigest() string {
@@ -5106,7 +5258,7 @@ type PruneStoreRequest struct {
 
 func (x *PruneStoreRequest) Reset() {
 	*x = PruneStoreRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[74]
+	mi := &file_weir_v1_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5118,7 +5270,7 @@ func (x *PruneStoreRequest) String() string {
 func (*PruneStoreRequest) ProtoMessage() {}
 
 func (x *PruneStoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[74]
+	mi := &file_weir_v1_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5131,7 +5283,7 @@ func (x *PruneStoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneStoreRequest.ProtoReflect.Descriptor instead.
 func (*PruneStoreRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{74}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{75}
 }
 
 type PruneStoreResponse struct {
@@ -5146,7 +5298,7 @@ type PruneStoreResponse struct {
 
 func (x *PruneStoreResponse) Reset() {
 	*x = PruneStoreResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[75]
+	mi := &file_weir_v1_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5158,7 +5310,7 @@ func (x *PruneStoreResponse) String() string {
 func (*PruneStoreResponse) ProtoMessage() {}
 
 func (x *PruneStoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[75]
+	mi := &file_weir_v1_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5171,7 +5323,7 @@ func (x *PruneStoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneStoreResponse.ProtoReflect.Descriptor instead.
 func (*PruneStoreResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{75}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *PruneStoreResponse) GetDeleted() []*StoredObject {
@@ -5493,7 +5645,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05alias\x18\x04 \x01(\tR\x05alias\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\".\n" +
 	"\x10SetAliasResponse\x12\x1a\n" +
-	"\bprevious\x18\x01 \x01(\x04R\bprevious\"\xc8\a\n" +
+	"\bprevious\x18\x01 \x01(\x04R\bprevious\"\xee\t\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
 	"\arequest\x18\x02 \x01(\v2\x19.weir.v1.SubmitRunRequestR\arequest\x12&\n" +
@@ -5524,13 +5676,26 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"deadlineMs\x12.\n" +
 	"\bbackfill\x18\x86\a \x01(\v2\x11.weir.v1.BackfillR\bbackfill\x12.\n" +
 	"\x06notify\x18\x93\a \x03(\v2\x15.weir.v1.SubscriptionR\x06notify\x12'\n" +
-	"\x05names\x18\x8e\x02 \x03(\v2\x10.weir.v1.NameUseR\x05names\"k\n" +
+	"\x05names\x18\x8e\x02 \x03(\v2\x10.weir.v1.NameUseR\x05names\x12$\n" +
+	"\x05drops\x18\xe8\a \x03(\v2\r.weir.v1.DropR\x05drops\x12.\n" +
+	"\n" +
+	"unreported\x18\xe9\a \x01(\v2\r.weir.v1.DropR\n" +
+	"unreported\x12(\n" +
+	"\x0freported_during\x18\xea\a \x01(\tR\x0ereportedDuring\x12<\n" +
+	"\vrestored_at\x18\xeb\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"restoredAt\x121\n" +
+	"\x05since\x18\xec\a \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x123\n" +
+	"\aearlier\x18\xed\a \x03(\v2\x18.weir.v1.EarlierTriggersR\aearlier\"\x9d\x01\n" +
+	"\x0fEarlierTriggers\x12&\n" +
+	"\x06starts\x18\x01 \x03(\v2\x0e.weir.v1.StartR\x06starts\x120\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
+	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"k\n" +
 	"\x05Start\x12\x12\n" +
 	"\x04cron\x18\x01 \x01(\tR\x04cron\x12\x12\n" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\tR\x04data\x12\x14\n" +
 	"\x05model\x18\x04 \x01(\tR\x05model\x12\x10\n" +
-	"\x03run\x18\x05 \x01(\tR\x03run\"\xa0\x02\n" +
+	"\x03run\x18\x05 \x01(\tR\x03run\"\xc4\x02\n" +
 	"\x06Firing\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
@@ -5539,24 +5704,30 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\v2\x10.weir.v1.NameUseR\aversion\x128\n" +
 	"\flogical_time\x18\x84\a \x01(\v2\x14.weir.v1.LogicalTimeR\vlogicalTime\x12<\n" +
 	"\vdeadline_at\x18\x85\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"deadlineAt\"`\n" +
+	"deadlineAt\x12\"\n" +
+	"\ftriggered_by\x18\xe8\a \x01(\tR\vtriggeredBy\"`\n" +
 	"\x12PutScheduleRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12+\n" +
-	"\x03run\x18\x02 \x01(\v2\x19.weir.v1.SubmitRunRequestR\x03run\"`\n" +
+	"\x03run\x18\x02 \x01(\v2\x19.weir.v1.SubmitRunRequestR\x03run\"\xb2\x01\n" +
 	"\x13PutScheduleResponse\x12-\n" +
 	"\bschedule\x18\x01 \x01(\v2\x11.weir.v1.ScheduleR\bschedule\x12\x1a\n" +
-	"\breplaced\x18\x02 \x01(\bR\breplaced\"*\n" +
+	"\breplaced\x18\x02 \x01(\bR\breplaced\x124\n" +
+	"\n" +
+	"transition\x18\x03 \x01(\v2\x14.weir.v1.LogicalTimeR\n" +
+	"transition\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"*\n" +
 	"\x14ListSchedulesRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"H\n" +
 	"\x15ListSchedulesResponse\x12/\n" +
-	"\tschedules\x18\x01 \x03(\v2\x11.weir.v1.ScheduleR\tschedules\"\x90\x01\n" +
+	"\tschedules\x18\x01 \x03(\v2\x11.weir.v1.ScheduleR\tschedules\"\xa5\x01\n" +
 	"\x15ChangeScheduleRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12/\n" +
 	"\x06action\x18\x03 \x01(\x0e2\x17.weir.v1.ScheduleActionR\x06action\x12\x13\n" +
-	"\x04time\x18\x84\a \x01(\tR\x04time\"\x18\n" +
+	"\x04time\x18\x84\a \x01(\tR\x04time\x12\x13\n" +
+	"\x04user\x18\xe8\a \x01(\tR\x04user\"\x18\n" +
 	"\x16ChangeScheduleResponse\">\n" +
 	"\x12LocateFilesRequest\x12(\n" +
 	"\x05files\x18\x01 \x03(\v2\x12.weir.v1.InputFileR\x05files\"-\n" +
@@ -5755,7 +5926,7 @@ func file_weir_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_weir_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 83)
+var file_weir_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
 var file_weir_v1_control_proto_goTypes = []any{
 	(DeploymentAction)(0),                // 0: weir.v1.DeploymentAction
 	(ScheduleAction)(0),                  // 1: weir.v1.ScheduleAction
@@ -5814,543 +5985,554 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*SetAliasRequest)(nil),              // 54: weir.v1.SetAliasRequest
 	(*SetAliasResponse)(nil),             // 55: weir.v1.SetAliasResponse
 	(*Schedule)(nil),                     // 56: weir.v1.Schedule
-	(*Start)(nil),                        // 57: weir.v1.Start
-	(*Firing)(nil),                       // 58: weir.v1.Firing
-	(*PutScheduleRequest)(nil),           // 59: weir.v1.PutScheduleRequest
-	(*PutScheduleResponse)(nil),          // 60: weir.v1.PutScheduleResponse
-	(*ListSchedulesRequest)(nil),         // 61: weir.v1.ListSchedulesRequest
-	(*ListSchedulesResponse)(nil),        // 62: weir.v1.ListSchedulesResponse
-	(*ChangeScheduleRequest)(nil),        // 63: weir.v1.ChangeScheduleRequest
-	(*ChangeScheduleResponse)(nil),       // 64: weir.v1.ChangeScheduleResponse
-	(*LocateFilesRequest)(nil),           // 65: weir.v1.LocateFilesRequest
-	(*LocateFilesResponse)(nil),          // 66: weir.v1.LocateFilesResponse
-	(*StoreObjectsRequest)(nil),          // 67: weir.v1.StoreObjectsRequest
-	(*JoinedObject)(nil),                 // 68: weir.v1.JoinedObject
-	(*StoreObjectsResponse)(nil),         // 69: weir.v1.StoreObjectsResponse
-	(*FindObjectsRequest)(nil),           // 70: weir.v1.FindObjectsRequest
-	(*FindObjectsResponse)(nil),          // 71: weir.v1.FindObjectsResponse
-	(*ShowStoreRequest)(nil),             // 72: weir.v1.ShowStoreRequest
-	(*ShowStoreResponse)(nil),            // 73: weir.v1.ShowStoreResponse
-	(*StoreShare)(nil),                   // 74: weir.v1.StoreShare
-	(*StoredObject)(nil),                 // 75: weir.v1.StoredObject
-	(*PruneStoreRequest)(nil),            // 76: weir.v1.PruneStoreRequest
-	(*PruneStoreResponse)(nil),           // 77: weir.v1.PruneStoreResponse
-	nil,                                  // 78: weir.v1.SubmitRunRequest.InputsEntry
-	nil,                                  // 79: weir.v1.SubmitRunRequest.WorkflowsEntry
-	nil,                                  // 80: weir.v1.SubmitRunRequest.TagsEntry
-	nil,                                  // 81: weir.v1.SubmitRunRequest.SettingsEntry
-	nil,                                  // 82: weir.v1.RetryRunRequest.InputsEntry
-	nil,                                  // 83: weir.v1.RetryRunRequest.SettingsEntry
-	nil,                                  // 84: weir.v1.LabelRunRequest.TagsEntry
-	(*InputFile)(nil),                    // 85: weir.v1.InputFile
-	(*Fault)(nil),                        // 86: weir.v1.Fault
-	(*CodeFolder)(nil),                   // 87: weir.v1.CodeFolder
-	(Priority)(0),                        // 88: weir.v1.Priority
-	(*JobTerms)(nil),                     // 89: weir.v1.JobTerms
-	(*Run)(nil),                          // 90: weir.v1.Run
-	(*Progress)(nil),                     // 91: weir.v1.Progress
-	(*LoggedFile)(nil),                   // 92: weir.v1.LoggedFile
-	(*RunSummary)(nil),                   // 93: weir.v1.RunSummary
-	(*timestamppb.Timestamp)(nil),        // 94: google.protobuf.Timestamp
-	(*Checkpoint)(nil),                   // 95: weir.v1.Checkpoint
-	(*ModelVersion)(nil),                 // 96: weir.v1.ModelVersion
-	(*Deployment)(nil),                   // 97: weir.v1.Deployment
-	(*TrialStatus)(nil),                  // 98: weir.v1.TrialStatus
-	(*LiveFeedback)(nil),                 // 99: weir.v1.LiveFeedback
-	(*LabelStatus)(nil),                  // 100: weir.v1.LabelStatus
-	(*Rejection)(nil),                    // 101: weir.v1.Rejection
-	(*Node)(nil),                         // 102: weir.v1.Node
-	(*Coordinator)(nil),                  // 103: weir.v1.Coordinator
-	(*NamedVersion)(nil),                 // 104: weir.v1.NamedVersion
-	(RunState)(0),                        // 105: weir.v1.RunState
-	(*ScheduleAuthority)(nil),            // 106: weir.v1.ScheduleAuthority
-	(*Backfill)(nil),                     // 107: weir.v1.Backfill
-	(*Subscription)(nil),                 // 108: weir.v1.Subscription
-	(*NameUse)(nil),                      // 109: weir.v1.NameUse
-	(*LogicalTime)(nil),                  // 110: weir.v1.LogicalTime
-	(*Content)(nil),                      // 111: weir.v1.Content
-	(*TeamStoreUsage)(nil),               // 112: weir.v1.TeamStoreUsage
-	(*FindNeedsRequest)(nil),             // 113: weir.v1.FindNeedsRequest
-	(*GetOverviewRequest)(nil),           // 114: weir.v1.GetOverviewRequest
-	(*ReadFilterRequest)(nil),            // 115: weir.v1.ReadFilterRequest
-	(*ListApprovalsRequest)(nil),         // 116: weir.v1.ListApprovalsRequest
-	(*DecideApprovalRequest)(nil),        // 117: weir.v1.DecideApprovalRequest
-	(*ListSegmentsRequest)(nil),          // 118: weir.v1.ListSegmentsRequest
-	(*EndStreamRequest)(nil),             // 119: weir.v1.EndStreamRequest
-	(*PlanFaultsRequest)(nil),            // 120: weir.v1.PlanFaultsRequest
-	(*ShowTimesRequest)(nil),             // 121: weir.v1.ShowTimesRequest
-	(*GetRunUsageRequest)(nil),           // 122: weir.v1.GetRunUsageRequest
-	(*GetNodeUsageRequest)(nil),          // 123: weir.v1.GetNodeUsageRequest
-	(*GetQueueUsageRequest)(nil),         // 124: weir.v1.GetQueueUsageRequest
-	(*ListDeploymentAlertsRequest)(nil),  // 125: weir.v1.ListDeploymentAlertsRequest
-	(*DismissAlertsRequest)(nil),         // 126: weir.v1.DismissAlertsRequest
-	(*SubmitJobRequest)(nil),             // 127: weir.v1.SubmitJobRequest
-	(*ListJobsRequest)(nil),              // 128: weir.v1.ListJobsRequest
-	(*ChangeJobsRequest)(nil),            // 129: weir.v1.ChangeJobsRequest
-	(*WatchJobRequest)(nil),              // 130: weir.v1.WatchJobRequest
-	(*ExplainRunRequest)(nil),            // 131: weir.v1.ExplainRunRequest
-	(*ReadLogLinesRequest)(nil),          // 132: weir.v1.ReadLogLinesRequest
-	(*SearchLogRequest)(nil),             // 133: weir.v1.SearchLogRequest
-	(*PreviewTableRequest)(nil),          // 134: weir.v1.PreviewTableRequest
-	(*ReadStepRequest)(nil),              // 135: weir.v1.ReadStepRequest
-	(*ListPointsRequest)(nil),            // 136: weir.v1.ListPointsRequest
-	(*ListLoopItemsRequest)(nil),         // 137: weir.v1.ListLoopItemsRequest
-	(*ReadEventsRequest)(nil),            // 138: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),            // 139: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),           // 140: weir.v1.CompareRunsRequest
-	(*GetReportRequest)(nil),             // 141: weir.v1.GetReportRequest
-	(*ListLoadRequest)(nil),              // 142: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),           // 143: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),         // 144: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),               // 145: weir.v1.PredictRequest
-	(*CallEndpointRequest)(nil),          // 146: weir.v1.CallEndpointRequest
-	(*ListQueueRequest)(nil),             // 147: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),            // 148: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),      // 149: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),           // 150: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),             // 151: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),           // 152: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),            // 153: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),       // 154: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),             // 155: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),        // 156: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),           // 157: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),            // 158: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),       // 159: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),    // 160: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),          // 161: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),             // 162: weir.v1.ShareNameRequest
-	(*StartBackfillRequest)(nil),         // 163: weir.v1.StartBackfillRequest
-	(*CancelBackfillRequest)(nil),        // 164: weir.v1.CancelBackfillRequest
-	(*ListIntervalsRequest)(nil),         // 165: weir.v1.ListIntervalsRequest
-	(*CheckWorkflowRequest)(nil),         // 166: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),           // 167: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),       // 168: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),             // 169: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),         // 170: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),          // 171: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),           // 172: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),              // 173: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),             // 174: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),           // 175: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 176: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),           // 177: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),             // 178: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),            // 179: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),          // 180: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),                // 181: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),          // 182: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),         // 183: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),          // 184: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),             // 185: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),                 // 186: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),             // 187: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),           // 188: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),          // 189: weir.v1.RemoveSecretRequest
-	(*PutDestinationRequest)(nil),        // 190: weir.v1.PutDestinationRequest
-	(*ListDestinationsRequest)(nil),      // 191: weir.v1.ListDestinationsRequest
-	(*RemoveDestinationRequest)(nil),     // 192: weir.v1.RemoveDestinationRequest
-	(*TestDestinationRequest)(nil),       // 193: weir.v1.TestDestinationRequest
-	(*ListNotificationsRequest)(nil),     // 194: weir.v1.ListNotificationsRequest
-	(*BackUpRequest)(nil),                // 195: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),            // 196: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),          // 197: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),           // 198: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),        // 199: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),       // 200: weir.v1.DecideApprovalResponse
-	(*ListSegmentsResponse)(nil),         // 201: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),            // 202: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),           // 203: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),            // 204: weir.v1.ShowTimesResponse
-	(*GetRunUsageResponse)(nil),          // 205: weir.v1.GetRunUsageResponse
-	(*GetNodeUsageResponse)(nil),         // 206: weir.v1.GetNodeUsageResponse
-	(*GetQueueUsageResponse)(nil),        // 207: weir.v1.GetQueueUsageResponse
-	(*ListDeploymentAlertsResponse)(nil), // 208: weir.v1.ListDeploymentAlertsResponse
-	(*DismissAlertsResponse)(nil),        // 209: weir.v1.DismissAlertsResponse
-	(*SubmitJobResponse)(nil),            // 210: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),             // 211: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),           // 212: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),             // 213: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),           // 214: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),         // 215: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),            // 216: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),         // 217: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),             // 218: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),           // 219: weir.v1.ListPointsResponse
-	(*ListLoopItemsResponse)(nil),        // 220: weir.v1.ListLoopItemsResponse
-	(*ReadEventsResponse)(nil),           // 221: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),           // 222: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),          // 223: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),            // 224: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),             // 225: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),          // 226: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),        // 227: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),              // 228: weir.v1.PredictResponse
-	(*CallEndpointResponse)(nil),         // 229: weir.v1.CallEndpointResponse
-	(*ListQueueResponse)(nil),            // 230: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),           // 231: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),     // 232: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),          // 233: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),            // 234: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 235: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),           // 236: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),      // 237: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),            // 238: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),       // 239: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),          // 240: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),           // 241: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),      // 242: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil),   // 243: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),         // 244: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),            // 245: weir.v1.ShareNameResponse
-	(*StartBackfillResponse)(nil),        // 246: weir.v1.StartBackfillResponse
-	(*CancelBackfillResponse)(nil),       // 247: weir.v1.CancelBackfillResponse
-	(*ListIntervalsResponse)(nil),        // 248: weir.v1.ListIntervalsResponse
-	(*CheckWorkflowResponse)(nil),        // 249: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),          // 250: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),      // 251: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),            // 252: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),        // 253: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),         // 254: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),          // 255: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),             // 256: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),            // 257: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),          // 258: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 259: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),          // 260: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),            // 261: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),           // 262: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),         // 263: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),               // 264: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),         // 265: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),        // 266: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),         // 267: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),            // 268: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),                // 269: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),            // 270: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),          // 271: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),         // 272: weir.v1.RemoveSecretResponse
-	(*PutDestinationResponse)(nil),       // 273: weir.v1.PutDestinationResponse
-	(*ListDestinationsResponse)(nil),     // 274: weir.v1.ListDestinationsResponse
-	(*RemoveDestinationResponse)(nil),    // 275: weir.v1.RemoveDestinationResponse
-	(*TestDestinationResponse)(nil),      // 276: weir.v1.TestDestinationResponse
-	(*ListNotificationsResponse)(nil),    // 277: weir.v1.ListNotificationsResponse
-	(*BackUpResponse)(nil),               // 278: weir.v1.BackUpResponse
+	(*EarlierTriggers)(nil),              // 57: weir.v1.EarlierTriggers
+	(*Start)(nil),                        // 58: weir.v1.Start
+	(*Firing)(nil),                       // 59: weir.v1.Firing
+	(*PutScheduleRequest)(nil),           // 60: weir.v1.PutScheduleRequest
+	(*PutScheduleResponse)(nil),          // 61: weir.v1.PutScheduleResponse
+	(*ListSchedulesRequest)(nil),         // 62: weir.v1.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),        // 63: weir.v1.ListSchedulesResponse
+	(*ChangeScheduleRequest)(nil),        // 64: weir.v1.ChangeScheduleRequest
+	(*ChangeScheduleResponse)(nil),       // 65: weir.v1.ChangeScheduleResponse
+	(*LocateFilesRequest)(nil),           // 66: weir.v1.LocateFilesRequest
+	(*LocateFilesResponse)(nil),          // 67: weir.v1.LocateFilesResponse
+	(*StoreObjectsRequest)(nil),          // 68: weir.v1.StoreObjectsRequest
+	(*JoinedObject)(nil),                 // 69: weir.v1.JoinedObject
+	(*StoreObjectsResponse)(nil),         // 70: weir.v1.StoreObjectsResponse
+	(*FindObjectsRequest)(nil),           // 71: weir.v1.FindObjectsRequest
+	(*FindObjectsResponse)(nil),          // 72: weir.v1.FindObjectsResponse
+	(*ShowStoreRequest)(nil),             // 73: weir.v1.ShowStoreRequest
+	(*ShowStoreResponse)(nil),            // 74: weir.v1.ShowStoreResponse
+	(*StoreShare)(nil),                   // 75: weir.v1.StoreShare
+	(*StoredObject)(nil),                 // 76: weir.v1.StoredObject
+	(*PruneStoreRequest)(nil),            // 77: weir.v1.PruneStoreRequest
+	(*PruneStoreResponse)(nil),           // 78: weir.v1.PruneStoreResponse
+	nil,                                  // 79: weir.v1.SubmitRunRequest.InputsEntry
+	nil,                                  // 80: weir.v1.SubmitRunRequest.WorkflowsEntry
+	nil,                                  // 81: weir.v1.SubmitRunRequest.TagsEntry
+	nil,                                  // 82: weir.v1.SubmitRunRequest.SettingsEntry
+	nil,                                  // 83: weir.v1.RetryRunRequest.InputsEntry
+	nil,                                  // 84: weir.v1.RetryRunRequest.SettingsEntry
+	nil,                                  // 85: weir.v1.LabelRunRequest.TagsEntry
+	(*InputFile)(nil),                    // 86: weir.v1.InputFile
+	(*Fault)(nil),                        // 87: weir.v1.Fault
+	(*CodeFolder)(nil),                   // 88: weir.v1.CodeFolder
+	(Priority)(0),                        // 89: weir.v1.Priority
+	(*JobTerms)(nil),                     // 90: weir.v1.JobTerms
+	(*Run)(nil),                          // 91: weir.v1.Run
+	(*Progress)(nil),                     // 92: weir.v1.Progress
+	(*LoggedFile)(nil),                   // 93: weir.v1.LoggedFile
+	(*RunSummary)(nil),                   // 94: weir.v1.RunSummary
+	(*timestamppb.Timestamp)(nil),        // 95: google.protobuf.Timestamp
+	(*Checkpoint)(nil),                   // 96: weir.v1.Checkpoint
+	(*ModelVersion)(nil),                 // 97: weir.v1.ModelVersion
+	(*Deployment)(nil),                   // 98: weir.v1.Deployment
+	(*TrialStatus)(nil),                  // 99: weir.v1.TrialStatus
+	(*LiveFeedback)(nil),                 // 100: weir.v1.LiveFeedback
+	(*LabelStatus)(nil),                  // 101: weir.v1.LabelStatus
+	(*Rejection)(nil),                    // 102: weir.v1.Rejection
+	(*Node)(nil),                         // 103: weir.v1.Node
+	(*Coordinator)(nil),                  // 104: weir.v1.Coordinator
+	(*NamedVersion)(nil),                 // 105: weir.v1.NamedVersion
+	(RunState)(0),                        // 106: weir.v1.RunState
+	(*ScheduleAuthority)(nil),            // 107: weir.v1.ScheduleAuthority
+	(*Backfill)(nil),                     // 108: weir.v1.Backfill
+	(*Subscription)(nil),                 // 109: weir.v1.Subscription
+	(*NameUse)(nil),                      // 110: weir.v1.NameUse
+	(*Drop)(nil),                         // 111: weir.v1.Drop
+	(*LogicalTime)(nil),                  // 112: weir.v1.LogicalTime
+	(*Content)(nil),                      // 113: weir.v1.Content
+	(*TeamStoreUsage)(nil),               // 114: weir.v1.TeamStoreUsage
+	(*FindNeedsRequest)(nil),             // 115: weir.v1.FindNeedsRequest
+	(*GetOverviewRequest)(nil),           // 116: weir.v1.GetOverviewRequest
+	(*ReadFilterRequest)(nil),            // 117: weir.v1.ReadFilterRequest
+	(*ListApprovalsRequest)(nil),         // 118: weir.v1.ListApprovalsRequest
+	(*DecideApprovalRequest)(nil),        // 119: weir.v1.DecideApprovalRequest
+	(*ListSegmentsRequest)(nil),          // 120: weir.v1.ListSegmentsRequest
+	(*EndStreamRequest)(nil),             // 121: weir.v1.EndStreamRequest
+	(*PlanFaultsRequest)(nil),            // 122: weir.v1.PlanFaultsRequest
+	(*ShowTimesRequest)(nil),             // 123: weir.v1.ShowTimesRequest
+	(*GetRunUsageRequest)(nil),           // 124: weir.v1.GetRunUsageRequest
+	(*GetNodeUsageRequest)(nil),          // 125: weir.v1.GetNodeUsageRequest
+	(*GetQueueUsageRequest)(nil),         // 126: weir.v1.GetQueueUsageRequest
+	(*ListDeploymentAlertsRequest)(nil),  // 127: weir.v1.ListDeploymentAlertsRequest
+	(*DismissAlertsRequest)(nil),         // 128: weir.v1.DismissAlertsRequest
+	(*SubmitJobRequest)(nil),             // 129: weir.v1.SubmitJobRequest
+	(*ListJobsRequest)(nil),              // 130: weir.v1.ListJobsRequest
+	(*ChangeJobsRequest)(nil),            // 131: weir.v1.ChangeJobsRequest
+	(*WatchJobRequest)(nil),              // 132: weir.v1.WatchJobRequest
+	(*ExplainRunRequest)(nil),            // 133: weir.v1.ExplainRunRequest
+	(*ReadLogLinesRequest)(nil),          // 134: weir.v1.ReadLogLinesRequest
+	(*SearchLogRequest)(nil),             // 135: weir.v1.SearchLogRequest
+	(*PreviewTableRequest)(nil),          // 136: weir.v1.PreviewTableRequest
+	(*ReadStepRequest)(nil),              // 137: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),            // 138: weir.v1.ListPointsRequest
+	(*ListLoopItemsRequest)(nil),         // 139: weir.v1.ListLoopItemsRequest
+	(*ReadEventsRequest)(nil),            // 140: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),            // 141: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),           // 142: weir.v1.CompareRunsRequest
+	(*GetReportRequest)(nil),             // 143: weir.v1.GetReportRequest
+	(*ListLoadRequest)(nil),              // 144: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),           // 145: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),         // 146: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),               // 147: weir.v1.PredictRequest
+	(*CallEndpointRequest)(nil),          // 148: weir.v1.CallEndpointRequest
+	(*ListQueueRequest)(nil),             // 149: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),            // 150: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),      // 151: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),           // 152: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),             // 153: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),           // 154: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),            // 155: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),       // 156: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),             // 157: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),        // 158: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),           // 159: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),            // 160: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),       // 161: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),    // 162: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),          // 163: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),             // 164: weir.v1.ShareNameRequest
+	(*StartBackfillRequest)(nil),         // 165: weir.v1.StartBackfillRequest
+	(*CancelBackfillRequest)(nil),        // 166: weir.v1.CancelBackfillRequest
+	(*ListIntervalsRequest)(nil),         // 167: weir.v1.ListIntervalsRequest
+	(*CheckWorkflowRequest)(nil),         // 168: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),           // 169: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),       // 170: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),             // 171: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),         // 172: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),          // 173: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),           // 174: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),              // 175: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),             // 176: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),           // 177: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 178: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),           // 179: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),             // 180: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),            // 181: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),          // 182: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),                // 183: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),          // 184: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),         // 185: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),          // 186: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),             // 187: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),                 // 188: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),             // 189: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),           // 190: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),          // 191: weir.v1.RemoveSecretRequest
+	(*PutDestinationRequest)(nil),        // 192: weir.v1.PutDestinationRequest
+	(*ListDestinationsRequest)(nil),      // 193: weir.v1.ListDestinationsRequest
+	(*RemoveDestinationRequest)(nil),     // 194: weir.v1.RemoveDestinationRequest
+	(*TestDestinationRequest)(nil),       // 195: weir.v1.TestDestinationRequest
+	(*ListNotificationsRequest)(nil),     // 196: weir.v1.ListNotificationsRequest
+	(*BackUpRequest)(nil),                // 197: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),            // 198: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),          // 199: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),           // 200: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),        // 201: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),       // 202: weir.v1.DecideApprovalResponse
+	(*ListSegmentsResponse)(nil),         // 203: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),            // 204: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),           // 205: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),            // 206: weir.v1.ShowTimesResponse
+	(*GetRunUsageResponse)(nil),          // 207: weir.v1.GetRunUsageResponse
+	(*GetNodeUsageResponse)(nil),         // 208: weir.v1.GetNodeUsageResponse
+	(*GetQueueUsageResponse)(nil),        // 209: weir.v1.GetQueueUsageResponse
+	(*ListDeploymentAlertsResponse)(nil), // 210: weir.v1.ListDeploymentAlertsResponse
+	(*DismissAlertsResponse)(nil),        // 211: weir.v1.DismissAlertsResponse
+	(*SubmitJobResponse)(nil),            // 212: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),             // 213: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),           // 214: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),             // 215: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),           // 216: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),         // 217: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),            // 218: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),         // 219: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),             // 220: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),           // 221: weir.v1.ListPointsResponse
+	(*ListLoopItemsResponse)(nil),        // 222: weir.v1.ListLoopItemsResponse
+	(*ReadEventsResponse)(nil),           // 223: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),           // 224: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),          // 225: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),            // 226: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),             // 227: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),          // 228: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),        // 229: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),              // 230: weir.v1.PredictResponse
+	(*CallEndpointResponse)(nil),         // 231: weir.v1.CallEndpointResponse
+	(*ListQueueResponse)(nil),            // 232: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),           // 233: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),     // 234: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),          // 235: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),            // 236: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 237: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),           // 238: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),      // 239: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),            // 240: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),       // 241: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),          // 242: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),           // 243: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),      // 244: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil),   // 245: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),         // 246: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),            // 247: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),        // 248: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),       // 249: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),        // 250: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),        // 251: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),          // 252: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),      // 253: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),            // 254: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),        // 255: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),         // 256: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),          // 257: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),             // 258: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),            // 259: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),          // 260: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 261: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),          // 262: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),            // 263: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),           // 264: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),         // 265: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),               // 266: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),         // 267: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),        // 268: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),         // 269: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),            // 270: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),                // 271: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),            // 272: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),          // 273: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),         // 274: weir.v1.RemoveSecretResponse
+	(*PutDestinationResponse)(nil),       // 275: weir.v1.PutDestinationResponse
+	(*ListDestinationsResponse)(nil),     // 276: weir.v1.ListDestinationsResponse
+	(*RemoveDestinationResponse)(nil),    // 277: weir.v1.RemoveDestinationResponse
+	(*TestDestinationResponse)(nil),      // 278: weir.v1.TestDestinationResponse
+	(*ListNotificationsResponse)(nil),    // 279: weir.v1.ListNotificationsResponse
+	(*BackUpResponse)(nil),               // 280: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
-	78,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
-	85,  // 1: weir.v1.SubmitRunRequest.files:type_name -> weir.v1.InputFile
-	86,  // 2: weir.v1.SubmitRunRequest.faults:type_name -> weir.v1.Fault
-	79,  // 3: weir.v1.SubmitRunRequest.workflows:type_name -> weir.v1.SubmitRunRequest.WorkflowsEntry
-	80,  // 4: weir.v1.SubmitRunRequest.tags:type_name -> weir.v1.SubmitRunRequest.TagsEntry
-	87,  // 5: weir.v1.SubmitRunRequest.code:type_name -> weir.v1.CodeFolder
-	81,  // 6: weir.v1.SubmitRunRequest.settings:type_name -> weir.v1.SubmitRunRequest.SettingsEntry
-	88,  // 7: weir.v1.SubmitRunRequest.priority:type_name -> weir.v1.Priority
-	89,  // 8: weir.v1.SubmitRunRequest.terms:type_name -> weir.v1.JobTerms
-	90,  // 9: weir.v1.SubmitRunResponse.run:type_name -> weir.v1.Run
-	90,  // 10: weir.v1.GetRunResponse.run:type_name -> weir.v1.Run
-	91,  // 11: weir.v1.GetRunResponse.progress:type_name -> weir.v1.Progress
-	92,  // 12: weir.v1.GetRunResponse.files:type_name -> weir.v1.LoggedFile
-	90,  // 13: weir.v1.ListRunsResponse.runs:type_name -> weir.v1.Run
-	93,  // 14: weir.v1.ListRunsResponse.summaries:type_name -> weir.v1.RunSummary
-	90,  // 15: weir.v1.WatchRunResponse.run:type_name -> weir.v1.Run
-	91,  // 16: weir.v1.WatchRunResponse.progress:type_name -> weir.v1.Progress
-	90,  // 17: weir.v1.CancelRunResponse.run:type_name -> weir.v1.Run
-	82,  // 18: weir.v1.RetryRunRequest.inputs:type_name -> weir.v1.RetryRunRequest.InputsEntry
-	85,  // 19: weir.v1.RetryRunRequest.files:type_name -> weir.v1.InputFile
-	83,  // 20: weir.v1.RetryRunRequest.settings:type_name -> weir.v1.RetryRunRequest.SettingsEntry
-	90,  // 21: weir.v1.RetryRunResponse.run:type_name -> weir.v1.Run
-	90,  // 22: weir.v1.ScaleRunResponse.run:type_name -> weir.v1.Run
-	84,  // 23: weir.v1.LabelRunRequest.tags:type_name -> weir.v1.LabelRunRequest.TagsEntry
-	93,  // 24: weir.v1.LabelRunResponse.run:type_name -> weir.v1.RunSummary
-	94,  // 25: weir.v1.LogLine.time:type_name -> google.protobuf.Timestamp
+	79,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
+	86,  // 1: weir.v1.SubmitRunRequest.files:type_name -> weir.v1.InputFile
+	87,  // 2: weir.v1.SubmitRunRequest.faults:type_name -> weir.v1.Fault
+	80,  // 3: weir.v1.SubmitRunRequest.workflows:type_name -> weir.v1.SubmitRunRequest.WorkflowsEntry
+	81,  // 4: weir.v1.SubmitRunRequest.tags:type_name -> weir.v1.SubmitRunRequest.TagsEntry
+	88,  // 5: weir.v1.SubmitRunRequest.code:type_name -> weir.v1.CodeFolder
+	82,  // 6: weir.v1.SubmitRunRequest.settings:type_name -> weir.v1.SubmitRunRequest.SettingsEntry
+	89,  // 7: weir.v1.SubmitRunRequest.priority:type_name -> weir.v1.Priority
+	90,  // 8: weir.v1.SubmitRunRequest.terms:type_name -> weir.v1.JobTerms
+	91,  // 9: weir.v1.SubmitRunResponse.run:type_name -> weir.v1.Run
+	91,  // 10: weir.v1.GetRunResponse.run:type_name -> weir.v1.Run
+	92,  // 11: weir.v1.GetRunResponse.progress:type_name -> weir.v1.Progress
+	93,  // 12: weir.v1.GetRunResponse.files:type_name -> weir.v1.LoggedFile
+	91,  // 13: weir.v1.ListRunsResponse.runs:type_name -> weir.v1.Run
+	94,  // 14: weir.v1.ListRunsResponse.summaries:type_name -> weir.v1.RunSummary
+	91,  // 15: weir.v1.WatchRunResponse.run:type_name -> weir.v1.Run
+	92,  // 16: weir.v1.WatchRunResponse.progress:type_name -> weir.v1.Progress
+	91,  // 17: weir.v1.CancelRunResponse.run:type_name -> weir.v1.Run
+	83,  // 18: weir.v1.RetryRunRequest.inputs:type_name -> weir.v1.RetryRunRequest.InputsEntry
+	86,  // 19: weir.v1.RetryRunRequest.files:type_name -> weir.v1.InputFile
+	84,  // 20: weir.v1.RetryRunRequest.settings:type_name -> weir.v1.RetryRunRequest.SettingsEntry
+	91,  // 21: weir.v1.RetryRunResponse.run:type_name -> weir.v1.Run
+	91,  // 22: weir.v1.ScaleRunResponse.run:type_name -> weir.v1.Run
+	85,  // 23: weir.v1.LabelRunRequest.tags:type_name -> weir.v1.LabelRunRequest.TagsEntry
+	94,  // 24: weir.v1.LabelRunResponse.run:type_name -> weir.v1.RunSummary
+	95,  // 25: weir.v1.LogLine.time:type_name -> google.protobuf.Timestamp
 	20,  // 26: weir.v1.ReadLogsResponse.lines:type_name -> weir.v1.LogLine
-	94,  // 27: weir.v1.ReadFileRequest.since:type_name -> google.protobuf.Timestamp
-	95,  // 28: weir.v1.ListCheckpointsResponse.checkpoints:type_name -> weir.v1.Checkpoint
-	96,  // 29: weir.v1.ListModelsResponse.versions:type_name -> weir.v1.ModelVersion
+	95,  // 27: weir.v1.ReadFileRequest.since:type_name -> google.protobuf.Timestamp
+	96,  // 28: weir.v1.ListCheckpointsResponse.checkpoints:type_name -> weir.v1.Checkpoint
+	97,  // 29: weir.v1.ListModelsResponse.versions:type_name -> weir.v1.ModelVersion
 	28,  // 30: weir.v1.ListModelsResponse.summaries:type_name -> weir.v1.ModelSummary
-	96,  // 31: weir.v1.ModelSummary.newest:type_name -> weir.v1.ModelVersion
-	97,  // 32: weir.v1.ListDeploymentsResponse.deployments:type_name -> weir.v1.Deployment
+	97,  // 31: weir.v1.ModelSummary.newest:type_name -> weir.v1.ModelVersion
+	98,  // 32: weir.v1.ListDeploymentsResponse.deployments:type_name -> weir.v1.Deployment
 	38,  // 33: weir.v1.ListDeploymentsResponse.shown:type_name -> weir.v1.ShowDeploymentResponse
 	0,   // 34: weir.v1.ChangeDeploymentRequest.action:type_name -> weir.v1.DeploymentAction
-	97,  // 35: weir.v1.ChangeDeploymentResponse.deployment:type_name -> weir.v1.Deployment
-	97,  // 36: weir.v1.ShowDeploymentResponse.deployment:type_name -> weir.v1.Deployment
+	98,  // 35: weir.v1.ChangeDeploymentResponse.deployment:type_name -> weir.v1.Deployment
+	98,  // 36: weir.v1.ShowDeploymentResponse.deployment:type_name -> weir.v1.Deployment
 	39,  // 37: weir.v1.ShowDeploymentResponse.versions:type_name -> weir.v1.VersionFigures
-	98,  // 38: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
-	99,  // 39: weir.v1.ShowDeploymentResponse.feedback:type_name -> weir.v1.LiveFeedback
-	100, // 40: weir.v1.ShowDeploymentResponse.labels:type_name -> weir.v1.LabelStatus
-	101, // 41: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
-	102, // 42: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
-	103, // 43: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
-	103, // 44: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
-	104, // 45: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
-	104, // 46: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
-	104, // 47: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
+	99,  // 38: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
+	100, // 39: weir.v1.ShowDeploymentResponse.feedback:type_name -> weir.v1.LiveFeedback
+	101, // 40: weir.v1.ShowDeploymentResponse.labels:type_name -> weir.v1.LabelStatus
+	102, // 41: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
+	103, // 42: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
+	104, // 43: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
+	104, // 44: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
+	105, // 45: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
+	105, // 46: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
+	105, // 47: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
 	3,   // 48: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
-	57,  // 49: weir.v1.Schedule.starts:type_name -> weir.v1.Start
-	94,  // 50: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
-	94,  // 51: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
-	58,  // 52: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
-	94,  // 53: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
-	94,  // 54: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
-	105, // 55: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
-	106, // 56: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
-	107, // 57: weir.v1.Schedule.backfill:type_name -> weir.v1.Backfill
-	108, // 58: weir.v1.Schedule.notify:type_name -> weir.v1.Subscription
-	109, // 59: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
-	94,  // 60: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
-	109, // 61: weir.v1.Firing.version:type_name -> weir.v1.NameUse
-	110, // 62: weir.v1.Firing.logical_time:type_name -> weir.v1.LogicalTime
-	94,  // 63: weir.v1.Firing.deadline_at:type_name -> google.protobuf.Timestamp
-	3,   // 64: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
-	56,  // 65: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
-	56,  // 66: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
-	1,   // 67: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
-	85,  // 68: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
-	68,  // 69: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
-	111, // 70: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
-	74,  // 71: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
-	75,  // 72: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
-	112, // 73: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
-	94,  // 74: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
-	75,  // 75: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
-	3,   // 76: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
-	113, // 77: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
-	5,   // 78: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
-	7,   // 79: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
-	114, // 80: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
-	115, // 81: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
-	9,   // 82: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
-	11,  // 83: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
-	13,  // 84: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
-	116, // 85: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
-	117, // 86: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
-	15,  // 87: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
-	118, // 88: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
-	119, // 89: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
-	120, // 90: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
-	17,  // 91: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
-	121, // 92: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
-	122, // 93: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
-	123, // 94: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
-	124, // 95: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
-	125, // 96: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
-	126, // 97: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
-	127, // 98: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
-	128, // 99: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
-	129, // 100: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	130, // 101: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
-	19,  // 102: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
-	131, // 103: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
-	132, // 104: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
-	133, // 105: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
-	22,  // 106: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	134, // 107: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
-	135, // 108: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
-	136, // 109: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	137, // 110: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
-	138, // 111: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	139, // 112: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	140, // 113: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	24,  // 114: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	26,  // 115: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	141, // 116: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
-	29,  // 117: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	31,  // 118: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	33,  // 119: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	35,  // 120: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	37,  // 121: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	142, // 122: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	143, // 123: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	144, // 124: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	145, // 125: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	146, // 126: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
-	147, // 127: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	148, // 128: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	149, // 129: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	150, // 130: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	40,  // 131: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	151, // 132: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	152, // 133: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	153, // 134: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	154, // 135: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	155, // 136: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	156, // 137: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 138: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	157, // 139: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 140: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 141: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	158, // 142: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	159, // 143: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	160, // 144: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	161, // 145: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 146: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 147: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 148: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 149: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	162, // 150: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	59,  // 151: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	61,  // 152: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	63,  // 153: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	163, // 154: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
-	164, // 155: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
-	165, // 156: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
-	166, // 157: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	167, // 158: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	168, // 159: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	65,  // 160: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	67,  // 161: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	70,  // 162: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	72,  // 163: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	76,  // 164: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	169, // 165: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	170, // 166: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	171, // 167: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	172, // 168: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	173, // 169: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	174, // 170: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	175, // 171: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	176, // 172: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	177, // 173: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	178, // 174: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	179, // 175: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	180, // 176: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	181, // 177: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	182, // 178: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	183, // 179: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	184, // 180: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	185, // 181: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	186, // 182: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	187, // 183: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	188, // 184: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	189, // 185: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	190, // 186: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
-	191, // 187: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
-	192, // 188: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
-	193, // 189: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
-	194, // 190: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
-	195, // 191: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 192: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	196, // 193: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 194: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 195: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	197, // 196: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	198, // 197: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 198: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 199: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 200: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	199, // 201: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	200, // 202: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	16,  // 203: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	201, // 204: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	202, // 205: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	203, // 206: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 207: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	204, // 208: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	205, // 209: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
-	206, // 210: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
-	207, // 211: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
-	208, // 212: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
-	209, // 213: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
-	210, // 214: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	211, // 215: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	212, // 216: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	213, // 217: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 218: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	214, // 219: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	215, // 220: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	216, // 221: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 222: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	217, // 223: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	218, // 224: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	219, // 225: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	220, // 226: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
-	221, // 227: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	222, // 228: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	223, // 229: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 230: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 231: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	224, // 232: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	30,  // 233: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 234: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 235: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 236: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 237: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	225, // 238: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	226, // 239: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	227, // 240: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	228, // 241: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	229, // 242: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
-	230, // 243: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	231, // 244: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	232, // 245: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	233, // 246: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	41,  // 247: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	234, // 248: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	235, // 249: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	236, // 250: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	237, // 251: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	238, // 252: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	239, // 253: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 254: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	240, // 255: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 256: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 257: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	241, // 258: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	242, // 259: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	243, // 260: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	244, // 261: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 262: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 263: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 264: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 265: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	245, // 266: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	60,  // 267: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	62,  // 268: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	64,  // 269: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	246, // 270: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
-	247, // 271: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
-	248, // 272: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
-	249, // 273: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	250, // 274: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	251, // 275: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	66,  // 276: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	69,  // 277: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	71,  // 278: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	73,  // 279: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	77,  // 280: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	252, // 281: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	253, // 282: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	254, // 283: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	255, // 284: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	256, // 285: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	257, // 286: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	258, // 287: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	259, // 288: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	260, // 289: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	261, // 290: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	262, // 291: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	263, // 292: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	264, // 293: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	265, // 294: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	266, // 295: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	267, // 296: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	268, // 297: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	269, // 298: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	270, // 299: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	271, // 300: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	272, // 301: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	273, // 302: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
-	274, // 303: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
-	275, // 304: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
-	276, // 305: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
-	277, // 306: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
-	278, // 307: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	192, // [192:308] is the sub-list for method output_type
-	76,  // [76:192] is the sub-list for method input_type
-	76,  // [76:76] is the sub-list for extension type_name
-	76,  // [76:76] is the sub-list for extension extendee
-	0,   // [0:76] is the sub-list for field type_name
+	58,  // 49: weir.v1.Schedule.starts:type_name -> weir.v1.Start
+	95,  // 50: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
+	95,  // 51: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
+	59,  // 52: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
+	95,  // 53: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
+	95,  // 54: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
+	106, // 55: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
+	107, // 56: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
+	108, // 57: weir.v1.Schedule.backfill:type_name -> weir.v1.Backfill
+	109, // 58: weir.v1.Schedule.notify:type_name -> weir.v1.Subscription
+	110, // 59: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
+	111, // 60: weir.v1.Schedule.drops:type_name -> weir.v1.Drop
+	111, // 61: weir.v1.Schedule.unreported:type_name -> weir.v1.Drop
+	95,  // 62: weir.v1.Schedule.restored_at:type_name -> google.protobuf.Timestamp
+	95,  // 63: weir.v1.Schedule.since:type_name -> google.protobuf.Timestamp
+	57,  // 64: weir.v1.Schedule.earlier:type_name -> weir.v1.EarlierTriggers
+	58,  // 65: weir.v1.EarlierTriggers.starts:type_name -> weir.v1.Start
+	95,  // 66: weir.v1.EarlierTriggers.since:type_name -> google.protobuf.Timestamp
+	95,  // 67: weir.v1.EarlierTriggers.until:type_name -> google.protobuf.Timestamp
+	95,  // 68: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
+	110, // 69: weir.v1.Firing.version:type_name -> weir.v1.NameUse
+	112, // 70: weir.v1.Firing.logical_time:type_name -> weir.v1.LogicalTime
+	95,  // 71: weir.v1.Firing.deadline_at:type_name -> google.protobuf.Timestamp
+	3,   // 72: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
+	56,  // 73: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
+	112, // 74: weir.v1.PutScheduleResponse.transition:type_name -> weir.v1.LogicalTime
+	56,  // 75: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
+	1,   // 76: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
+	86,  // 77: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
+	69,  // 78: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
+	113, // 79: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
+	75,  // 80: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
+	76,  // 81: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
+	114, // 82: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
+	95,  // 83: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
+	76,  // 84: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
+	3,   // 85: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
+	115, // 86: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
+	5,   // 87: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
+	7,   // 88: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
+	116, // 89: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
+	117, // 90: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
+	9,   // 91: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
+	11,  // 92: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
+	13,  // 93: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
+	118, // 94: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
+	119, // 95: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
+	15,  // 96: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
+	120, // 97: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
+	121, // 98: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
+	122, // 99: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
+	17,  // 100: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
+	123, // 101: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
+	124, // 102: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
+	125, // 103: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
+	126, // 104: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
+	127, // 105: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
+	128, // 106: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
+	129, // 107: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
+	130, // 108: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
+	131, // 109: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
+	132, // 110: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
+	19,  // 111: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
+	133, // 112: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
+	134, // 113: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
+	135, // 114: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
+	22,  // 115: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
+	136, // 116: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
+	137, // 117: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	138, // 118: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	139, // 119: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
+	140, // 120: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	141, // 121: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	142, // 122: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	24,  // 123: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	26,  // 124: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	143, // 125: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
+	29,  // 126: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	31,  // 127: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	33,  // 128: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	35,  // 129: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	37,  // 130: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	144, // 131: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	145, // 132: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	146, // 133: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	147, // 134: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	148, // 135: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
+	149, // 136: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	150, // 137: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	151, // 138: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	152, // 139: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	40,  // 140: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	153, // 141: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	154, // 142: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	155, // 143: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	156, // 144: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	157, // 145: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	158, // 146: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	42,  // 147: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	159, // 148: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	44,  // 149: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	46,  // 150: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	160, // 151: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	161, // 152: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	162, // 153: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	163, // 154: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	48,  // 155: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	50,  // 156: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	52,  // 157: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	54,  // 158: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	164, // 159: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	60,  // 160: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	62,  // 161: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	64,  // 162: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	165, // 163: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
+	166, // 164: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
+	167, // 165: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
+	168, // 166: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	169, // 167: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	170, // 168: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	66,  // 169: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	68,  // 170: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	71,  // 171: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	73,  // 172: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	77,  // 173: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	171, // 174: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	172, // 175: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	173, // 176: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	174, // 177: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	175, // 178: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	176, // 179: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	177, // 180: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	178, // 181: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	179, // 182: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	180, // 183: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	181, // 184: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	182, // 185: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	183, // 186: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	184, // 187: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	185, // 188: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	186, // 189: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	187, // 190: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	188, // 191: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	189, // 192: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	190, // 193: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	191, // 194: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	192, // 195: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
+	193, // 196: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
+	194, // 197: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
+	195, // 198: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
+	196, // 199: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
+	197, // 200: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	4,   // 201: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	198, // 202: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	6,   // 203: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	8,   // 204: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	199, // 205: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	200, // 206: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	10,  // 207: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	12,  // 208: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	14,  // 209: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	201, // 210: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	202, // 211: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	16,  // 212: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	203, // 213: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	204, // 214: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	205, // 215: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	18,  // 216: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	206, // 217: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	207, // 218: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
+	208, // 219: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
+	209, // 220: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
+	210, // 221: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
+	211, // 222: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
+	212, // 223: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	213, // 224: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	214, // 225: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	215, // 226: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	21,  // 227: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	216, // 228: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	217, // 229: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	218, // 230: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	23,  // 231: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	219, // 232: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	220, // 233: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	221, // 234: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	222, // 235: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
+	223, // 236: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	224, // 237: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	225, // 238: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	25,  // 239: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	27,  // 240: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	226, // 241: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	30,  // 242: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	32,  // 243: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	34,  // 244: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	36,  // 245: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	38,  // 246: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	227, // 247: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	228, // 248: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	229, // 249: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	230, // 250: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	231, // 251: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
+	232, // 252: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	233, // 253: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	234, // 254: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	235, // 255: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	41,  // 256: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	236, // 257: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	237, // 258: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	238, // 259: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	239, // 260: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	240, // 261: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	241, // 262: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	43,  // 263: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	242, // 264: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	45,  // 265: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	47,  // 266: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	243, // 267: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	244, // 268: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	245, // 269: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	246, // 270: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	49,  // 271: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	51,  // 272: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	53,  // 273: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	55,  // 274: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	247, // 275: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	61,  // 276: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	63,  // 277: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	65,  // 278: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	248, // 279: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	249, // 280: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	250, // 281: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	251, // 282: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	252, // 283: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	253, // 284: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	67,  // 285: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	70,  // 286: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	72,  // 287: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	74,  // 288: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	78,  // 289: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	254, // 290: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	255, // 291: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	256, // 292: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	257, // 293: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	258, // 294: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	259, // 295: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	260, // 296: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	261, // 297: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	262, // 298: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	263, // 299: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	264, // 300: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	265, // 301: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	266, // 302: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	267, // 303: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	268, // 304: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	269, // 305: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	270, // 306: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	271, // 307: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	272, // 308: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	273, // 309: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	274, // 310: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	275, // 311: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
+	276, // 312: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
+	277, // 313: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
+	278, // 314: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
+	279, // 315: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
+	280, // 316: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	201, // [201:317] is the sub-list for method output_type
+	85,  // [85:201] is the sub-list for method input_type
+	85,  // [85:85] is the sub-list for extension type_name
+	85,  // [85:85] is the sub-list for extension extendee
+	0,   // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_control_proto_init() }
@@ -6407,7 +6589,7 @@ func file_weir_v1_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_control_proto_rawDesc), len(file_weir_v1_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   83,
+			NumMessages:   84,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

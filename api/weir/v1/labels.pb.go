@@ -94,7 +94,11 @@ type LabelEvents struct {
 	// Numbers of requests that could not be journaled.
 	Lost []uint64 `protobuf:"varint,3,rep,packed,name=lost,proto3" json:"lost,omitempty"`
 	// Numbers of feedback requests that were invalid or named no label.
-	Rejected      []uint64 `protobuf:"varint,4,rep,packed,name=rejected,proto3" json:"rejected,omitempty"`
+	Rejected []uint64 `protobuf:"varint,4,rep,packed,name=rejected,proto3" json:"rejected,omitempty"`
+	// The node whose agent uploaded the segment.
+	Node string `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
+	// When the gateway exited normally, in Unix microseconds.
+	Stopped       uint64 `protobuf:"varint,6,opt,name=stopped,proto3" json:"stopped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -155,6 +159,20 @@ func (x *LabelEvents) GetRejected() []uint64 {
 		return x.Rejected
 	}
 	return nil
+}
+
+func (x *LabelEvents) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *LabelEvents) GetStopped() uint64 {
+	if x != nil {
+		return x.Stopped
+	}
+	return 0
 }
 
 // LabelRequest is a served request that waits for its labels.
@@ -374,11 +392,13 @@ type LabelCommit struct {
 	File string `protobuf:"bytes,5,opt,name=file,proto3" json:"file,omitempty"`
 	// Feedback before this time has been discarded.
 	Horizon uint64 `protobuf:"varint,6,opt,name=horizon,proto3" json:"horizon,omitempty"`
-	// Requests up to this time may have had feedback that did not fit in memory.
+	// Requests up to this time may have had feedback that did not fit in memory, or that a lost node held.
 	IncompleteUntil uint64       `protobuf:"varint,7,opt,name=incomplete_until,json=incompleteUntil,proto3" json:"incomplete_until,omitempty"`
 	Totals          *LabelStatus `protobuf:"bytes,8,opt,name=totals,proto3" json:"totals,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The time of the latest event of each node whose gateway has neither stopped nor been declared lost since.
+	ActiveNodes   map[string]uint64 `protobuf:"bytes,9,rep,name=active_nodes,json=activeNodes,proto3" json:"active_nodes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LabelCommit) Reset() {
@@ -467,6 +487,13 @@ func (x *LabelCommit) GetTotals() *LabelStatus {
 	return nil
 }
 
+func (x *LabelCommit) GetActiveNodes() map[string]uint64 {
+	if x != nil {
+		return x.ActiveNodes
+	}
+	return nil
+}
+
 // LabelStatus counts what has happened to a deployment's logged requests and their feedback since it was created.
 type LabelStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -502,9 +529,11 @@ type LabelStatus struct {
 	// Feedback requests that were invalid or named no label.
 	Rejected uint64 `protobuf:"varint,16,opt,name=rejected,proto3" json:"rejected,omitempty"`
 	// Why the join is not advancing; empty if it is.
-	Problem       string `protobuf:"bytes,17,opt,name=problem,proto3" json:"problem,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Problem string `protobuf:"bytes,17,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Requests that were left out because a later one had the same ID and other records. Their feedback counts as malformed.
+	ConflictingRequests uint64 `protobuf:"varint,18,opt,name=conflicting_requests,json=conflictingRequests,proto3" json:"conflicting_requests,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *LabelStatus) Reset() {
@@ -656,6 +685,13 @@ func (x *LabelStatus) GetProblem() string {
 	return ""
 }
 
+func (x *LabelStatus) GetConflictingRequests() uint64 {
+	if x != nil {
+		return x.ConflictingRequests
+	}
+	return 0
+}
+
 var File_weir_v1_labels_proto protoreflect.FileDescriptor
 
 const file_weir_v1_labels_proto_rawDesc = "" +
@@ -666,12 +702,14 @@ const file_weir_v1_labels_proto_rawDesc = "" +
 	"\twindow_ms\x18\x02 \x01(\x04R\bwindowMs\x12!\n" +
 	"\totherwise\x18\x03 \x01(\x01H\x00R\totherwise\x88\x01\x01B\f\n" +
 	"\n" +
-	"_otherwise\"\xa6\x01\n" +
+	"_otherwise\"\xd4\x01\n" +
 	"\vLabelEvents\x121\n" +
 	"\brequests\x18\x01 \x03(\v2\x15.weir.v1.LabelRequestR\brequests\x124\n" +
 	"\boutcomes\x18\x02 \x03(\v2\x18.weir.v1.RequestFeedbackR\boutcomes\x12\x12\n" +
 	"\x04lost\x18\x03 \x03(\x04R\x04lost\x12\x1a\n" +
-	"\brejected\x18\x04 \x03(\x04R\brejected\"j\n" +
+	"\brejected\x18\x04 \x03(\x04R\brejected\x12\x12\n" +
+	"\x04node\x18\x05 \x01(\tR\x04node\x12\x18\n" +
+	"\astopped\x18\x06 \x01(\x04R\astopped\"j\n" +
 	"\fLabelRequest\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x04R\x04time\x12,\n" +
 	"\x06labels\x18\x02 \x03(\v2\x14.weir.v1.LabelWindowR\x06labels\x12\x18\n" +
@@ -686,7 +724,7 @@ const file_weir_v1_labels_proto_rawDesc = "" +
 	"\bdecimals\x18\x03 \x01(\rR\bdecimals\x12\x18\n" +
 	"\ainstant\x18\x04 \x01(\bR\ainstant\x12\x1a\n" +
 	"\bquantity\x18\x05 \x01(\bR\bquantity\x12\x16\n" +
-	"\x06values\x18\x06 \x03(\fR\x06values\"\xe6\x01\n" +
+	"\x06values\x18\x06 \x03(\fR\x06values\"\xf0\x02\n" +
 	"\vLabelCommit\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x04R\x04time\x12\x12\n" +
 	"\x04read\x18\x02 \x03(\tR\x04read\x12\x16\n" +
@@ -695,7 +733,11 @@ const file_weir_v1_labels_proto_rawDesc = "" +
 	"\x04file\x18\x05 \x01(\tR\x04file\x12\x18\n" +
 	"\ahorizon\x18\x06 \x01(\x04R\ahorizon\x12)\n" +
 	"\x10incomplete_until\x18\a \x01(\x04R\x0fincompleteUntil\x12,\n" +
-	"\x06totals\x18\b \x01(\v2\x14.weir.v1.LabelStatusR\x06totals\"\xb0\x04\n" +
+	"\x06totals\x18\b \x01(\v2\x14.weir.v1.LabelStatusR\x06totals\x12H\n" +
+	"\factive_nodes\x18\t \x03(\v2%.weir.v1.LabelCommit.ActiveNodesEntryR\vactiveNodes\x1a>\n" +
+	"\x10ActiveNodesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xe3\x04\n" +
 	"\vLabelStatus\x12\x14\n" +
 	"\x05files\x18\x01 \x01(\x04R\x05files\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12#\n" +
@@ -714,7 +756,8 @@ const file_weir_v1_labels_proto_rawDesc = "" +
 	"\tmalformed\x18\x0e \x01(\x04R\tmalformed\x12\x1c\n" +
 	"\tunmatched\x18\x0f \x01(\x04R\tunmatched\x12\x1a\n" +
 	"\brejected\x18\x10 \x01(\x04R\brejected\x12\x18\n" +
-	"\aproblem\x18\x11 \x01(\tR\aproblemB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\aproblem\x18\x11 \x01(\tR\aproblem\x121\n" +
+	"\x14conflicting_requests\x18\x12 \x01(\x04R\x13conflictingRequestsB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_labels_proto_rawDescOnce sync.Once
@@ -728,7 +771,7 @@ func file_weir_v1_labels_proto_rawDescGZIP() []byte {
 	return file_weir_v1_labels_proto_rawDescData
 }
 
-var file_weir_v1_labels_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_weir_v1_labels_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_weir_v1_labels_proto_goTypes = []any{
 	(*LabelWindow)(nil),     // 0: weir.v1.LabelWindow
 	(*LabelEvents)(nil),     // 1: weir.v1.LabelEvents
@@ -737,19 +780,21 @@ var file_weir_v1_labels_proto_goTypes = []any{
 	(*LoggedColumn)(nil),    // 4: weir.v1.LoggedColumn
 	(*LabelCommit)(nil),     // 5: weir.v1.LabelCommit
 	(*LabelStatus)(nil),     // 6: weir.v1.LabelStatus
-	(*RequestFeedback)(nil), // 7: weir.v1.RequestFeedback
+	nil,                     // 7: weir.v1.LabelCommit.ActiveNodesEntry
+	(*RequestFeedback)(nil), // 8: weir.v1.RequestFeedback
 }
 var file_weir_v1_labels_proto_depIdxs = []int32{
 	2, // 0: weir.v1.LabelEvents.requests:type_name -> weir.v1.LabelRequest
-	7, // 1: weir.v1.LabelEvents.outcomes:type_name -> weir.v1.RequestFeedback
+	8, // 1: weir.v1.LabelEvents.outcomes:type_name -> weir.v1.RequestFeedback
 	0, // 2: weir.v1.LabelRequest.labels:type_name -> weir.v1.LabelWindow
 	4, // 3: weir.v1.LoggedRecords.columns:type_name -> weir.v1.LoggedColumn
 	6, // 4: weir.v1.LabelCommit.totals:type_name -> weir.v1.LabelStatus
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	7, // 5: weir.v1.LabelCommit.active_nodes:type_name -> weir.v1.LabelCommit.ActiveNodesEntry
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_labels_proto_init() }
@@ -766,7 +811,7 @@ func file_weir_v1_labels_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_labels_proto_rawDesc), len(file_weir_v1_labels_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1231,7 +1231,9 @@ type Recovery struct {
 	// See LogArchive.version_floor.
 	VersionFloor uint64 `protobuf:"varint,7,opt,name=version_floor,json=versionFloor,proto3" json:"version_floor,omitempty"`
 	// The time up to which the restored state is complete; unset if unknown.
-	StateTime     *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=state_time,json=stateTime,proto3" json:"state_time,omitempty"`
+	StateTime *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=state_time,json=stateTime,proto3" json:"state_time,omitempty"`
+	// The streams that the manifests of checkpoints list, by manifest. Since log format 7.
+	Streams       map[string]*Stream `protobuf:"bytes,9,rep,name=streams,proto3" json:"streams,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1322,6 +1324,13 @@ func (x *Recovery) GetStateTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Recovery) GetStreams() map[string]*Stream {
+	if x != nil {
+		return x.Streams
+	}
+	return nil
+}
+
 // Deploys deploys model versions. Deploy steps start or fail as the entry specifies.
 type Deploys struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1394,7 +1403,9 @@ type Deploying struct {
 	// Signs the rollout data in responses. See Trial.
 	Secret []byte `protobuf:"bytes,8,opt,name=secret,proto3" json:"secret,omitempty"`
 	// See ServedVersion. Since log format 6.
-	Layout        *Layout `protobuf:"bytes,9,opt,name=layout,proto3" json:"layout,omitempty"`
+	Layout *Layout `protobuf:"bytes,9,opt,name=layout,proto3" json:"layout,omitempty"`
+	// A doubt about the settings, for the deployment's history. Since log format 7.
+	Warning       string `protobuf:"bytes,10,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1490,6 +1501,13 @@ func (x *Deploying) GetLayout() *Layout {
 		return x.Layout
 	}
 	return nil
+}
+
+func (x *Deploying) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
 }
 
 // DeploymentChanges changes deployments. Stale changes are ignored, and the others are applied.
@@ -3337,7 +3355,13 @@ type ScheduleInstant struct {
 	// Number of earlier scheduled times that were missed because no coordinator was available.
 	Missed uint64 `protobuf:"varint,3,opt,name=missed,proto3" json:"missed,omitempty"`
 	// The time itself was missed too, and starts no run. Since log format 6.
-	Skipped       bool `protobuf:"varint,900,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Skipped bool `protobuf:"varint,900,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	// The first of the missed times, or else instant. Since log format 7, as are the following fields.
+	First *timestamppb.Timestamp `protobuf:"bytes,1000,opt,name=first,proto3" json:"first,omitempty"`
+	// The last of the missed times.
+	Previous *timestamppb.Timestamp `protobuf:"bytes,1002,opt,name=previous,proto3" json:"previous,omitempty"`
+	// Schedule.decided. The entry is rejected if it has changed.
+	After         *timestamppb.Timestamp `protobuf:"bytes,1001,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3398,6 +3422,27 @@ func (x *ScheduleInstant) GetSkipped() bool {
 		return x.Skipped
 	}
 	return false
+}
+
+func (x *ScheduleInstant) GetFirst() *timestamppb.Timestamp {
+	if x != nil {
+		return x.First
+	}
+	return nil
+}
+
+func (x *ScheduleInstant) GetPrevious() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Previous
+	}
+	return nil
+}
+
+func (x *ScheduleInstant) GetAfter() *timestamppb.Timestamp {
+	if x != nil {
+		return x.After
+	}
+	return nil
 }
 
 // ScheduleFailure records why a firing started no run.
@@ -4126,7 +4171,7 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"end_stream\x18\xab\x06 \x01(\v2\x12.weir.v1.StreamEndH\x00R\tendStream\x12=\n" +
 	"\rupdate_search\x18\xb6\a \x01(\v2\x15.weir.v1.SearchUpdateH\x00R\fupdateSearchB\t\n" +
-	"\acommand\"\xe9\x02\n" +
+	"\acommand\"\xf0\x03\n" +
 	"\bRecovery\x126\n" +
 	"\vcoordinator\x18\x01 \x01(\v2\x14.weir.v1.CoordinatorR\vcoordinator\x125\n" +
 	"\vcheckpoints\x18\x02 \x03(\v2\x13.weir.v1.CheckpointR\vcheckpoints\x12\x12\n" +
@@ -4136,10 +4181,14 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\anumbers\x18\x06 \x01(\v2\x17.weir.v1.ReserveNumbersR\anumbers\x12#\n" +
 	"\rversion_floor\x18\a \x01(\x04R\fversionFloor\x129\n" +
 	"\n" +
-	"state_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\tstateTime\"S\n" +
+	"state_time\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\tstateTime\x128\n" +
+	"\astreams\x18\t \x03(\v2\x1e.weir.v1.Recovery.StreamsEntryR\astreams\x1aK\n" +
+	"\fStreamsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12%\n" +
+	"\x05value\x18\x02 \x01(\v2\x0f.weir.v1.StreamR\x05value:\x028\x01\"S\n" +
 	"\aDeploys\x124\n" +
 	"\vdeployments\x18\x01 \x03(\v2\x12.weir.v1.DeployingR\vdeployments\x12\x12\n" +
-	"\x04user\x18\x02 \x01(\tR\x04user\"\xf5\x01\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\"\x8f\x02\n" +
 	"\tDeploying\x12\x16\n" +
 	"\x06config\x18\x01 \x01(\tR\x06config\x12\x15\n" +
 	"\x06run_id\x18\x02 \x01(\tR\x05runId\x12\x12\n" +
@@ -4149,7 +4198,9 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\bcompared\x18\x06 \x01(\tR\bcompared\x12\x14\n" +
 	"\x05alias\x18\a \x01(\tR\x05alias\x12\x16\n" +
 	"\x06secret\x18\b \x01(\fR\x06secret\x12'\n" +
-	"\x06layout\x18\t \x01(\v2\x0f.weir.v1.LayoutR\x06layout\"c\n" +
+	"\x06layout\x18\t \x01(\v2\x0f.weir.v1.LayoutR\x06layout\x12\x18\n" +
+	"\awarning\x18\n" +
+	" \x01(\tR\awarning\"c\n" +
 	"\x11DeploymentChanges\x12:\n" +
 	"\achanges\x18\x01 \x03(\v2 .weir.v1.ChangeDeploymentRequestR\achanges\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\".\n" +
@@ -4305,12 +4356,15 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"sharedWith\x1a:\n" +
 	"\fAliasesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x96\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xb5\x02\n" +
 	"\x0fScheduleInstant\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x124\n" +
 	"\ainstant\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\ainstant\x12\x16\n" +
 	"\x06missed\x18\x03 \x01(\x04R\x06missed\x12\x19\n" +
-	"\askipped\x18\x84\a \x01(\bR\askipped\"_\n" +
+	"\askipped\x18\x84\a \x01(\bR\askipped\x121\n" +
+	"\x05first\x18\xe8\a \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x127\n" +
+	"\bprevious\x18\xea\a \x01(\v2\x1a.google.protobuf.TimestampR\bprevious\x121\n" +
+	"\x05after\x18\xe9\a \x01(\v2\x1a.google.protobuf.TimestampR\x05after\"_\n" +
 	"\x0fScheduleFailure\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x12\x16\n" +
 	"\x06firing\x18\x02 \x01(\x04R\x06firing\x12\x18\n" +
@@ -4390,7 +4444,7 @@ func file_weir_v1_log_proto_rawDescGZIP() []byte {
 	return file_weir_v1_log_proto_rawDescData
 }
 
-var file_weir_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 44)
+var file_weir_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_weir_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                   // 0: weir.v1.Entry
 	(*Recovery)(nil),                // 1: weir.v1.Recovery
@@ -4429,101 +4483,103 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*RunLabels)(nil),               // 34: weir.v1.RunLabels
 	(*RunArchive)(nil),              // 35: weir.v1.RunArchive
 	(*Receipt)(nil),                 // 36: weir.v1.Receipt
-	nil,                             // 37: weir.v1.Reuse.OutputsEntry
-	nil,                             // 38: weir.v1.RunRetry.InputsEntry
-	nil,                             // 39: weir.v1.Base.AliasesEntry
-	nil,                             // 40: weir.v1.RunLog.SettingsEntry
-	nil,                             // 41: weir.v1.RunLog.TagsEntry
-	nil,                             // 42: weir.v1.RunLog.MetricsEntry
-	nil,                             // 43: weir.v1.RunLabels.TagsEntry
-	(*timestamppb.Timestamp)(nil),   // 44: google.protobuf.Timestamp
-	(*Run)(nil),                     // 45: weir.v1.Run
-	(*Node)(nil),                    // 46: weir.v1.Node
-	(*TaskStatus)(nil),              // 47: weir.v1.TaskStatus
-	(*TaskHello)(nil),               // 48: weir.v1.TaskHello
-	(*Checkpoint)(nil),              // 49: weir.v1.Checkpoint
-	(*CheckpointDamage)(nil),        // 50: weir.v1.CheckpointDamage
-	(*TrustChange)(nil),             // 51: weir.v1.TrustChange
-	(*NodeChange)(nil),              // 52: weir.v1.NodeChange
-	(*NamedVersion)(nil),            // 53: weir.v1.NamedVersion
-	(*RemoveVersionRequest)(nil),    // 54: weir.v1.RemoveVersionRequest
-	(*SetAliasRequest)(nil),         // 55: weir.v1.SetAliasRequest
-	(*Schedule)(nil),                // 56: weir.v1.Schedule
-	(*ChangeScheduleRequest)(nil),   // 57: weir.v1.ChangeScheduleRequest
-	(*ScheduleOwner)(nil),           // 58: weir.v1.ScheduleOwner
-	(*BackfillChange)(nil),          // 59: weir.v1.BackfillChange
-	(*JoinToken)(nil),               // 60: weir.v1.JoinToken
-	(*MachineEntry)(nil),            // 61: weir.v1.MachineEntry
-	(*SecretsChange)(nil),           // 62: weir.v1.SecretsChange
-	(*AccessChange)(nil),            // 63: weir.v1.AccessChange
-	(*ReserveNumbers)(nil),          // 64: weir.v1.ReserveNumbers
-	(*AuditBacklog)(nil),            // 65: weir.v1.AuditBacklog
-	(*JoinedMachine)(nil),           // 66: weir.v1.JoinedMachine
-	(*ShareNameRequest)(nil),        // 67: weir.v1.ShareNameRequest
-	(*QueueSettings)(nil),           // 68: weir.v1.QueueSettings
-	(*Usage)(nil),                   // 69: weir.v1.Usage
-	(*Heads)(nil),                   // 70: weir.v1.Heads
-	(*SetPriorityRequest)(nil),      // 71: weir.v1.SetPriorityRequest
-	(*CopyReport)(nil),              // 72: weir.v1.CopyReport
-	(*TaskLate)(nil),                // 73: weir.v1.TaskLate
-	(*JobsChange)(nil),              // 74: weir.v1.JobsChange
-	(*Preemptions)(nil),             // 75: weir.v1.Preemptions
-	(*ApprovalDecision)(nil),        // 76: weir.v1.ApprovalDecision
-	(*RunRemoval)(nil),              // 77: weir.v1.RunRemoval
-	(*RunsPurged)(nil),              // 78: weir.v1.RunsPurged
-	(*SetStoreQuotaRequest)(nil),    // 79: weir.v1.SetStoreQuotaRequest
-	(*LoopChange)(nil),              // 80: weir.v1.LoopChange
-	(*NotifyChange)(nil),            // 81: weir.v1.NotifyChange
-	(*StreamAppend)(nil),            // 82: weir.v1.StreamAppend
-	(*StreamEnd)(nil),               // 83: weir.v1.StreamEnd
-	(*SearchUpdate)(nil),            // 84: weir.v1.SearchUpdate
-	(*Coordinator)(nil),             // 85: weir.v1.Coordinator
-	(*Layout)(nil),                  // 86: weir.v1.Layout
-	(*ChangeDeploymentRequest)(nil), // 87: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 88: weir.v1.Step
-	(*InputFile)(nil),               // 89: weir.v1.InputFile
-	(*Content)(nil),                 // 90: weir.v1.Content
-	(*NameUse)(nil),                 // 91: weir.v1.NameUse
-	(*StreamRewind)(nil),            // 92: weir.v1.StreamRewind
-	(*Resources)(nil),               // 93: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 94: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 95: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 96: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 97: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 98: weir.v1.ModelVersion
-	(*Access)(nil),                  // 99: weir.v1.Access
-	(*LogArchive)(nil),              // 100: weir.v1.LogArchive
-	(*RejoinWindow)(nil),            // 101: weir.v1.RejoinWindow
-	(*StoreState)(nil),              // 102: weir.v1.StoreState
-	(*Outboxes)(nil),                // 103: weir.v1.Outboxes
-	(RunState)(0),                   // 104: weir.v1.RunState
-	(*LoggedData)(nil),              // 105: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 106: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 107: weir.v1.RunRecord
-	(*LoggedMetric)(nil),            // 108: weir.v1.LoggedMetric
+	nil,                             // 37: weir.v1.Recovery.StreamsEntry
+	nil,                             // 38: weir.v1.Reuse.OutputsEntry
+	nil,                             // 39: weir.v1.RunRetry.InputsEntry
+	nil,                             // 40: weir.v1.Base.AliasesEntry
+	nil,                             // 41: weir.v1.RunLog.SettingsEntry
+	nil,                             // 42: weir.v1.RunLog.TagsEntry
+	nil,                             // 43: weir.v1.RunLog.MetricsEntry
+	nil,                             // 44: weir.v1.RunLabels.TagsEntry
+	(*timestamppb.Timestamp)(nil),   // 45: google.protobuf.Timestamp
+	(*Run)(nil),                     // 46: weir.v1.Run
+	(*Node)(nil),                    // 47: weir.v1.Node
+	(*TaskStatus)(nil),              // 48: weir.v1.TaskStatus
+	(*TaskHello)(nil),               // 49: weir.v1.TaskHello
+	(*Checkpoint)(nil),              // 50: weir.v1.Checkpoint
+	(*CheckpointDamage)(nil),        // 51: weir.v1.CheckpointDamage
+	(*TrustChange)(nil),             // 52: weir.v1.TrustChange
+	(*NodeChange)(nil),              // 53: weir.v1.NodeChange
+	(*NamedVersion)(nil),            // 54: weir.v1.NamedVersion
+	(*RemoveVersionRequest)(nil),    // 55: weir.v1.RemoveVersionRequest
+	(*SetAliasRequest)(nil),         // 56: weir.v1.SetAliasRequest
+	(*Schedule)(nil),                // 57: weir.v1.Schedule
+	(*ChangeScheduleRequest)(nil),   // 58: weir.v1.ChangeScheduleRequest
+	(*ScheduleOwner)(nil),           // 59: weir.v1.ScheduleOwner
+	(*BackfillChange)(nil),          // 60: weir.v1.BackfillChange
+	(*JoinToken)(nil),               // 61: weir.v1.JoinToken
+	(*MachineEntry)(nil),            // 62: weir.v1.MachineEntry
+	(*SecretsChange)(nil),           // 63: weir.v1.SecretsChange
+	(*AccessChange)(nil),            // 64: weir.v1.AccessChange
+	(*ReserveNumbers)(nil),          // 65: weir.v1.ReserveNumbers
+	(*AuditBacklog)(nil),            // 66: weir.v1.AuditBacklog
+	(*JoinedMachine)(nil),           // 67: weir.v1.JoinedMachine
+	(*ShareNameRequest)(nil),        // 68: weir.v1.ShareNameRequest
+	(*QueueSettings)(nil),           // 69: weir.v1.QueueSettings
+	(*Usage)(nil),                   // 70: weir.v1.Usage
+	(*Heads)(nil),                   // 71: weir.v1.Heads
+	(*SetPriorityRequest)(nil),      // 72: weir.v1.SetPriorityRequest
+	(*CopyReport)(nil),              // 73: weir.v1.CopyReport
+	(*TaskLate)(nil),                // 74: weir.v1.TaskLate
+	(*JobsChange)(nil),              // 75: weir.v1.JobsChange
+	(*Preemptions)(nil),             // 76: weir.v1.Preemptions
+	(*ApprovalDecision)(nil),        // 77: weir.v1.ApprovalDecision
+	(*RunRemoval)(nil),              // 78: weir.v1.RunRemoval
+	(*RunsPurged)(nil),              // 79: weir.v1.RunsPurged
+	(*SetStoreQuotaRequest)(nil),    // 80: weir.v1.SetStoreQuotaRequest
+	(*LoopChange)(nil),              // 81: weir.v1.LoopChange
+	(*NotifyChange)(nil),            // 82: weir.v1.NotifyChange
+	(*StreamAppend)(nil),            // 83: weir.v1.StreamAppend
+	(*StreamEnd)(nil),               // 84: weir.v1.StreamEnd
+	(*SearchUpdate)(nil),            // 85: weir.v1.SearchUpdate
+	(*Coordinator)(nil),             // 86: weir.v1.Coordinator
+	(*Layout)(nil),                  // 87: weir.v1.Layout
+	(*ChangeDeploymentRequest)(nil), // 88: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 89: weir.v1.Step
+	(*InputFile)(nil),               // 90: weir.v1.InputFile
+	(*Content)(nil),                 // 91: weir.v1.Content
+	(*NameUse)(nil),                 // 92: weir.v1.NameUse
+	(*StreamRewind)(nil),            // 93: weir.v1.StreamRewind
+	(*Resources)(nil),               // 94: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 95: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 96: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 97: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 98: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 99: weir.v1.ModelVersion
+	(*Access)(nil),                  // 100: weir.v1.Access
+	(*LogArchive)(nil),              // 101: weir.v1.LogArchive
+	(*RejoinWindow)(nil),            // 102: weir.v1.RejoinWindow
+	(*StoreState)(nil),              // 103: weir.v1.StoreState
+	(*Outboxes)(nil),                // 104: weir.v1.Outboxes
+	(RunState)(0),                   // 105: weir.v1.RunState
+	(*LoggedData)(nil),              // 106: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 107: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 108: weir.v1.RunRecord
+	(*Stream)(nil),                  // 109: weir.v1.Stream
+	(*LoggedMetric)(nil),            // 110: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
-	44,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
+	45,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
 	9,   // 1: weir.v1.Entry.reached:type_name -> weir.v1.Reached
 	33,  // 2: weir.v1.Entry.returning:type_name -> weir.v1.ReturningRun
-	45,  // 3: weir.v1.Entry.submit:type_name -> weir.v1.Run
-	46,  // 4: weir.v1.Entry.node_joined:type_name -> weir.v1.Node
+	46,  // 3: weir.v1.Entry.submit:type_name -> weir.v1.Run
+	47,  // 4: weir.v1.Entry.node_joined:type_name -> weir.v1.Node
 	21,  // 5: weir.v1.Entry.node_lost:type_name -> weir.v1.NodeLost
 	23,  // 6: weir.v1.Entry.placements:type_name -> weir.v1.Placements
-	47,  // 7: weir.v1.Entry.task_status:type_name -> weir.v1.TaskStatus
-	48,  // 8: weir.v1.Entry.task_joined:type_name -> weir.v1.TaskHello
+	48,  // 7: weir.v1.Entry.task_status:type_name -> weir.v1.TaskStatus
+	49,  // 8: weir.v1.Entry.task_joined:type_name -> weir.v1.TaskHello
 	24,  // 9: weir.v1.Entry.delivery:type_name -> weir.v1.TaskDelivery
-	49,  // 10: weir.v1.Entry.checkpoint:type_name -> weir.v1.Checkpoint
+	50,  // 10: weir.v1.Entry.checkpoint:type_name -> weir.v1.Checkpoint
 	13,  // 11: weir.v1.Entry.training_failure:type_name -> weir.v1.TrainingFailure
 	10,  // 12: weir.v1.Entry.coordinators:type_name -> weir.v1.Coordinators
 	11,  // 13: weir.v1.Entry.retry:type_name -> weir.v1.RunRetry
 	12,  // 14: weir.v1.Entry.scale:type_name -> weir.v1.RunScale
-	50,  // 15: weir.v1.Entry.damage:type_name -> weir.v1.CheckpointDamage
+	51,  // 15: weir.v1.Entry.damage:type_name -> weir.v1.CheckpointDamage
 	14,  // 16: weir.v1.Entry.reservation:type_name -> weir.v1.Reservation
 	2,   // 17: weir.v1.Entry.deploys:type_name -> weir.v1.Deploys
 	4,   // 18: weir.v1.Entry.change_deployments:type_name -> weir.v1.DeploymentChanges
 	7,   // 19: weir.v1.Entry.child_runs:type_name -> weir.v1.ChildRuns
-	51,  // 20: weir.v1.Entry.trust:type_name -> weir.v1.TrustChange
+	52,  // 20: weir.v1.Entry.trust:type_name -> weir.v1.TrustChange
 	15,  // 21: weir.v1.Entry.scale_deployments:type_name -> weir.v1.DeploymentScales
 	18,  // 22: weir.v1.Entry.served:type_name -> weir.v1.Servings
 	20,  // 23: weir.v1.Entry.pool_size:type_name -> weir.v1.PoolSize
@@ -4531,114 +4587,119 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	34,  // 25: weir.v1.Entry.labels:type_name -> weir.v1.RunLabels
 	32,  // 26: weir.v1.Entry.expiry:type_name -> weir.v1.Expiry
 	31,  // 27: weir.v1.Entry.log_run:type_name -> weir.v1.RunLog
-	52,  // 28: weir.v1.Entry.change_node:type_name -> weir.v1.NodeChange
-	53,  // 29: weir.v1.Entry.add_version:type_name -> weir.v1.NamedVersion
-	54,  // 30: weir.v1.Entry.remove_version:type_name -> weir.v1.RemoveVersionRequest
-	55,  // 31: weir.v1.Entry.set_alias:type_name -> weir.v1.SetAliasRequest
-	56,  // 32: weir.v1.Entry.put_schedule:type_name -> weir.v1.Schedule
-	57,  // 33: weir.v1.Entry.change_schedule:type_name -> weir.v1.ChangeScheduleRequest
+	53,  // 28: weir.v1.Entry.change_node:type_name -> weir.v1.NodeChange
+	54,  // 29: weir.v1.Entry.add_version:type_name -> weir.v1.NamedVersion
+	55,  // 30: weir.v1.Entry.remove_version:type_name -> weir.v1.RemoveVersionRequest
+	56,  // 31: weir.v1.Entry.set_alias:type_name -> weir.v1.SetAliasRequest
+	57,  // 32: weir.v1.Entry.put_schedule:type_name -> weir.v1.Schedule
+	58,  // 33: weir.v1.Entry.change_schedule:type_name -> weir.v1.ChangeScheduleRequest
 	27,  // 34: weir.v1.Entry.schedule_instant:type_name -> weir.v1.ScheduleInstant
 	28,  // 35: weir.v1.Entry.schedule_failure:type_name -> weir.v1.ScheduleFailure
-	58,  // 36: weir.v1.Entry.schedule_owner:type_name -> weir.v1.ScheduleOwner
-	59,  // 37: weir.v1.Entry.change_backfill:type_name -> weir.v1.BackfillChange
+	59,  // 36: weir.v1.Entry.schedule_owner:type_name -> weir.v1.ScheduleOwner
+	60,  // 37: weir.v1.Entry.change_backfill:type_name -> weir.v1.BackfillChange
 	5,   // 38: weir.v1.Entry.reuses:type_name -> weir.v1.Reuses
-	60,  // 39: weir.v1.Entry.add_join_token:type_name -> weir.v1.JoinToken
-	61,  // 40: weir.v1.Entry.machine_joined:type_name -> weir.v1.MachineEntry
-	62,  // 41: weir.v1.Entry.change_secrets:type_name -> weir.v1.SecretsChange
-	63,  // 42: weir.v1.Entry.change_access:type_name -> weir.v1.AccessChange
+	61,  // 39: weir.v1.Entry.add_join_token:type_name -> weir.v1.JoinToken
+	62,  // 40: weir.v1.Entry.machine_joined:type_name -> weir.v1.MachineEntry
+	63,  // 41: weir.v1.Entry.change_secrets:type_name -> weir.v1.SecretsChange
+	64,  // 42: weir.v1.Entry.change_access:type_name -> weir.v1.AccessChange
 	1,   // 43: weir.v1.Entry.recovery:type_name -> weir.v1.Recovery
-	64,  // 44: weir.v1.Entry.reserve_numbers:type_name -> weir.v1.ReserveNumbers
-	65,  // 45: weir.v1.Entry.audit_backlog:type_name -> weir.v1.AuditBacklog
-	66,  // 46: weir.v1.Entry.rejoin_node:type_name -> weir.v1.JoinedMachine
-	67,  // 47: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
-	68,  // 48: weir.v1.Entry.queue_settings:type_name -> weir.v1.QueueSettings
-	69,  // 49: weir.v1.Entry.usage:type_name -> weir.v1.Usage
-	70,  // 50: weir.v1.Entry.heads:type_name -> weir.v1.Heads
-	71,  // 51: weir.v1.Entry.set_priority:type_name -> weir.v1.SetPriorityRequest
-	72,  // 52: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
-	73,  // 53: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
-	74,  // 54: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
-	75,  // 55: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
-	76,  // 56: weir.v1.Entry.decide_approval:type_name -> weir.v1.ApprovalDecision
-	77,  // 57: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
-	78,  // 58: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
-	79,  // 59: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
-	80,  // 60: weir.v1.Entry.change_loop:type_name -> weir.v1.LoopChange
-	81,  // 61: weir.v1.Entry.notify:type_name -> weir.v1.NotifyChange
-	82,  // 62: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
-	83,  // 63: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
-	84,  // 64: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
-	85,  // 65: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	49,  // 66: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	64,  // 67: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
-	44,  // 68: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
-	3,   // 69: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	86,  // 70: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
-	87,  // 71: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,   // 72: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	37,  // 73: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,   // 74: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	45,  // 75: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11,  // 76: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	85,  // 77: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	88,  // 78: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	38,  // 79: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	89,  // 80: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	90,  // 81: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	91,  // 82: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
-	92,  // 83: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
-	93,  // 84: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16,  // 85: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17,  // 86: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19,  // 87: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	93,  // 88: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	93,  // 89: weir.v1.Placement.rest:type_name -> weir.v1.Resources
-	22,  // 90: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	94,  // 91: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	95,  // 92: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	96,  // 93: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	45,  // 94: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	97,  // 95: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	98,  // 96: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	49,  // 97: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	46,  // 98: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36,  // 99: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	97,  // 100: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	85,  // 101: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35,  // 102: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26,  // 103: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	53,  // 104: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	56,  // 105: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	97,  // 106: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	99,  // 107: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	100, // 108: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
-	65,  // 109: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
-	101, // 110: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
-	68,  // 111: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
-	69,  // 112: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
-	70,  // 113: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
-	102, // 114: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
-	103, // 115: weir.v1.ClusterState.outboxes:type_name -> weir.v1.Outboxes
-	39,  // 116: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	44,  // 117: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	30,  // 118: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	104, // 119: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	44,  // 120: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	40,  // 121: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	41,  // 122: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	42,  // 123: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	105, // 124: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	106, // 125: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	44,  // 126: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	107, // 127: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	43,  // 128: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	44,  // 129: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	108, // 130: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	131, // [131:131] is the sub-list for method output_type
-	131, // [131:131] is the sub-list for method input_type
-	131, // [131:131] is the sub-list for extension type_name
-	131, // [131:131] is the sub-list for extension extendee
-	0,   // [0:131] is the sub-list for field type_name
+	65,  // 44: weir.v1.Entry.reserve_numbers:type_name -> weir.v1.ReserveNumbers
+	66,  // 45: weir.v1.Entry.audit_backlog:type_name -> weir.v1.AuditBacklog
+	67,  // 46: weir.v1.Entry.rejoin_node:type_name -> weir.v1.JoinedMachine
+	68,  // 47: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
+	69,  // 48: weir.v1.Entry.queue_settings:type_name -> weir.v1.QueueSettings
+	70,  // 49: weir.v1.Entry.usage:type_name -> weir.v1.Usage
+	71,  // 50: weir.v1.Entry.heads:type_name -> weir.v1.Heads
+	72,  // 51: weir.v1.Entry.set_priority:type_name -> weir.v1.SetPriorityRequest
+	73,  // 52: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
+	74,  // 53: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
+	75,  // 54: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
+	76,  // 55: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
+	77,  // 56: weir.v1.Entry.decide_approval:type_name -> weir.v1.ApprovalDecision
+	78,  // 57: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
+	79,  // 58: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
+	80,  // 59: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
+	81,  // 60: weir.v1.Entry.change_loop:type_name -> weir.v1.LoopChange
+	82,  // 61: weir.v1.Entry.notify:type_name -> weir.v1.NotifyChange
+	83,  // 62: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
+	84,  // 63: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
+	85,  // 64: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
+	86,  // 65: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	50,  // 66: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	65,  // 67: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
+	45,  // 68: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
+	37,  // 69: weir.v1.Recovery.streams:type_name -> weir.v1.Recovery.StreamsEntry
+	3,   // 70: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
+	87,  // 71: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
+	88,  // 72: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,   // 73: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	38,  // 74: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	8,   // 75: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	46,  // 76: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 77: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	86,  // 78: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	89,  // 79: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	39,  // 80: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	90,  // 81: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	91,  // 82: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	92,  // 83: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
+	93,  // 84: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
+	94,  // 85: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 86: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 87: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 88: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	94,  // 89: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	94,  // 90: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 91: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	95,  // 92: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	96,  // 93: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	97,  // 94: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	46,  // 95: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	98,  // 96: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	99,  // 97: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	50,  // 98: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	47,  // 99: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 100: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	98,  // 101: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	86,  // 102: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 103: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 104: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	54,  // 105: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	57,  // 106: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	98,  // 107: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	100, // 108: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	101, // 109: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
+	66,  // 110: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
+	102, // 111: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
+	69,  // 112: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	70,  // 113: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	71,  // 114: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
+	103, // 115: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
+	104, // 116: weir.v1.ClusterState.outboxes:type_name -> weir.v1.Outboxes
+	40,  // 117: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	45,  // 118: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	45,  // 119: weir.v1.ScheduleInstant.first:type_name -> google.protobuf.Timestamp
+	45,  // 120: weir.v1.ScheduleInstant.previous:type_name -> google.protobuf.Timestamp
+	45,  // 121: weir.v1.ScheduleInstant.after:type_name -> google.protobuf.Timestamp
+	30,  // 122: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	105, // 123: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	45,  // 124: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	41,  // 125: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	42,  // 126: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	43,  // 127: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	106, // 128: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	107, // 129: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	45,  // 130: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	108, // 131: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	44,  // 132: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	45,  // 133: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	109, // 134: weir.v1.Recovery.StreamsEntry.value:type_name -> weir.v1.Stream
+	110, // 135: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	136, // [136:136] is the sub-list for method output_type
+	136, // [136:136] is the sub-list for method input_type
+	136, // [136:136] is the sub-list for extension type_name
+	136, // [136:136] is the sub-list for extension extendee
+	0,   // [0:136] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -4758,7 +4819,7 @@ func file_weir_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_log_proto_rawDesc), len(file_weir_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   44,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

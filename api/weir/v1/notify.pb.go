@@ -299,9 +299,12 @@ type Notification struct {
 	// Why the last attempt failed, or why the notification was dropped.
 	Error string `protobuf:"bytes,20,opt,name=error,proto3" json:"error,omitempty"`
 	// When the notification stopped being pending.
-	EndedAt       *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	EndedAt *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
+	// For dropped triggers: their number, and the last logical time. scheduled_at is the first. Since log format 7.
+	Dropped        uint64                 `protobuf:"varint,22,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	DroppedThrough *timestamppb.Timestamp `protobuf:"bytes,23,opt,name=dropped_through,json=droppedThrough,proto3" json:"dropped_through,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Notification) Reset() {
@@ -477,6 +480,20 @@ func (x *Notification) GetError() string {
 func (x *Notification) GetEndedAt() *timestamppb.Timestamp {
 	if x != nil {
 		return x.EndedAt
+	}
+	return nil
+}
+
+func (x *Notification) GetDropped() uint64 {
+	if x != nil {
+		return x.Dropped
+	}
+	return 0
+}
+
+func (x *Notification) GetDroppedThrough() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DroppedThrough
 	}
 	return nil
 }
@@ -1550,7 +1567,7 @@ const file_weir_v1_notify_proto_rawDesc = "" +
 	"\adropped\x18\x0e \x01(\x04R\adropped\x12\x1a\n" +
 	"\bfailures\x18\x0f \x01(\rR\bfailures\x12\x14\n" +
 	"\x05error\x18\x10 \x01(\tR\x05error\x125\n" +
-	"\bretry_at\x18\x11 \x01(\v2\x1a.google.protobuf.TimestampR\aretryAt\"\xe3\x04\n" +
+	"\bretry_at\x18\x11 \x01(\v2\x1a.google.protobuf.TimestampR\aretryAt\"\xc2\x05\n" +
 	"\fNotification\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vdestination\x18\x02 \x01(\tR\vdestination\x12\x14\n" +
@@ -1575,7 +1592,9 @@ const file_weir_v1_notify_proto_rawDesc = "" +
 	"\x05state\x18\x12 \x01(\tR\x05state\x12\x1a\n" +
 	"\battempts\x18\x13 \x01(\rR\battempts\x12\x14\n" +
 	"\x05error\x18\x14 \x01(\tR\x05error\x125\n" +
-	"\bended_at\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\aendedAt\"\xb3\x01\n" +
+	"\bended_at\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\aendedAt\x12\x18\n" +
+	"\adropped\x18\x16 \x01(\x04R\adropped\x12C\n" +
+	"\x0fdropped_through\x18\x17 \x01(\v2\x1a.google.protobuf.TimestampR\x0edroppedThrough\"\xb3\x01\n" +
 	"\bOutboxes\x12+\n" +
 	"\boutboxes\x18\x01 \x03(\v2\x0f.weir.v1.OutboxR\boutboxes\x12\x18\n" +
 	"\acreated\x18\x02 \x01(\x04R\acreated\x125\n" +
@@ -1690,26 +1709,27 @@ var file_weir_v1_notify_proto_depIdxs = []int32{
 	19, // 2: weir.v1.Notification.time:type_name -> google.protobuf.Timestamp
 	19, // 3: weir.v1.Notification.scheduled_at:type_name -> google.protobuf.Timestamp
 	19, // 4: weir.v1.Notification.ended_at:type_name -> google.protobuf.Timestamp
-	4,  // 5: weir.v1.Outboxes.outboxes:type_name -> weir.v1.Outbox
-	2,  // 6: weir.v1.Outboxes.unroutable:type_name -> weir.v1.Notification
-	1,  // 7: weir.v1.Outbox.destination:type_name -> weir.v1.Destination
-	2,  // 8: weir.v1.Outbox.pending:type_name -> weir.v1.Notification
-	2,  // 9: weir.v1.Outbox.delivered:type_name -> weir.v1.Notification
-	2,  // 10: weir.v1.Outbox.undelivered:type_name -> weir.v1.Notification
-	6,  // 11: weir.v1.NotifyChange.put:type_name -> weir.v1.SealedDestination
-	13, // 12: weir.v1.NotifyChange.remove:type_name -> weir.v1.RemoveDestinationRequest
-	7,  // 13: weir.v1.NotifyChange.attempt:type_name -> weir.v1.NotificationAttempt
-	8,  // 14: weir.v1.NotifyChange.alert:type_name -> weir.v1.DeploymentCondition
-	1,  // 15: weir.v1.SealedDestination.destination:type_name -> weir.v1.Destination
-	19, // 16: weir.v1.NotificationAttempt.changed_at:type_name -> google.protobuf.Timestamp
-	19, // 17: weir.v1.DeploymentCondition.time:type_name -> google.protobuf.Timestamp
-	1,  // 18: weir.v1.ListDestinationsResponse.destinations:type_name -> weir.v1.Destination
-	2,  // 19: weir.v1.ListNotificationsResponse.notifications:type_name -> weir.v1.Notification
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	19, // 5: weir.v1.Notification.dropped_through:type_name -> google.protobuf.Timestamp
+	4,  // 6: weir.v1.Outboxes.outboxes:type_name -> weir.v1.Outbox
+	2,  // 7: weir.v1.Outboxes.unroutable:type_name -> weir.v1.Notification
+	1,  // 8: weir.v1.Outbox.destination:type_name -> weir.v1.Destination
+	2,  // 9: weir.v1.Outbox.pending:type_name -> weir.v1.Notification
+	2,  // 10: weir.v1.Outbox.delivered:type_name -> weir.v1.Notification
+	2,  // 11: weir.v1.Outbox.undelivered:type_name -> weir.v1.Notification
+	6,  // 12: weir.v1.NotifyChange.put:type_name -> weir.v1.SealedDestination
+	13, // 13: weir.v1.NotifyChange.remove:type_name -> weir.v1.RemoveDestinationRequest
+	7,  // 14: weir.v1.NotifyChange.attempt:type_name -> weir.v1.NotificationAttempt
+	8,  // 15: weir.v1.NotifyChange.alert:type_name -> weir.v1.DeploymentCondition
+	1,  // 16: weir.v1.SealedDestination.destination:type_name -> weir.v1.Destination
+	19, // 17: weir.v1.NotificationAttempt.changed_at:type_name -> google.protobuf.Timestamp
+	19, // 18: weir.v1.DeploymentCondition.time:type_name -> google.protobuf.Timestamp
+	1,  // 19: weir.v1.ListDestinationsResponse.destinations:type_name -> weir.v1.Destination
+	2,  // 20: weir.v1.ListNotificationsResponse.notifications:type_name -> weir.v1.Notification
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_notify_proto_init() }

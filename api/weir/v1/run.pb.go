@@ -1246,6 +1246,10 @@ type Step struct {
 	Approval *Approval `protobuf:"bytes,930,opt,name=approval,proto3" json:"approval,omitempty"`
 	// The step is an approve step, or its child runs contain one.
 	NeedsApproval bool `protobuf:"varint,931,opt,name=needs_approval,json=needsApproval,proto3" json:"needs_approval,omitempty"`
+	// An approval in one of the step's child runs was skipped. Since log format 7.
+	SkippedApproval bool `protobuf:"varint,1000,opt,name=skipped_approval,json=skippedApproval,proto3" json:"skipped_approval,omitempty"`
+	// The rounds of a command gang up to this one may have been used before a restore. Since log format 7.
+	SkippedRounds uint32 `protobuf:"varint,1001,opt,name=skipped_rounds,json=skippedRounds,proto3" json:"skipped_rounds,omitempty"`
 	// The step's Python environment; unset for the node's own interpreter. Since log format 6.
 	Python *PythonEnvironment `protobuf:"bytes,530,opt,name=python,proto3" json:"python,omitempty"`
 	// The container image of the step's processes; empty for the node's default. Since log format 6.
@@ -1631,6 +1635,20 @@ func (x *Step) GetNeedsApproval() bool {
 		return x.NeedsApproval
 	}
 	return false
+}
+
+func (x *Step) GetSkippedApproval() bool {
+	if x != nil {
+		return x.SkippedApproval
+	}
+	return false
+}
+
+func (x *Step) GetSkippedRounds() uint32 {
+	if x != nil {
+		return x.SkippedRounds
+	}
+	return 0
 }
 
 func (x *Step) GetPython() *PythonEnvironment {
@@ -2312,6 +2330,8 @@ type Checkpoint struct {
 	Shared bool `protobuf:"varint,570,opt,name=shared,proto3" json:"shared,omitempty"`
 	// The training step that all ranks of a command committed; unset without an explicit commit. Since log format 6.
 	CommittedStep *uint64 `protobuf:"varint,571,opt,name=committed_step,json=committedStep,proto3,oneof" json:"committed_step,omitempty"`
+	// Only in the log entry, from which they move to the step's stream. Since log format 7.
+	Losses        *SegmentLosses `protobuf:"bytes,1000,opt,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2435,6 +2455,13 @@ func (x *Checkpoint) GetCommittedStep() uint64 {
 		return *x.CommittedStep
 	}
 	return 0
+}
+
+func (x *Checkpoint) GetLosses() *SegmentLosses {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
 }
 
 // Fault injects a failure into a process, for tests, drills and demonstrations.
@@ -3009,6 +3036,8 @@ type Run struct {
 	Fresh bool `protobuf:"varint,90,opt,name=fresh,proto3" json:"fresh,omitempty"`
 	// The users who have retried the run with other inputs or settings, if it needs approval. Since log format 6.
 	Editors []string `protobuf:"bytes,930,rep,name=editors,proto3" json:"editors,omitempty"`
+	// The user who triggered or backfilled the run's schedule, or an earlier schedule of its chain. Since log format 7.
+	TriggeredBy string `protobuf:"bytes,1000,opt,name=triggered_by,json=triggeredBy,proto3" json:"triggered_by,omitempty"`
 	// Where the run's events are sent. A child run has none. Since log format 6.
 	Notify []*Subscription `protobuf:"bytes,915,rep,name=notify,proto3" json:"notify,omitempty"`
 	// Data that programs have logged to the run.
@@ -3402,6 +3431,13 @@ func (x *Run) GetEditors() []string {
 		return x.Editors
 	}
 	return nil
+}
+
+func (x *Run) GetTriggeredBy() string {
+	if x != nil {
+		return x.TriggeredBy
+	}
+	return ""
 }
 
 func (x *Run) GetNotify() []*Subscription {
@@ -5755,7 +5791,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
 	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x13\n" +
 	"\x04most\x18\xc8\x01 \x01(\rR\x04most\x12\"\n" +
-	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xde\x10\n" +
+	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xb2\x11\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -5815,7 +5851,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06cached\x18\x89\x04 \x03(\v2\x15.weir.v1.CachedResultR\x06cached\x12D\n" +
 	"\x10command_progress\x18\xba\x04 \x01(\v2\x18.weir.v1.CommandProgressR\x0fcommandProgress\x12.\n" +
 	"\bapproval\x18\xa2\a \x01(\v2\x11.weir.v1.ApprovalR\bapproval\x12&\n" +
-	"\x0eneeds_approval\x18\xa3\a \x01(\bR\rneedsApproval\x123\n" +
+	"\x0eneeds_approval\x18\xa3\a \x01(\bR\rneedsApproval\x12*\n" +
+	"\x10skipped_approval\x18\xe8\a \x01(\bR\x0fskippedApproval\x12&\n" +
+	"\x0eskipped_rounds\x18\xe9\a \x01(\rR\rskippedRounds\x123\n" +
 	"\x06python\x18\x92\x04 \x01(\v2\x1a.weir.v1.PythonEnvironmentR\x06python\x12\x15\n" +
 	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x12\x1a\n" +
 	"\bstall_ms\x18\xec\x04 \x01(\x04R\astallMs\x12\x15\n" +
@@ -5888,7 +5926,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\tinherited\x18\x04 \x01(\v2\x0e.weir.v1.FenceR\tinherited\x12*\n" +
 	"\bpromoted\x18\x05 \x01(\v2\x0e.weir.v1.FenceR\bpromotedB\n" +
 	"\n" +
-	"\b_joining\"\xaf\x03\n" +
+	"\b_joining\"\xe0\x03\n" +
 	"\n" +
 	"Checkpoint\x12\x1a\n" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12\x18\n" +
@@ -5903,7 +5941,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04best\x18< \x01(\bR\x04best\x12\x12\n" +
 	"\x04file\x18= \x01(\tR\x04file\x12\x17\n" +
 	"\x06shared\x18\xba\x04 \x01(\bR\x06shared\x12+\n" +
-	"\x0ecommitted_step\x18\xbb\x04 \x01(\x04H\x00R\rcommittedStep\x88\x01\x01B\x11\n" +
+	"\x0ecommitted_step\x18\xbb\x04 \x01(\x04H\x00R\rcommittedStep\x88\x01\x01\x12/\n" +
+	"\x06losses\x18\xe8\a \x01(\v2\x16.weir.v1.SegmentLossesR\x06lossesB\x11\n" +
 	"\x0f_committed_step\"\xe2\x01\n" +
 	"\x05Fault\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12!\n" +
@@ -5945,7 +5984,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\x87\x13\n" +
+	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xab\x13\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -6005,7 +6044,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04code\x18* \x03(\v2\x13.weir.v1.CodeFolderR\x04code\x12\x14\n" +
 	"\x05packs\x18+ \x01(\bR\x05packs\x12\x14\n" +
 	"\x05fresh\x18Z \x01(\bR\x05fresh\x12\x19\n" +
-	"\aeditors\x18\xa2\a \x03(\tR\aeditors\x12.\n" +
+	"\aeditors\x18\xa2\a \x03(\tR\aeditors\x12\"\n" +
+	"\ftriggered_by\x18\xe8\a \x01(\tR\vtriggeredBy\x12.\n" +
 	"\x06notify\x18\x93\a \x03(\v2\x15.weir.v1.SubscriptionR\x06notify\x12'\n" +
 	"\x06logged\x18\\ \x01(\v2\x0f.weir.v1.LoggedR\x06logged\x12.\n" +
 	"\bpriority\x18\xbe\x01 \x01(\x0e2\x11.weir.v1.PriorityR\bpriority\x12\x13\n" +
@@ -6415,17 +6455,18 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*LoopPages)(nil),             // 72: weir.v1.LoopPages
 	(*FailureLimit)(nil),          // 73: weir.v1.FailureLimit
 	(*Search)(nil),                // 74: weir.v1.Search
-	(*LogicalTime)(nil),           // 75: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 76: weir.v1.Subscription
-	(*Logged)(nil),                // 77: weir.v1.Logged
-	(*JobControl)(nil),            // 78: weir.v1.JobControl
-	(*Trial)(nil),                 // 79: weir.v1.Trial
-	(*ServedVersion)(nil),         // 80: weir.v1.ServedVersion
-	(*Layout)(nil),                // 81: weir.v1.Layout
-	(*Measures)(nil),              // 82: weir.v1.Measures
-	(*LabelWindow)(nil),           // 83: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 84: weir.v1.DeploymentCondition
-	(*RemovedRun)(nil),            // 85: weir.v1.RemovedRun
+	(*SegmentLosses)(nil),         // 75: weir.v1.SegmentLosses
+	(*LogicalTime)(nil),           // 76: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 77: weir.v1.Subscription
+	(*Logged)(nil),                // 78: weir.v1.Logged
+	(*JobControl)(nil),            // 79: weir.v1.JobControl
+	(*Trial)(nil),                 // 80: weir.v1.Trial
+	(*ServedVersion)(nil),         // 81: weir.v1.ServedVersion
+	(*Layout)(nil),                // 82: weir.v1.Layout
+	(*Measures)(nil),              // 83: weir.v1.Measures
+	(*LabelWindow)(nil),           // 84: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 85: weir.v1.DeploymentCondition
+	(*RemovedRun)(nil),            // 86: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6482,95 +6523,96 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	6,   // 51: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
 	6,   // 52: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
 	58,  // 53: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	3,   // 54: weir.v1.Fault.role:type_name -> weir.v1.Role
-	58,  // 55: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 56: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 57: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 58: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	21,  // 59: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	23,  // 60: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	46,  // 61: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	21,  // 62: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 63: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 64: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 65: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	20,  // 66: weir.v1.Run.events:type_name -> weir.v1.Event
-	58,  // 67: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 68: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 69: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	47,  // 70: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	48,  // 71: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	49,  // 72: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	50,  // 73: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	51,  // 74: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	26,  // 75: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	58,  // 76: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	75,  // 77: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	58,  // 78: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	23,  // 79: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 80: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	76,  // 81: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	77,  // 82: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 83: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	78,  // 84: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 85: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 86: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 87: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 88: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 89: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	63,  // 90: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 91: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 92: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 93: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 94: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 95: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 96: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 97: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	79,  // 98: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	80,  // 99: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 100: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 101: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	81,  // 102: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	61,  // 103: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	82,  // 104: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	83,  // 105: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	76,  // 106: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	84,  // 107: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	58,  // 108: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	80,  // 109: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 110: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 111: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 112: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 113: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 114: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 115: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 116: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 117: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 118: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 119: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 120: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 121: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 122: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 123: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 124: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 125: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 126: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 127: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	85,  // 128: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 129: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 130: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 131: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 132: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 133: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 134: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 135: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	75,  // 136: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 137: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	138, // [138:138] is the sub-list for method output_type
-	138, // [138:138] is the sub-list for method input_type
-	138, // [138:138] is the sub-list for extension type_name
-	138, // [138:138] is the sub-list for extension extendee
-	0,   // [0:138] is the sub-list for field type_name
+	75,  // 54: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 55: weir.v1.Fault.role:type_name -> weir.v1.Role
+	58,  // 56: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 57: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 58: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 59: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	21,  // 60: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	23,  // 61: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	46,  // 62: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	21,  // 63: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 64: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 65: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 66: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	20,  // 67: weir.v1.Run.events:type_name -> weir.v1.Event
+	58,  // 68: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 69: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 70: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	47,  // 71: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	48,  // 72: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	49,  // 73: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	50,  // 74: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	51,  // 75: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	26,  // 76: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	58,  // 77: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	76,  // 78: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	58,  // 79: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	23,  // 80: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 81: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	77,  // 82: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	78,  // 83: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 84: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	79,  // 85: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 86: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	58,  // 87: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 88: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	52,  // 89: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 90: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	63,  // 91: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	58,  // 92: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 93: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 94: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	58,  // 95: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	58,  // 96: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 97: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 98: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	80,  // 99: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	81,  // 100: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 101: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 102: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	82,  // 103: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	61,  // 104: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	83,  // 105: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	84,  // 106: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	77,  // 107: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	85,  // 108: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	58,  // 109: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	81,  // 110: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 111: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 112: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 113: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 114: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 115: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 116: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 117: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 118: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 119: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 120: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 121: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 122: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 123: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 124: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 125: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 126: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 127: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 128: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	86,  // 129: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 130: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 131: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 132: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 133: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 134: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 135: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 136: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	76,  // 137: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 138: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	139, // [139:139] is the sub-list for method output_type
+	139, // [139:139] is the sub-list for method input_type
+	139, // [139:139] is the sub-list for extension type_name
+	139, // [139:139] is the sub-list for extension extendee
+	0,   // [0:139] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }

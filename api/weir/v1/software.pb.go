@@ -37,7 +37,8 @@ type Software struct {
 	PackageCount uint32 `protobuf:"varint,4,opt,name=package_count,json=packageCount,proto3" json:"package_count,omitempty"`
 	// Versions by package name. Only set in responses to GetRun.
 	Packages map[string]string `protobuf:"bytes,5,rep,name=packages,proto3" json:"packages,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Why the installation could not be inspected. The step then neither reads nor writes the step cache.
+	// Why the step neither reads nor writes the step cache: the installation could not be inspected, or the step can reach
+	// files that its cache key does not cover.
 	Problem string `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`
 	// The processes of the step had different installations, so its result is not cached. The other fields describe the
 	// first installation.

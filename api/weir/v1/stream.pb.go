@@ -43,8 +43,16 @@ type Segment struct {
 	// What was inferred about the file's format, as JSON.
 	Options string `protobuf:"bytes,8,opt,name=options,proto3" json:"options,omitempty"`
 	// Why the segment is broken and therefore skipped, or empty.
-	Problem       string                 `protobuf:"bytes,9,opt,name=problem,proto3" json:"problem,omitempty"`
-	AddedAt       *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=added_at,json=addedAt,proto3" json:"added_at,omitempty"`
+	Problem string                 `protobuf:"bytes,9,opt,name=problem,proto3" json:"problem,omitempty"`
+	AddedAt *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=added_at,json=addedAt,proto3" json:"added_at,omitempty"`
+	// Why the file may make the model differ from what the user expects, or empty. Since log format 7, as is the next field.
+	Warning string `protobuf:"bytes,11,opt,name=warning,proto3" json:"warning,omitempty"`
+	// Identifies the records to train on, so that they are recognized in another file.
+	Fingerprint *Fingerprint `protobuf:"bytes,12,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
+	// Output only. The mean loss of the segment's first training steps, before their updates; unset if not measured.
+	Loss *float64 `protobuf:"fixed64,13,opt,name=loss,proto3,oneof" json:"loss,omitempty"`
+	// The extension that the file is read with, if its name indicates no format. Since edition 4.
+	Format        string `protobuf:"bytes,14,opt,name=format,proto3" json:"format,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -149,6 +157,248 @@ func (x *Segment) GetAddedAt() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Segment) GetWarning() string {
+	if x != nil {
+		return x.Warning
+	}
+	return ""
+}
+
+func (x *Segment) GetFingerprint() *Fingerprint {
+	if x != nil {
+		return x.Fingerprint
+	}
+	return nil
+}
+
+func (x *Segment) GetLoss() float64 {
+	if x != nil && x.Loss != nil {
+		return *x.Loss
+	}
+	return 0
+}
+
+func (x *Segment) GetFormat() string {
+	if x != nil {
+		return x.Format
+	}
+	return ""
+}
+
+// Fingerprint holds hashes of decoded records; see internal/stream/fingerprint.go.
+type Fingerprint struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The hashes of the first and the last record.
+	First uint64 `protobuf:"fixed64,1,opt,name=first,proto3" json:"first,omitempty"`
+	Last  uint64 `protobuf:"fixed64,2,opt,name=last,proto3" json:"last,omitempty"`
+	// A polynomial hash of all records in order, and the sum of their hashes.
+	Sequence uint64 `protobuf:"fixed64,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Sum      uint64 `protobuf:"fixed64,4,opt,name=sum,proto3" json:"sum,omitempty"`
+	// Number of records that differ from their predecessor, counted up to a small limit.
+	Variety       uint32 `protobuf:"varint,5,opt,name=variety,proto3" json:"variety,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fingerprint) Reset() {
+	*x = Fingerprint{}
+	mi := &file_weir_v1_stream_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fingerprint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fingerprint) ProtoMessage() {}
+
+func (x *Fingerprint) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_stream_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fingerprint.ProtoReflect.Descriptor instead.
+func (*Fingerprint) Descriptor() ([]byte, []int) {
+	return file_weir_v1_stream_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Fingerprint) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *Fingerprint) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *Fingerprint) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *Fingerprint) GetSum() uint64 {
+	if x != nil {
+		return x.Sum
+	}
+	return 0
+}
+
+func (x *Fingerprint) GetVariety() uint32 {
+	if x != nil {
+		return x.Variety
+	}
+	return 0
+}
+
+// SegmentLoss is the loss of consecutive segments that begin in the same training steps.
+type SegmentLoss struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	FirstSegment uint64                 `protobuf:"varint,1,opt,name=first_segment,json=firstSegment,proto3" json:"first_segment,omitempty"`
+	LastSegment  uint64                 `protobuf:"varint,2,opt,name=last_segment,json=lastSegment,proto3" json:"last_segment,omitempty"`
+	// The last version that does not depend on them.
+	Version uint64  `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	Loss    float64 `protobuf:"fixed64,4,opt,name=loss,proto3" json:"loss,omitempty"`
+	// For a spike: the median loss of the preceding segments.
+	Usual         float64 `protobuf:"fixed64,5,opt,name=usual,proto3" json:"usual,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SegmentLoss) Reset() {
+	*x = SegmentLoss{}
+	mi := &file_weir_v1_stream_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SegmentLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SegmentLoss) ProtoMessage() {}
+
+func (x *SegmentLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_stream_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SegmentLoss.ProtoReflect.Descriptor instead.
+func (*SegmentLoss) Descriptor() ([]byte, []int) {
+	return file_weir_v1_stream_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SegmentLoss) GetFirstSegment() uint64 {
+	if x != nil {
+		return x.FirstSegment
+	}
+	return 0
+}
+
+func (x *SegmentLoss) GetLastSegment() uint64 {
+	if x != nil {
+		return x.LastSegment
+	}
+	return 0
+}
+
+func (x *SegmentLoss) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *SegmentLoss) GetLoss() float64 {
+	if x != nil {
+		return x.Loss
+	}
+	return 0
+}
+
+func (x *SegmentLoss) GetUsual() float64 {
+	if x != nil {
+		return x.Usual
+	}
+	return 0
+}
+
+// SegmentLosses accompanies a checkpoint of a stream.
+type SegmentLosses struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The losses that may not be committed yet, in order.
+	Losses []*SegmentLoss `protobuf:"bytes,1,rep,name=losses,proto3" json:"losses,omitempty"`
+	// See Stream.scored_version.
+	ScoredVersion uint64 `protobuf:"varint,2,opt,name=scored_version,json=scoredVersion,proto3" json:"scored_version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SegmentLosses) Reset() {
+	*x = SegmentLosses{}
+	mi := &file_weir_v1_stream_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SegmentLosses) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SegmentLosses) ProtoMessage() {}
+
+func (x *SegmentLosses) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_stream_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SegmentLosses.ProtoReflect.Descriptor instead.
+func (*SegmentLosses) Descriptor() ([]byte, []int) {
+	return file_weir_v1_stream_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *SegmentLosses) GetLosses() []*SegmentLoss {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
+func (x *SegmentLosses) GetScoredVersion() uint64 {
+	if x != nil {
+		return x.ScoredVersion
+	}
+	return 0
+}
+
 // Stream is the ordered list of files that a training job reads.
 type Stream struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -171,14 +421,21 @@ type Stream struct {
 	WindowRecords uint64 `protobuf:"varint,10,opt,name=window_records,json=windowRecords,proto3" json:"window_records,omitempty"`
 	WindowSteps   uint64 `protobuf:"varint,11,opt,name=window_steps,json=windowSteps,proto3" json:"window_steps,omitempty"`
 	// Checkpoints of earlier lineages may have been trained on removed segments.
-	CleanLineage  uint32 `protobuf:"varint,12,opt,name=clean_lineage,json=cleanLineage,proto3" json:"clean_lineage,omitempty"`
+	CleanLineage uint32 `protobuf:"varint,12,opt,name=clean_lineage,json=cleanLineage,proto3" json:"clean_lineage,omitempty"`
+	// Number of segments with a warning. Since log format 7, as are the following fields.
+	Warnings uint64 `protobuf:"varint,13,opt,name=warnings,proto3" json:"warnings,omitempty"`
+	// The latest losses, and the latest of those that were far above their predecessors.
+	Losses []*SegmentLoss `protobuf:"bytes,14,rep,name=losses,proto3" json:"losses,omitempty"`
+	Spikes []*SegmentLoss `protobuf:"bytes,15,rep,name=spikes,proto3" json:"spikes,omitempty"`
+	// The loss of every segment that this version depends on has been examined.
+	ScoredVersion uint64 `protobuf:"varint,16,opt,name=scored_version,json=scoredVersion,proto3" json:"scored_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Stream) Reset() {
 	*x = Stream{}
-	mi := &file_weir_v1_stream_proto_msgTypes[1]
+	mi := &file_weir_v1_stream_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -190,7 +447,7 @@ func (x *Stream) String() string {
 func (*Stream) ProtoMessage() {}
 
 func (x *Stream) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_stream_proto_msgTypes[1]
+	mi := &file_weir_v1_stream_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -203,7 +460,7 @@ func (x *Stream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stream.ProtoReflect.Descriptor instead.
 func (*Stream) Descriptor() ([]byte, []int) {
-	return file_weir_v1_stream_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_stream_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Stream) GetSegments() []*Segment {
@@ -290,6 +547,34 @@ func (x *Stream) GetCleanLineage() uint32 {
 	return 0
 }
 
+func (x *Stream) GetWarnings() uint64 {
+	if x != nil {
+		return x.Warnings
+	}
+	return 0
+}
+
+func (x *Stream) GetLosses() []*SegmentLoss {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
+}
+
+func (x *Stream) GetSpikes() []*SegmentLoss {
+	if x != nil {
+		return x.Spikes
+	}
+	return nil
+}
+
+func (x *Stream) GetScoredVersion() uint64 {
+	if x != nil {
+		return x.ScoredVersion
+	}
+	return 0
+}
+
 // SegmentPage is an object in the blob store with segments that have left the replicated state.
 type SegmentPage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -302,7 +587,7 @@ type SegmentPage struct {
 
 func (x *SegmentPage) Reset() {
 	*x = SegmentPage{}
-	mi := &file_weir_v1_stream_proto_msgTypes[2]
+	mi := &file_weir_v1_stream_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -314,7 +599,7 @@ func (x *SegmentPage) String() string {
 func (*SegmentPage) ProtoMessage() {}
 
 func (x *SegmentPage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_stream_proto_msgTypes[2]
+	mi := &file_weir_v1_stream_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -327,7 +612,7 @@ func (x *SegmentPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentPage.ProtoReflect.Descriptor instead.
 func (*SegmentPage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_stream_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_stream_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SegmentPage) GetPrevious() string {
@@ -363,7 +648,7 @@ type StreamAppend struct {
 
 func (x *StreamAppend) Reset() {
 	*x = StreamAppend{}
-	mi := &file_weir_v1_stream_proto_msgTypes[3]
+	mi := &file_weir_v1_stream_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -375,7 +660,7 @@ func (x *StreamAppend) String() string {
 func (*StreamAppend) ProtoMessage() {}
 
 func (x *StreamAppend) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_stream_proto_msgTypes[3]
+	mi := &file_weir_v1_stream_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -388,7 +673,7 @@ func (x *StreamAppend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamAppend.ProtoReflect.Descriptor instead.
 func (*StreamAppend) Descriptor() ([]byte, []int) {
-	return file_weir_v1_stream_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_stream_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StreamAppend) GetTaskId() string {
@@ -451,7 +736,7 @@ type StreamEnd struct {
 
 func (x *StreamEnd) Reset() {
 	*x = StreamEnd{}
-	mi := &file_weir_v1_stream_proto_msgTypes[4]
+	mi := &file_weir_v1_stream_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -463,7 +748,7 @@ func (x *StreamEnd) String() string {
 func (*StreamEnd) ProtoMessage() {}
 
 func (x *StreamEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_stream_proto_msgTypes[4]
+	mi := &file_weir_v1_stream_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -476,7 +761,7 @@ func (x *StreamEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamEnd.ProtoReflect.Descriptor instead.
 func (*StreamEnd) Descriptor() ([]byte, []int) {
-	return file_weir_v1_stream_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_stream_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StreamEnd) GetRunId() string {
@@ -505,7 +790,7 @@ type StreamRewind struct {
 
 func (x *StreamRewind) Reset() {
 	*x = StreamRewind{}
-	mi := &file_weir_v1_stream_proto_msgTypes[5]
+	mi := &file_weir_v1_stream_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -517,7 +802,7 @@ func (x *StreamRewind) String() string {
 func (*StreamRewind) ProtoMessage() {}
 
 func (x *StreamRewind) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_stream_proto_msgTypes[5]
+	mi := &file_weir_v1_stream_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -530,7 +815,7 @@ func (x *StreamRewind) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamRewind.ProtoReflect.Descriptor instead.
 func (*StreamRewind) Descriptor() ([]byte, []int) {
-	return file_weir_v1_stream_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_stream_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StreamRewind) GetSegments() []uint64 {
@@ -553,15 +838,19 @@ type SourceFiles struct {
 	// The source that the task requested.
 	Source string `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
 	// Paths of stored files or directories.
-	Paths         []string `protobuf:"bytes,2,rep,name=paths,proto3" json:"paths,omitempty"`
-	Error         string   `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	Paths []string `protobuf:"bytes,2,rep,name=paths,proto3" json:"paths,omitempty"`
+	Error string   `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	// If the task sent a cursor, paths are the next files after it, and this is the cursor after them.
+	Cursor string `protobuf:"bytes,4,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// Further files follow.
+	HasMore       bool `protobuf:"varint,5,opt,name=has_more,json=hasMore,proto3" json:"has_more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SourceFiles) Reset() {
 	*x = SourceFiles{}
-	mi := &file_weir_v1_stream_proto_msgTypes[6]
+	mi := &file_weir_v1_stream_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -573,7 +862,7 @@ func (x *SourceFiles) String() string {
 func (*SourceFiles) ProtoMessage() {}
 
 func (x *SourceFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_stream_proto_msgTypes[6]
+	mi := &file_weir_v1_stream_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -586,7 +875,7 @@ func (x *SourceFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceFiles.ProtoReflect.Descriptor instead.
 func (*SourceFiles) Descriptor() ([]byte, []int) {
-	return file_weir_v1_stream_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_stream_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SourceFiles) GetSource() string {
@@ -610,6 +899,20 @@ func (x *SourceFiles) GetError() string {
 	return ""
 }
 
+func (x *SourceFiles) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *SourceFiles) GetHasMore() bool {
+	if x != nil {
+		return x.HasMore
+	}
+	return false
+}
+
 type ListSegmentsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Run   string                 `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
@@ -623,7 +926,7 @@ type ListSegmentsRequest struct {
 
 func (x *ListSegmentsRequest) Reset() {
 	*x = ListSegmentsRequest{}
-	mi := &file_weir_v1_stream_proto_msgTypes[7]
+	mi := &file_weir_v1_stream_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -635,7 +938,7 @@ func (x *ListSegmentsRequest) String() string {
 func (*ListSegmentsRequest) ProtoMessage() {}
 
 func (x *ListSegmentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_stream_proto_msgTypes[7]
+	mi := &file_weir_v1_stream_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -648,7 +951,7 @@ func (x *ListSegmentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSegmentsRequest.ProtoReflect.Descriptor instead.
 func (*ListSegmentsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_stream_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_stream_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListSegmentsRequest) GetRun() string {
@@ -675,7 +978,7 @@ func (x *ListSegmentsRequest) GetAfter() uint64 {
 type ListSegmentsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Step  string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`
-	// The state of the stream, with up to 1,000 of the requested segments. More follow if the last number is below count.
+	// The state of the stream, with up to 4,000 of the requested segments. More follow if the last number is below count.
 	Stream        *Stream `protobuf:"bytes,2,opt,name=stream,proto3" json:"stream,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -683,7 +986,7 @@ type ListSegmentsResponse struct {
 
 func (x *ListSegmentsResponse) Reset() {
 	*x = ListSegmentsResponse{}
-	mi := &file_weir_v1_stream_proto_msgTypes[8]
+	mi := &file_weir_v1_stream_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +998,7 @@ func (x *ListSegmentsResponse) String() string {
 func (*ListSegmentsResponse) ProtoMessage() {}
 
 func (x *ListSegmentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_stream_proto_msgTypes[8]
+	mi := &file_weir_v1_stream_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +1011,7 @@ func (x *ListSegmentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSegmentsResponse.ProtoReflect.Descriptor instead.
 func (*ListSegmentsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_stream_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_stream_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListSegmentsResponse) GetStep() string {
@@ -737,7 +1040,7 @@ type EndStreamRequest struct {
 
 func (x *EndStreamRequest) Reset() {
 	*x = EndStreamRequest{}
-	mi := &file_weir_v1_stream_proto_msgTypes[9]
+	mi := &file_weir_v1_stream_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +1052,7 @@ func (x *EndStreamRequest) String() string {
 func (*EndStreamRequest) ProtoMessage() {}
 
 func (x *EndStreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_stream_proto_msgTypes[9]
+	mi := &file_weir_v1_stream_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +1065,7 @@ func (x *EndStreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndStreamRequest.ProtoReflect.Descriptor instead.
 func (*EndStreamRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_stream_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_stream_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EndStreamRequest) GetRequestId() string {
@@ -794,7 +1097,7 @@ type EndStreamResponse struct {
 
 func (x *EndStreamResponse) Reset() {
 	*x = EndStreamResponse{}
-	mi := &file_weir_v1_stream_proto_msgTypes[10]
+	mi := &file_weir_v1_stream_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -806,7 +1109,7 @@ func (x *EndStreamResponse) String() string {
 func (*EndStreamResponse) ProtoMessage() {}
 
 func (x *EndStreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_stream_proto_msgTypes[10]
+	mi := &file_weir_v1_stream_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -819,14 +1122,14 @@ func (x *EndStreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndStreamResponse.ProtoReflect.Descriptor instead.
 func (*EndStreamResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_stream_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_stream_proto_rawDescGZIP(), []int{13}
 }
 
 var File_weir_v1_stream_proto protoreflect.FileDescriptor
 
 const file_weir_v1_stream_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/stream.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xae\x02\n" +
+	"\x14weir/v1/stream.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xba\x03\n" +
 	"\aSegment\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -839,7 +1142,27 @@ const file_weir_v1_stream_proto_rawDesc = "" +
 	"\aoptions\x18\b \x01(\tR\aoptions\x12\x18\n" +
 	"\aproblem\x18\t \x01(\tR\aproblem\x125\n" +
 	"\badded_at\x18\n" +
-	" \x01(\v2\x1a.google.protobuf.TimestampR\aaddedAt\"\xf0\x02\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\aaddedAt\x12\x18\n" +
+	"\awarning\x18\v \x01(\tR\awarning\x126\n" +
+	"\vfingerprint\x18\f \x01(\v2\x14.weir.v1.FingerprintR\vfingerprint\x12\x17\n" +
+	"\x04loss\x18\r \x01(\x01H\x00R\x04loss\x88\x01\x01\x12\x16\n" +
+	"\x06format\x18\x0e \x01(\tR\x06formatB\a\n" +
+	"\x05_loss\"\x7f\n" +
+	"\vFingerprint\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\x06R\x05first\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\x06R\x04last\x12\x1a\n" +
+	"\bsequence\x18\x03 \x01(\x06R\bsequence\x12\x10\n" +
+	"\x03sum\x18\x04 \x01(\x06R\x03sum\x12\x18\n" +
+	"\avariety\x18\x05 \x01(\rR\avariety\"\x99\x01\n" +
+	"\vSegmentLoss\x12#\n" +
+	"\rfirst_segment\x18\x01 \x01(\x04R\ffirstSegment\x12!\n" +
+	"\flast_segment\x18\x02 \x01(\x04R\vlastSegment\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x12\n" +
+	"\x04loss\x18\x04 \x01(\x01R\x04loss\x12\x14\n" +
+	"\x05usual\x18\x05 \x01(\x01R\x05usual\"d\n" +
+	"\rSegmentLosses\x12,\n" +
+	"\x06losses\x18\x01 \x03(\v2\x14.weir.v1.SegmentLossR\x06losses\x12%\n" +
+	"\x0escored_version\x18\x02 \x01(\x04R\rscoredVersion\"\x8f\x04\n" +
 	"\x06Stream\x12,\n" +
 	"\bsegments\x18\x01 \x03(\v2\x10.weir.v1.SegmentR\bsegments\x12\x18\n" +
 	"\aarchive\x18\x02 \x01(\tR\aarchive\x12\x14\n" +
@@ -854,7 +1177,11 @@ const file_weir_v1_stream_proto_rawDesc = "" +
 	"\x0ewindow_records\x18\n" +
 	" \x01(\x04R\rwindowRecords\x12!\n" +
 	"\fwindow_steps\x18\v \x01(\x04R\vwindowSteps\x12#\n" +
-	"\rclean_lineage\x18\f \x01(\rR\fcleanLineage\"W\n" +
+	"\rclean_lineage\x18\f \x01(\rR\fcleanLineage\x12\x1a\n" +
+	"\bwarnings\x18\r \x01(\x04R\bwarnings\x12,\n" +
+	"\x06losses\x18\x0e \x03(\v2\x14.weir.v1.SegmentLossR\x06losses\x12,\n" +
+	"\x06spikes\x18\x0f \x03(\v2\x14.weir.v1.SegmentLossR\x06spikes\x12%\n" +
+	"\x0escored_version\x18\x10 \x01(\x04R\rscoredVersion\"W\n" +
 	"\vSegmentPage\x12\x1a\n" +
 	"\bprevious\x18\x01 \x01(\tR\bprevious\x12,\n" +
 	"\bsegments\x18\x02 \x03(\v2\x10.weir.v1.SegmentR\bsegments\"\xe1\x01\n" +
@@ -871,11 +1198,13 @@ const file_weir_v1_stream_proto_rawDesc = "" +
 	"\x04step\x18\x02 \x01(\tR\x04step\"D\n" +
 	"\fStreamRewind\x12\x1a\n" +
 	"\bsegments\x18\x01 \x03(\x04R\bsegments\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"Q\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\x84\x01\n" +
 	"\vSourceFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x14\n" +
 	"\x05paths\x18\x02 \x03(\tR\x05paths\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"Q\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x16\n" +
+	"\x06cursor\x18\x04 \x01(\tR\x06cursor\x12\x19\n" +
+	"\bhas_more\x18\x05 \x01(\bR\ahasMore\"Q\n" +
 	"\x13ListSegmentsRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x14\n" +
@@ -902,32 +1231,39 @@ func file_weir_v1_stream_proto_rawDescGZIP() []byte {
 	return file_weir_v1_stream_proto_rawDescData
 }
 
-var file_weir_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_weir_v1_stream_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_weir_v1_stream_proto_goTypes = []any{
 	(*Segment)(nil),               // 0: weir.v1.Segment
-	(*Stream)(nil),                // 1: weir.v1.Stream
-	(*SegmentPage)(nil),           // 2: weir.v1.SegmentPage
-	(*StreamAppend)(nil),          // 3: weir.v1.StreamAppend
-	(*StreamEnd)(nil),             // 4: weir.v1.StreamEnd
-	(*StreamRewind)(nil),          // 5: weir.v1.StreamRewind
-	(*SourceFiles)(nil),           // 6: weir.v1.SourceFiles
-	(*ListSegmentsRequest)(nil),   // 7: weir.v1.ListSegmentsRequest
-	(*ListSegmentsResponse)(nil),  // 8: weir.v1.ListSegmentsResponse
-	(*EndStreamRequest)(nil),      // 9: weir.v1.EndStreamRequest
-	(*EndStreamResponse)(nil),     // 10: weir.v1.EndStreamResponse
-	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
+	(*Fingerprint)(nil),           // 1: weir.v1.Fingerprint
+	(*SegmentLoss)(nil),           // 2: weir.v1.SegmentLoss
+	(*SegmentLosses)(nil),         // 3: weir.v1.SegmentLosses
+	(*Stream)(nil),                // 4: weir.v1.Stream
+	(*SegmentPage)(nil),           // 5: weir.v1.SegmentPage
+	(*StreamAppend)(nil),          // 6: weir.v1.StreamAppend
+	(*StreamEnd)(nil),             // 7: weir.v1.StreamEnd
+	(*StreamRewind)(nil),          // 8: weir.v1.StreamRewind
+	(*SourceFiles)(nil),           // 9: weir.v1.SourceFiles
+	(*ListSegmentsRequest)(nil),   // 10: weir.v1.ListSegmentsRequest
+	(*ListSegmentsResponse)(nil),  // 11: weir.v1.ListSegmentsResponse
+	(*EndStreamRequest)(nil),      // 12: weir.v1.EndStreamRequest
+	(*EndStreamResponse)(nil),     // 13: weir.v1.EndStreamResponse
+	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
 }
 var file_weir_v1_stream_proto_depIdxs = []int32{
-	11, // 0: weir.v1.Segment.added_at:type_name -> google.protobuf.Timestamp
-	0,  // 1: weir.v1.Stream.segments:type_name -> weir.v1.Segment
-	0,  // 2: weir.v1.SegmentPage.segments:type_name -> weir.v1.Segment
-	0,  // 3: weir.v1.StreamAppend.segments:type_name -> weir.v1.Segment
-	1,  // 4: weir.v1.ListSegmentsResponse.stream:type_name -> weir.v1.Stream
-	5,  // [5:5] is the sub-list for method output_type
-	5,  // [5:5] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	14, // 0: weir.v1.Segment.added_at:type_name -> google.protobuf.Timestamp
+	1,  // 1: weir.v1.Segment.fingerprint:type_name -> weir.v1.Fingerprint
+	2,  // 2: weir.v1.SegmentLosses.losses:type_name -> weir.v1.SegmentLoss
+	0,  // 3: weir.v1.Stream.segments:type_name -> weir.v1.Segment
+	2,  // 4: weir.v1.Stream.losses:type_name -> weir.v1.SegmentLoss
+	2,  // 5: weir.v1.Stream.spikes:type_name -> weir.v1.SegmentLoss
+	0,  // 6: weir.v1.SegmentPage.segments:type_name -> weir.v1.Segment
+	0,  // 7: weir.v1.StreamAppend.segments:type_name -> weir.v1.Segment
+	4,  // 8: weir.v1.ListSegmentsResponse.stream:type_name -> weir.v1.Stream
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_stream_proto_init() }
@@ -935,13 +1271,14 @@ func file_weir_v1_stream_proto_init() {
 	if File_weir_v1_stream_proto != nil {
 		return
 	}
+	file_weir_v1_stream_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_stream_proto_rawDesc), len(file_weir_v1_stream_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

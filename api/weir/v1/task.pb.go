@@ -40,9 +40,12 @@ type NodeReport struct {
 	//	*NodeReport_Health
 	//	*NodeReport_RoutesApplied
 	//	*NodeReport_Usage
-	Report        isNodeReport_Report `protobuf_oneof:"report"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Report isNodeReport_Report `protobuf_oneof:"report"`
+	// With a heartbeat or load: all label events of the node's gateway before this time are in the blob store. In Unix
+	// microseconds; 0 if unknown.
+	LabelsStoredUntil uint64 `protobuf:"varint,1000,opt,name=labels_stored_until,json=labelsStoredUntil,proto3" json:"labels_stored_until,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -179,6 +182,13 @@ func (x *NodeReport) GetUsage() *GaugeSeries {
 		}
 	}
 	return nil
+}
+
+func (x *NodeReport) GetLabelsStoredUntil() uint64 {
+	if x != nil {
+		return x.LabelsStoredUntil
+	}
+	return 0
 }
 
 type isNodeReport_Report interface {
@@ -1350,7 +1360,10 @@ type TaskReport struct {
 	//	*TaskReport_Yielded
 	//	*TaskReport_AppendSegments
 	//	*TaskReport_ListSource
-	Report        isTaskReport_Report `protobuf_oneof:"report"`
+	Report isTaskReport_Report `protobuf_oneof:"report"`
+	// With list_source: SourceFiles.cursor of the previous response, or empty for the first page. If it is unset, the
+	// response has all files.
+	SourceCursor  *string `protobuf:"bytes,1000,opt,name=source_cursor,json=sourceCursor,proto3,oneof" json:"source_cursor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1530,6 +1543,13 @@ func (x *TaskReport) GetListSource() string {
 		if x, ok := x.Report.(*TaskReport_ListSource); ok {
 			return x.ListSource
 		}
+	}
+	return ""
+}
+
+func (x *TaskReport) GetSourceCursor() string {
+	if x != nil && x.SourceCursor != nil {
+		return *x.SourceCursor
 	}
 	return ""
 }
@@ -1747,7 +1767,9 @@ type TaskHello struct {
 	// The worker or parameter server supports Assignment.copies.
 	Copies bool `protobuf:"varint,160,opt,name=copies,proto3" json:"copies,omitempty"`
 	// The task responds to pings.
-	Answers       bool `protobuf:"varint,170,opt,name=answers,proto3" json:"answers,omitempty"`
+	Answers bool `protobuf:"varint,170,opt,name=answers,proto3" json:"answers,omitempty"`
+	// The serving process applies ServedVersion.layout. Those of release 48085094 do so without this field.
+	Layouts       bool `protobuf:"varint,1000,opt,name=layouts,proto3" json:"layouts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1841,6 +1863,13 @@ func (x *TaskHello) GetCopies() bool {
 func (x *TaskHello) GetAnswers() bool {
 	if x != nil {
 		return x.Answers
+	}
+	return false
+}
+
+func (x *TaskHello) GetLayouts() bool {
+	if x != nil {
+		return x.Layouts
 	}
 	return false
 }
@@ -2003,7 +2032,8 @@ type CheckpointDigest struct {
 	Version     uint64                 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	ModelDigest string                 `protobuf:"bytes,4,opt,name=model_digest,json=modelDigest,proto3" json:"model_digest,omitempty"`
 	// See Checkpoint.
-	Best          bool `protobuf:"varint,60,opt,name=best,proto3" json:"best,omitempty"`
+	Best          bool           `protobuf:"varint,60,opt,name=best,proto3" json:"best,omitempty"`
+	Losses        *SegmentLosses `protobuf:"bytes,1000,opt,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2071,6 +2101,13 @@ func (x *CheckpointDigest) GetBest() bool {
 		return x.Best
 	}
 	return false
+}
+
+func (x *CheckpointDigest) GetLosses() *SegmentLosses {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
 }
 
 // TaskOutputs completes a step successfully. The outputs are published atomically, once, and only for the current
@@ -2701,7 +2738,7 @@ var File_weir_v1_task_proto protoreflect.FileDescriptor
 
 const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\xd2\x04\n" +
+	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\x83\x05\n" +
 	"\n" +
 	"NodeReport\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.NodeHelloH\x00R\x05hello\x12-\n" +
@@ -2715,7 +2752,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05waits\x18\xa0\x01 \x01(\v2\x12.weir.v1.TaskWaitsH\x00R\x05waits\x12.\n" +
 	"\x06health\x18\xf2\x02 \x01(\v2\x13.weir.v1.NodeHealthH\x00R\x06health\x12?\n" +
 	"\x0eroutes_applied\x18\x15 \x01(\v2\x16.weir.v1.RoutesAppliedH\x00R\rroutesApplied\x12-\n" +
-	"\x05usage\x18\xc0\a \x01(\v2\x14.weir.v1.GaugeSeriesH\x00R\x05usageB\b\n" +
+	"\x05usage\x18\xc0\a \x01(\v2\x14.weir.v1.GaugeSeriesH\x00R\x05usage\x12/\n" +
+	"\x13labels_stored_until\x18\xe8\a \x01(\x04R\x11labelsStoredUntilB\b\n" +
 	"\x06report\"O\n" +
 	"\vFilesSought\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12(\n" +
@@ -2820,7 +2858,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
 	"\n" +
 	"TaskFolder\x12$\n" +
-	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\xeb\x05\n" +
+	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\xa8\x06\n" +
 	"\n" +
 	"TaskReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
@@ -2842,8 +2880,10 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\ayielded\x18\xc8\x01 \x01(\x04H\x00R\ayielded\x12A\n" +
 	"\x0fappend_segments\x18\xaa\x06 \x01(\v2\x15.weir.v1.StreamAppendH\x00R\x0eappendSegments\x12\"\n" +
 	"\vlist_source\x18\xab\x06 \x01(\tH\x00R\n" +
-	"listSourceB\b\n" +
-	"\x06report\"\xc8\x01\n" +
+	"listSource\x12)\n" +
+	"\rsource_cursor\x18\xe8\a \x01(\tH\x01R\fsourceCursor\x88\x01\x01B\b\n" +
+	"\x06reportB\x10\n" +
+	"\x0e_source_cursor\"\xc8\x01\n" +
 	"\n" +
 	"CopyReport\x12\x1a\n" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12\x18\n" +
@@ -2852,7 +2892,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05fence\x18\x04 \x01(\v2\x0e.weir.v1.FenceR\x05fence\x12\x17\n" +
 	"\atask_id\x18\x05 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04lost\x18\x06 \x01(\tR\x04lost\x12\x13\n" +
-	"\x04full\x18\xa1\x01 \x01(\bR\x04full\"\xf7\x01\n" +
+	"\x04full\x18\xa1\x01 \x01(\bR\x04full\"\x92\x02\n" +
 	"\tTaskHello\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12\x18\n" +
@@ -2862,7 +2902,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\vcertificate\x18\x06 \x01(\fR\vcertificate\x12\x16\n" +
 	"\x06frames\x18\x14 \x01(\bR\x06frames\x12\x17\n" +
 	"\x06copies\x18\xa0\x01 \x01(\bR\x06copies\x12\x19\n" +
-	"\aanswers\x18\xaa\x01 \x01(\bR\aanswers\"\x92\x01\n" +
+	"\aanswers\x18\xaa\x01 \x01(\bR\aanswers\x12\x19\n" +
+	"\alayouts\x18\xe8\a \x01(\bR\alayouts\"\x92\x01\n" +
 	"\x0eCheckpointPart\x12\x1a\n" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\rR\alineage\x12\x18\n" +
@@ -2873,13 +2914,14 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12\x1a\n" +
 	"\bmanifest\x18\x02 \x01(\tR\bmanifest\x12\x14\n" +
 	"\x05chunk\x18\x03 \x01(\tR\x05chunk\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x99\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xca\x01\n" +
 	"\x10CheckpointDigest\x12\x1a\n" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\rR\alineage\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12!\n" +
 	"\fmodel_digest\x18\x04 \x01(\tR\vmodelDigest\x12\x12\n" +
-	"\x04best\x18< \x01(\bR\x04best\"\xb6\x01\n" +
+	"\x04best\x18< \x01(\bR\x04best\x12/\n" +
+	"\x06losses\x18\xe8\a \x01(\v2\x16.weir.v1.SegmentLossesR\x06losses\"\xb6\x01\n" +
 	"\vTaskOutputs\x12;\n" +
 	"\aoutputs\x18\x01 \x03(\v2!.weir.v1.TaskOutputs.OutputsEntryR\aoutputs\x12.\n" +
 	"\x12ownership_recorded\x18\xc2\x03 \x01(\bR\x11ownershipRecorded\x1a:\n" +
@@ -3009,13 +3051,14 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*Progress)(nil),              // 58: weir.v1.Progress
 	(*StreamAppend)(nil),          // 59: weir.v1.StreamAppend
 	(*Fence)(nil),                 // 60: weir.v1.Fence
-	(*HeldStatus)(nil),            // 61: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 62: weir.v1.Assignment
-	(*Deployment)(nil),            // 63: weir.v1.Deployment
-	(*HeldModels)(nil),            // 64: weir.v1.HeldModels
-	(*Yield)(nil),                 // 65: weir.v1.Yield
-	(*Stream)(nil),                // 66: weir.v1.Stream
-	(*SourceFiles)(nil),           // 67: weir.v1.SourceFiles
+	(*SegmentLosses)(nil),         // 61: weir.v1.SegmentLosses
+	(*HeldStatus)(nil),            // 62: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 63: weir.v1.Assignment
+	(*Deployment)(nil),            // 64: weir.v1.Deployment
+	(*HeldModels)(nil),            // 65: weir.v1.HeldModels
+	(*Yield)(nil),                 // 66: weir.v1.Yield
+	(*Stream)(nil),                // 67: weir.v1.Stream
+	(*SourceFiles)(nil),           // 68: weir.v1.SourceFiles
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3079,28 +3122,29 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	12, // 58: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
 	59, // 59: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
 	60, // 60: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	26, // 61: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	60, // 62: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	60, // 63: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	61, // 64: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 65: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	62, // 66: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	38, // 67: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	63, // 68: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	23, // 69: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	64, // 70: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	65, // 71: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	66, // 72: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	67, // 73: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	0,  // 74: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	11, // 75: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	7,  // 76: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	22, // 77: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	76, // [76:78] is the sub-list for method output_type
-	74, // [74:76] is the sub-list for method input_type
-	74, // [74:74] is the sub-list for extension type_name
-	74, // [74:74] is the sub-list for extension extendee
-	0,  // [0:74] is the sub-list for field type_name
+	61, // 61: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	26, // 62: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	60, // 63: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	60, // 64: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	62, // 65: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 66: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	63, // 67: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	38, // 68: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	64, // 69: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	23, // 70: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	65, // 71: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	66, // 72: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	67, // 73: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	68, // 74: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	0,  // 75: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	11, // 76: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	7,  // 77: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	22, // 78: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	77, // [77:79] is the sub-list for method output_type
+	75, // [75:77] is the sub-list for method input_type
+	75, // [75:75] is the sub-list for extension type_name
+	75, // [75:75] is the sub-list for extension extendee
+	0,  // [0:75] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }

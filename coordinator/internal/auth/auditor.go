@@ -100,7 +100,7 @@ func (a *Auditor) RecordCall(ctx context.Context, method string, request, respon
 	record := a.recordOf(ctx, id.Identity, id.User, method, err)
 	record.Subject = subjectOf(request, response)
 	a.Add(record)
-	if err == nil && reconcile.IsRevocation(record.Action) {
+	if err == nil && reconcile.IsRevocation(record) {
 		a.persist(ctx, id.Term)
 	}
 }
@@ -211,6 +211,9 @@ func subjectOf(request, response any) string {
 		if a := response.GetApproval(); a != nil {
 			decision := apijson.Enum(a.Approval.Decision.Descriptor(), a.Approval.Decision.Number())
 			parts = []string{fmt.Sprintf("run %d, step %s, %s", a.Run, a.Step, decision)}
+			if a.RootRun != 0 {
+				parts = append(parts, fmt.Sprintf("part of run %d", a.RootRun))
+			}
 			if a.Approval.Comment != "" {
 				parts = append(parts, fmt.Sprintf("comment %q", a.Approval.Comment))
 			}

@@ -16,6 +16,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
@@ -54,6 +55,7 @@ type pendingCheckpoint struct {
 	parts  map[uint32]checkpoint.Part
 	digest string
 	best   bool // best validation score so far
+	losses *weirv1.SegmentLosses
 	// superseded holds earlier reports whose chunks differ from those in parts. They must encode the same state.
 	superseded []checkpoint.Part
 	// conflict describes a mismatch between two reports of the same state.
@@ -86,6 +88,9 @@ func (c *Committer) AddDigest(report *weirv1.CheckpointDigest) {
 			p.conflict = fmt.Sprintf("two workers computed different digests, %s and %s", p.digest, report.ModelDigest)
 		}
 		p.digest, p.best = report.ModelDigest, report.Best
+		if p.losses == nil || len(report.Losses.GetLosses()) > len(p.losses.Losses) { // A worker that has restarted has fewer.
+			p.losses = report.Losses
+		}
 	})
 }
 
@@ -201,6 +206,9 @@ func (c *Committer) commit(
 	var key string
 	if conflict == "" {
 		var err error
+		if c.term.View(func(m *state.Machine) { manifest.Stream, err = proto.Marshal(m.StreamOf(id.trainingID)) }); err != nil {
+			return err
+		}
 		key, err = checkpoint.Commit(ctx, c.term.Blobs(), *manifest)
 		if errors.Is(err, checkpoint.ErrConflict) {
 			conflict = err.Error()
@@ -211,8 +219,11 @@ func (c *Committer) commit(
 	}
 	tracksBest := c.term.Has(state.RuleBest)
 	c.mu.Lock()
-	best := tracksBest && c.pending[id].best
+	best, losses := tracksBest && c.pending[id].best, c.pending[id].losses
 	c.mu.Unlock()
+	if !c.term.Has(state.RuleStreamAccounts) {
+		losses = nil
+	}
 	var entry weirv1.Entry
 	if conflict != "" {
 		entry.Command = &weirv1.Entry_TrainingFailure{TrainingFailure: &weirv1.TrainingFailure{
@@ -223,7 +234,7 @@ func (c *Committer) commit(
 		entry.Command = &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
 			Training: id.trainingID, Lineage: id.lineage, Version: id.version, Manifest: key,
 			ModelDigest: manifest.ModelDigest, RawBytes: uint64(rawBytes), StoredBytes: uint64(storedBytes),
-			Base: manifest.Base(), Best: best,
+			Base: manifest.Base(), Best: best, Losses: losses,
 		}}
 	}
 	if _, err := c.term.Execute(ctx, &entry); err != nil {

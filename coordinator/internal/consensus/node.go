@@ -219,7 +219,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 	n.canary, n.transport, n.leaderLost = storage.Canary, transport, streams.disconnects
 	n.disk = newRetryingStorage(storage, n.logger)
 	n.disk.faults = n.cfg.Faults
-	if n.raft, err = raft.NewRaft(cfg, n.store, n.disk, n.disk, storage.Snapshots, transport); err != nil {
+	if n.raft, err = raft.NewRaft(cfg, n.store, n.disk, n.disk, storage.Snapshots, bufferedTransport{transport}); err != nil {
 		return fail(fmt.Errorf("start raft: %w", cmp.Or(n.store.NewerError(), err)))
 	}
 	if err := n.latchTLS(); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/serve/feedback"
 )
 
 // releasedTTL is how long a tombstone shortens the grace period of the objects that it lists. The general rule covers
@@ -32,7 +33,7 @@ type catalog struct {
 	// These map to teams: models by directory, and deployments by name.
 	models, deployments map[string]string
 	labels              map[string]string // by labeling.Dir
-	pools               map[string]bool
+	feedback            map[string]string // by feedback.Dir
 	// encoded is the serialized state, which is searched for references in any field.
 	encoded []byte
 	// archiveErr is why a part of the archive could not be read.
@@ -64,7 +65,7 @@ func teamName(team string) string { return cmp.Or(team, rbac.DefaultTeam) }
 func readCatalog(ctx context.Context, cluster Cluster, s *weirv1.ClusterState, g *graph, now time.Time) (*catalog, error) {
 	c := &catalog{
 		runs: make(map[string]run), byNumber: make(map[uint64]run), lastRun: s.LastRunNumber, firstRun: now,
-		models: make(map[string]string), deployments: make(map[string]string), pools: make(map[string]bool),
+		models: make(map[string]string), deployments: make(map[string]string), feedback: make(map[string]string),
 		labels: make(map[string]string), sizes: newRunSizes(),
 	}
 	if err := c.addState(s, g); err != nil {
@@ -135,13 +136,13 @@ func (c *catalog) addState(s *weirv1.ClusterState, g *graph) (err error) {
 		addOwned(schedule, schedule.Team)
 	}
 	for _, d := range slices.Concat(s.PreviousDeployments, s.Deployments) {
-		c.deployments[d.Name] = teamName(d.Team)
+		c.deployments[d.Name], c.feedback[feedback.Dir(feedback.DeploymentID(d.Name))] = teamName(d.Team), teamName(d.Team)
+		if d.Trial != nil {
+			c.feedback[feedback.Dir(d.Trial.Id)] = teamName(d.Team)
+		}
 		if d.Settings.GetLabeled() {
 			c.labels[labeling.Dir(d)] = teamName(d.Team)
 		}
-	}
-	for _, pool := range s.Pools {
-		c.pools[pool.Pool] = true
 	}
 	return err
 }

@@ -35,6 +35,10 @@ const (
 	MinAge = 3 * 24 * time.Hour
 	// pruneInterval is the interval between automatic passes that delete.
 	pruneInterval = 6 * time.Hour
+	// firstPruneDelay lets a new leader settle before an overdue pass.
+	firstPruneDelay = 10 * time.Minute
+	// prunedKey is written at the start of each automatic pass, so that the interval continues across leaders.
+	prunedKey = "cluster/pruned"
 	// measureInterval is the shortest interval between measurements while a quota is set. A slow store is measured less
 	// often, so that measuring takes at most a tenth of the time.
 	measureInterval = time.Minute
@@ -101,15 +105,15 @@ func New(store blob.Store, cluster Cluster, retention time.Duration, logger *slo
 
 // Run executes the requested and periodic passes until ctx is canceled.
 func (c *Collector) Run(ctx context.Context) {
-	pruneTicker, measureTimer := time.NewTicker(pruneInterval), time.NewTimer(0)
-	defer pruneTicker.Stop()
+	pruneTimer, measureTimer := time.NewTimer(firstPruneDelay), time.NewTimer(0)
+	defer pruneTimer.Stop()
 	defer measureTimer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-pruneTicker.C:
-			c.request(Prune)
+		case <-pruneTimer.C:
+			pruneTimer.Reset(c.pruneIfDue(ctx))
 		case <-measureTimer.C:
 			measureTimer.Reset(measureInterval)
 			if last := c.Latest(); len(c.cluster.Quotas()) > 0 && (last == nil || time.Since(last.Started) >= 10*last.Took) {
@@ -121,6 +125,25 @@ func (c *Collector) Run(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// pruneIfDue requests the automatic pass if its interval has passed, and returns the time until the next call. In a new
+// store, the interval begins with the first call.
+func (c *Collector) pruneIfDue(ctx context.Context) time.Duration {
+	last, err := blob.Stat(ctx, c.store, prunedKey)
+	if remaining := pruneInterval - time.Since(last.Modified); err == nil && remaining > 0 {
+		return min(remaining, pruneInterval)
+	}
+	if err == nil {
+		c.request(Prune)
+	}
+	if err == nil || errors.Is(err, blob.ErrNotFound) {
+		if err := c.store.Put(ctx, prunedKey, nil); err != nil && ctx.Err() == nil { // A full store needs the pass most.
+			c.logger.Warn("cannot record the time of garbage collection", "error", err)
+		}
+		return pruneInterval
+	}
+	return firstPruneDelay
 }
 
 func (c *Collector) runJob(ctx context.Context, mode Mode) {

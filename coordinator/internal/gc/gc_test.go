@@ -19,6 +19,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/serve/feedback"
 )
 
 const (
@@ -151,13 +152,13 @@ func TestEveryPrefixHasARule(t *testing.T) {
 			"audit/1.jsonl", "raft/log/1", "runs/1-a", "removed/3", "mlflow/experiments/1/1", "holders/a/team", "trials/1/sums/1",
 			"traffic/1/1", "engine/n/1", "letters/job/1", "cluster/c1/mark", "somebody/else", "top", "objects/README", "logs/notes",
 			"logs/not-a-run/a/b", "artifacts/m-1/file", "models/m/registered/model.json", "models/m/rollback/model.json", "models/README",
-			"logs/deployment/up/1/a", "logs/pool/shared/1/a", "trainings/101/train/1/model.json", "trainings/x/y",
+			"trainings/101/train/1/model.json", "trainings/x/y",
 			"checkpoints/" + runID(5) + "/train/a",                   // lost, but the state names it
 			"models/m/again/model.json", "logs/" + runID(6) + "/old", // their directories get a recent key
 		}
 		deleted := []string{
 			"models/m/removed/model.json", "models/m/removed/weights", "models/m/failed/weights", "logs/deployment/gone/1/a",
-			"logs/pool/gone/1/a", "requests/up/1", "results/a", "profiles/1/a", "check/a", "cluster/checks/a",
+			"logs/deployment/up/1/a", "logs/pool/shared/1/a", "logs/pool/gone/1/a", "requests/up/1", "results/a", "profiles/1/a", "check/a", "cluster/checks/a",
 		}
 		for number, list := range map[uint64]*[]string{1: &kept, 2: &kept, 3: &deleted, 4: &deleted} {
 			for _, prefix := range runPrefixes {
@@ -173,7 +174,7 @@ func TestEveryPrefixHasARule(t *testing.T) {
 			t.Fatalf("deleted within the grace period: %v", report.Garbage)
 		}
 		time.Sleep(testRetention)
-		recent := []string{"models/m/again/weights", "logs/" + runID(6) + "/new", "results/b", "requests/up/2"}
+		recent := []string{"models/m/again/weights", "logs/" + runID(6) + "/new", "results/b", "requests/up/2", "logs/deployment/up/1/b"}
 		for _, key := range recent {
 			c.write(key, "x")
 		}
@@ -387,6 +388,35 @@ func TestQuotaCountsWhatATeamRetains(t *testing.T) {
 			if err := c.CheckQuota(t.Context(), team); err != nil {
 				t.Error(err)
 			}
+		}
+	})
+}
+
+func TestQuotaCountsFeedbackAndTheObjectsOfModels(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, "mem://")
+		c.state.Deployments = []*weirv1.Deployment{{Name: "shop", Team: "a"}}
+		c.state.Models = []*weirv1.ModelVersion{{Model: "m", Prefix: "models/m/1"}}
+		c.write(feedback.Dir(feedback.DeploymentID("shop"))+"sums/1", "12345")
+		c.write("models/m/1/model.json", fmt.Sprintf(`{"frozen": %q}`, c.put(1, 1000)))
+		if teams := c.run(Measure).Teams; teams["a"].Bytes != 5 || teams["default"].Bytes < 1000 {
+			t.Errorf("a has %v, default has %v", teams["a"], teams["default"])
+		}
+	})
+}
+
+func TestIntervalOfPassesContinuesAcrossLeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(t, "mem://")
+		c.write("check/a", "x")
+		time.Sleep(MinAge + testRetention)
+		for hour := range 8 {
+			if kept := c.has("check/a"); kept != (hour < 7) {
+				t.Errorf("after %d terms of an hour, the garbage exists: %t", hour, kept)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			New(c.store, c, testRetention, slog.New(slog.DiscardHandler)).Run(ctx)
+			cancel()
 		}
 	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // runPrefixes have a directory for each run, by its id. The ledgers of training jobs are below points/.
@@ -83,6 +84,19 @@ func DeletedSince(ctx context.Context, store blob.Store, m *state.Machine, state
 		problems = append(problems, fmt.Sprintf("runs that were removed later are listed again, without their files; "+
 			"remove them with 'weir run rm %s'", strings.Trim(fmt.Sprint(numbers), "[]")))
 	}
+	for _, id := range m.RunIDs() {
+		run, _ := m.FindRun(id) // A missing run has no steps.
+		for _, step := range run.GetSteps() {
+			isLost, err := hasLostPages(ctx, store, step)
+			if err != nil {
+				return nil, err
+			}
+			if isLost {
+				problems = append(problems, fmt.Sprintf("run %d: the progress of step %s is no longer in the store, so the step will fail; "+
+					"then start it again with 'weir run retry %[1]d --step %[2]s'", run.Number, step.Name))
+			}
+		}
+	}
 	for _, version := range m.Versions("", "") {
 		digests, _ := cas.References(version.Value) // A value that is not JSON references nothing.
 		for _, digest := range digests {
@@ -96,4 +110,20 @@ func DeletedSince(ctx context.Context, store blob.Store, m *state.Machine, state
 		}
 	}
 	return problems, nil
+}
+
+// hasLostPages reports whether a page of an active large loop is missing. Each change of a page replaces it, and the old
+// one is collected after the retention period.
+func hasLostPages(ctx context.Context, store blob.Store, step *weirv1.Step) (bool, error) {
+	if workflow.StepEnded(step.State) {
+		return false, nil
+	}
+	for _, page := range step.Children.GetPages().GetList() {
+		if _, err := blob.Stat(ctx, store, cas.Prefix+page.Digest); errors.Is(err, blob.ErrNotFound) {
+			return true, nil
+		} else if err != nil {
+			return false, err
+		}
+	}
+	return false, nil
 }

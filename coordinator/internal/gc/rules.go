@@ -38,16 +38,12 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 	parts := strings.Split(key, "/")
 	dir := func(segments int) string { return strings.Join(parts[:segments], "/") + "/" }
 	switch kind, depth := parts[0], len(parts); {
-	case kind == "logs" && depth > 3 && parts[1] == "deployment":
-		if team := p.catalog.deployments[parts[2]]; team != "" {
-			return unit{name: dir(3), team: team}
-		}
-		return unit{name: dir(3), writtenBefore: p.cutoff}
+	case kind == "logs" && depth > 3 && parts[1] == "deployment": // A serving process may never end, so each chunk expires.
+		return unit{name: key, team: p.catalog.deployments[parts[2]], writtenBefore: p.cutoff}
 	case kind == "logs" && depth > 3 && parts[1] == "pool":
-		if p.catalog.pools[parts[2]] {
-			return unit{name: dir(3)}
-		}
-		return unit{name: dir(3), writtenBefore: p.cutoff}
+		return unit{name: key, writtenBefore: p.cutoff}
+	case kind == "trials" && depth > 2: // The leader deletes them.
+		return unit{name: dir(2), team: p.catalog.feedback[dir(2)]}
 	case kind == "checkpoints" && depth > 2 && p.isUnneeded != nil && p.isUnneeded(parts[1]): // Its model was removed.
 		u := p.unitOfRun(dir(2), p.catalog.runs[parts[1]], parts[1])
 		u.writtenBefore, u.keepIfMentioned = p.cutoff, dir(2)
@@ -81,7 +77,7 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 	case kind == "check", strings.HasPrefix(key, "cluster/checks/"): // Left by a probe that was interrupted.
 		return unit{name: key, writtenBefore: p.cutoff}
 	}
-	// objects/ is swept by collectObjects. The code that writes audit/, raft/, trials/, traffic/, engine/, letters/ and
+	// objects/ is swept by collectObjects. The code that writes audit/, raft/, traffic/, engine/, letters/ and
 	// cluster/ also deletes there. runs/, removed/, mlflow/, holders/ and dismissals/ are permanent records.
 	return unit{name: key}
 }
@@ -161,7 +157,7 @@ func (p *pass) addReferences(ctx context.Context, o blob.Object, u unit) error {
 		p.catalog.sizes.add(u.run, label{u.team, live}, []byte(name))
 	case kind == "labels": // The key of an index entry has the digest.
 		p.graph.addRoots(cas.Mentions([]byte(name)), label{u.team, live})
-	case p.mode == Measure:
+	case p.mode == Measure && kind != "models": // The objects of a job are charged through its run.
 	case (kind == "trainings" || kind == "models") && name == model.DescriptionFile,
 		kind == "checkpoints" && name == "layout.json":
 		// These name the graph and the code of a program's model, and the files of an imported one.
@@ -169,7 +165,7 @@ func (p *pass) addReferences(ctx context.Context, o blob.Object, u unit) error {
 		if err != nil && !errors.Is(err, blob.ErrNotFound) {
 			return err
 		}
-		p.graph.addText(content, label{strength: live})
+		p.graph.addText(content, label{u.team, live})
 	}
 	return nil
 }

@@ -50,14 +50,22 @@ func Files(ctx context.Context, store blob.Store, d *weirv1.Deployment) (files [
 		return nil, fmt.Errorf("list the labeled files of deployment %s: %w", d.GetName(), err)
 	}
 	for _, o := range objects {
-		var f File
-		if _, err := fmt.Sscanf(strings.ReplaceAll(path.Base(o.Key), "-", " "), "%d %d %d %s", &f.Number, &f.Records, &f.Bytes, &f.Digest); err != nil {
-			return nil, fmt.Errorf("%s is not the name of a labeled file: %w", o.Key, err)
+		f, err := parseEntry(d.GetName(), o.Key)
+		if err != nil {
+			return nil, err
 		}
-		f.Name = fmt.Sprintf("%s-%012d.parquet", d.GetName(), f.Number)
 		files = append(files, f)
 	}
 	return files, nil
+}
+
+// parseEntry returns the file that an entry of the index describes.
+func parseEntry(deployment, key string) (f File, err error) {
+	if _, err := fmt.Sscanf(strings.ReplaceAll(path.Base(key), "-", " "), "%d %d %d %s", &f.Number, &f.Records, &f.Bytes, &f.Digest); err != nil {
+		return f, fmt.Errorf("%s is not the name of a labeled file: %w", key, err)
+	}
+	f.Name = fmt.Sprintf("%s-%012d.parquet", deployment, f.Number)
+	return f, nil
 }
 
 // Snapshot stores the list of a deployment's current files, and returns the JSON value by which a step reads them.

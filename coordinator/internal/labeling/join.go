@@ -2,11 +2,15 @@ package labeling
 
 import (
 	"cmp"
+	"encoding/binary"
+	"maps"
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -27,6 +31,9 @@ type join struct {
 	pending map[uint64][]outcome // by request ID
 	// closed and closedEarlier identify recent requests, to recognize late feedback and retries.
 	closed, closedEarlier map[uint64]struct{}
+	// opened and openedEarlier hold a hash of the records of recent requests. conflicts has the time of each open request
+	// that was repeated with other records, so that its feedback cannot be attributed.
+	opened, openedEarlier, conflicts map[uint64]uint64
 	// See weirv1.LabelCommit.
 	horizon, incompleteUntil uint64
 }
@@ -39,7 +46,10 @@ type outcome struct {
 }
 
 func newJoin() *join {
-	return &join{totals: new(weirv1.LabelStatus), pending: make(map[uint64][]outcome), closed: make(map[uint64]struct{})}
+	return &join{
+		totals: new(weirv1.LabelStatus), pending: make(map[uint64][]outcome), closed: make(map[uint64]struct{}),
+		opened: make(map[uint64]uint64), conflicts: make(map[uint64]uint64),
+	}
 }
 
 func (j *join) isClosed(id uint64) bool {
@@ -53,6 +63,39 @@ func (j *join) markClosed(id uint64) {
 		j.closed, j.closedEarlier = make(map[uint64]struct{}), j.closed
 	}
 	j.closed[id] = struct{}{}
+	delete(j.conflicts, id)
+}
+
+// open compares a request with a recent one that had the same ID (J17).
+func (j *join) open(r *weirv1.LabelRequest) {
+	logged := new(weirv1.LoggedRecords)
+	if proto.Unmarshal(r.Records, logged) != nil || logged.Id == nil || j.isClosed(*logged.Id) {
+		return
+	}
+	id, hash := *logged.Id, hashRecords(logged)
+	if first := cmp.Or(j.opened[id], j.openedEarlier[id]); first != 0 && first != hash {
+		j.conflicts[id] = r.Time
+	}
+	if len(j.opened) >= maxClosedIDs {
+		j.opened, j.openedEarlier = make(map[uint64]uint64), j.opened
+	}
+	j.opened[id] = hash
+}
+
+// hashRecords hashes what identifies the records of a request: their inputs, including the items that a search has
+// returned. Predictions and times differ between attempts without changing what feedback refers to.
+func hashRecords(logged *weirv1.LoggedRecords) uint64 {
+	hash := xxhash.New()
+	for _, c := range logged.Columns {
+		if strings.HasPrefix(c.Name, "weir_") {
+			continue
+		}
+		for _, value := range c.Values {
+			_, _ = hash.Write(binary.AppendUvarint(nil, uint64(len(value)))) // It cannot fail.
+			_, _ = hash.Write(value)
+		}
+	}
+	return hash.Sum64()
 }
 
 // receive counts the events of a new segment and holds its feedback.
@@ -64,6 +107,9 @@ func (j *join) receive(events *weirv1.LabelEvents) {
 		j.totals.Rejected += n
 	}
 	j.totals.OpenRequests += uint64(len(events.Requests))
+	for _, r := range events.Requests {
+		j.open(r)
+	}
 	for _, f := range events.Outcomes {
 		if j.totals.Received++; j.isClosed(f.Id) {
 			j.totals.Late++
@@ -103,6 +149,7 @@ func (j *join) take(id uint64) []outcome {
 // expire discards the feedback before horizon.
 func (j *join) expire(horizon uint64) {
 	j.horizon = max(j.horizon, horizon)
+	maps.DeleteFunc(j.conflicts, func(_, at uint64) bool { return at < j.horizon })
 	for id, outcomes := range j.pending {
 		kept := slices.DeleteFunc(outcomes, func(o outcome) bool { return o.time < j.horizon })
 		j.totals.Pending -= uint64(len(outcomes) - len(kept))
@@ -119,7 +166,7 @@ func (j *join) status() *weirv1.LabelStatus {
 	return s
 }
 
-// close adds the labeled records of a request to t. ok is false if the request is left out.
+// close adds the labeled records of a request to t. ok reports whether the request closes its ID.
 func (j *join) close(r *weirv1.LabelRequest, t *table) (id uint64, ok bool) {
 	j.totals.OpenRequests--
 	logged := new(weirv1.LoggedRecords)
@@ -130,6 +177,11 @@ func (j *join) close(r *weirv1.LabelRequest, t *table) (id uint64, ok bool) {
 		j.totals.LostRequests++ // Its feedback may be gone, and the default would be a wrong label.
 	case j.isClosed(*logged.Id):
 		j.totals.RepeatedRequests++
+	case j.conflicts[*logged.Id] != 0:
+		j.totals.ConflictingRequests++
+		j.totals.Malformed += uint64(len(j.take(*logged.Id)))
+		j.markClosed(*logged.Id)
+		return *logged.Id, true
 	default:
 		j.markClosed(*logged.Id)
 		j.label(r, logged.Columns, j.take(*logged.Id), t)

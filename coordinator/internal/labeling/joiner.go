@@ -37,10 +37,14 @@ var errDeposed = errors.New("another leader has closed windows in the meantime")
 type joiner struct {
 	*join
 	store, teamStore blob.Store
-	dir              string
+	name, dir        string
 	segments         map[string]*segment // by name
 	commits          map[uint64]uint64   // the time of each stored commit, by number
 	last             uint64              // the number of the newest commit
+	watermarks       watermarks
+	recent           recentFiles
+	// problem reports the nodes that the last round waited for or gave up.
+	problem string
 }
 
 // segment describes a journal segment that has been read.
@@ -59,7 +63,7 @@ func storeOf(store blob.Store, d *weirv1.Deployment) blob.Store {
 // openJoiner restores the join of a deployment from its commits and the segments that they name.
 func openJoiner(ctx context.Context, store blob.Store, d *weirv1.Deployment) (*joiner, error) {
 	j := &joiner{
-		join: newJoin(), store: store, teamStore: storeOf(store, d), dir: Dir(d),
+		join: newJoin(), store: store, teamStore: storeOf(store, d), name: d.GetName(), dir: Dir(d), watermarks: newWatermarks(),
 		segments: make(map[string]*segment), commits: make(map[uint64]uint64),
 	}
 	numbers, err := j.listCommits(ctx)
@@ -92,6 +96,8 @@ func openJoiner(ctx context.Context, store blob.Store, d *weirv1.Deployment) (*j
 		j.expire(c.Horizon)
 		c.Totals.Pending, j.totals = j.totals.Pending, c.Totals
 	}
+	maps.Copy(j.watermarks.active, c.ActiveNodes)
+	j.recent.after = max(j.last, 1) - 1
 	return j, j.publish(ctx, c) // The previous leader may have stopped just after its commit.
 }
 
@@ -175,19 +181,27 @@ func longestWindow(labels []*weirv1.LabelWindow) (longest time.Duration) {
 func micros(t time.Time) uint64 { return uint64(max(t.UnixMicro(), 0)) }
 
 // round reads the new segments, closes those that are due, and commits the result. window is the deployment's longest.
-// hasMore reports whether further segments are due.
-func (j *joiner) round(ctx context.Context, now time.Time, window time.Duration) (hasMore bool, err error) {
+// The watermarks of the gateways must have been taken before the call. hasMore reports whether further segments are due.
+func (j *joiner) round(ctx context.Context, now time.Time, window time.Duration, gateways map[string]Gateway) (hasMore bool, err error) {
 	c := &weirv1.LabelCommit{Time: micros(now)}
 	if err := j.readNew(ctx, c); err != nil {
 		return false, err
 	}
-	horizon := micros(now.Add(-window - feedback.LabelDelay - keepTime))
+	complete, awaited, lost := j.watermarks.advance(now, gateways)
+	if j.problem = ""; len(lost) > 0 {
+		j.incompleteUntil = max(j.incompleteUntil, micros(now))
+		j.problem = fmt.Sprintf("Requests are left out, because node %s has not uploaded the feedback that its gateway may have accepted.", lost[0])
+	}
+	horizon := micros(time.UnixMicro(int64(complete)).Add(-window - keepTime))
 	var t table
 	var bytes int
 	for _, s := range slices.SortedFunc(maps.Values(j.segments), func(a, b *segment) int {
 		return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.name, b.name))
 	}) {
-		isDue := s.due <= micros(now.Add(-feedback.LabelDelay))
+		isDue := s.due <= complete
+		if !s.isClosed && !isDue && s.due <= micros(now.Add(-feedback.LabelDelay)) && len(awaited) > 0 {
+			j.problem = fmt.Sprintf("Labeling waits up to 10 minutes for node %s, whose gateway may have accepted feedback.", awaited[0])
+		}
 		switch {
 		case s.isClosed:
 		case !isDue || bytes >= maxRoundBytes:
@@ -230,6 +244,7 @@ func (j *joiner) readNew(ctx context.Context, c *weirv1.LabelCommit) error {
 		}
 		j.receive(events)
 		j.segments[name] = describe(name, events)
+		j.watermarks.observe(events, j.segments[name].latest)
 		c.Read, c.Time = append(c.Read, name), max(c.Time, j.segments[name].latest)
 	}
 	return nil
@@ -272,7 +287,7 @@ func (j *joiner) commit(ctx context.Context, c *weirv1.LabelCommit, t *table) er
 			j.totals.Records += uint64(len(t.rows))
 		}
 	}
-	c.Horizon, c.IncompleteUntil, c.Totals = j.horizon, j.incompleteUntil, j.status()
+	c.Horizon, c.IncompleteUntil, c.Totals, c.ActiveNodes = j.horizon, j.incompleteUntil, j.status(), j.watermarks.active
 	content, err := proto.Marshal(c)
 	if err != nil {
 		return err
@@ -290,10 +305,17 @@ func (j *joiner) commit(ctx context.Context, c *weirv1.LabelCommit, t *table) er
 }
 
 func (j *joiner) publish(ctx context.Context, c *weirv1.LabelCommit) error {
-	if c.File == "" {
+	if j.recent.through = j.last; c.File == "" {
 		return nil
 	}
-	_, err := j.store.Create(ctx, j.dir+IndexDir+c.File, nil)
+	f, err := parseEntry(j.name, c.File)
+	if err != nil {
+		return err
+	}
+	if j.recent.files = append(j.recent.files, f); len(j.recent.files) > maxRecentFiles {
+		j.recent.after, j.recent.files = j.recent.files[0].Number, j.recent.files[1:]
+	}
+	_, err = j.store.Create(ctx, j.dir+IndexDir+c.File, nil)
 	return err
 }
 

@@ -29,16 +29,7 @@ func must[T any](value T, err error) T {
 }
 
 // Two leaders take turns at random, each unaware of the other, and are restarted at random.
-func TestEachWindowClosesOnceAcrossLeaders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // The Parquet writer's pools cannot be shared between bubbles.
-		for seed := range uint64(3) {
-			t.Log("seed", seed)
-			testJoin(t, seed)
-		}
-	})
-}
-
-func testJoin(t *testing.T, seed uint64) {
+func testEachWindowClosesOnceAcrossLeaders(t *testing.T, seed uint64) {
 	const requests, window = 12, time.Minute
 	ctx, dir, rng := t.Context(), t.TempDir(), rand.New(rand.NewPCG(seed, 0))
 	store, d := must(blob.Open(ctx, "mem://")), &weirv1.Deployment{Name: "shop"}
@@ -63,14 +54,14 @@ func testJoin(t *testing.T, seed uint64) {
 	advance := func(elapsed time.Duration) {
 		time.Sleep(elapsed)
 		synctest.Wait()
-		if err := feedback.UploadLabels(ctx, dir, store); err != nil {
+		if err := (&feedback.LabelUploader{Dir: dir, Store: store}).Upload(ctx); err != nil {
 			t.Fatal(err)
 		}
 		i := rng.IntN(2)
 		if leaders[i] == nil || rng.IntN(4) == 0 {
 			leaders[i] = must(openJoiner(ctx, store, d))
 		}
-		if _, err := leaders[i].round(ctx, time.Now(), window); err != nil {
+		if _, err := leaders[i].round(ctx, time.Now(), window, nil); err != nil {
 			leaders[i] = nil
 		}
 	}
@@ -95,21 +86,11 @@ func testJoin(t *testing.T, seed uint64) {
 		advance(2 * time.Minute)
 	}
 	last := must(openJoiner(ctx, store, d))
-	must(last.round(ctx, time.Now(), window))
+	must(last.round(ctx, time.Now(), window, nil))
 
-	var got []string
 	files := must(Files(ctx, store, d))
-	for _, f := range files {
-		table := dataloader.Source{Files: []dataloader.File{{Path: source.PathOf(f.File), Bytes: f.Bytes, SHA256: f.Digest}}}
-		if err := table.Read(ctx, source.New(store, nil).Open, []string{"item", "click"}, func(fields []string, _ *dataloader.Place) error {
-			got = append(got, fmt.Sprintf("%s=%g", fields[0], must(strconv.ParseFloat(fields[1], 64))))
-			return nil
-		}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("records %v, want %v", got, want)
+	if got := readLabels(t, store, d); !slices.Equal(got, want) {
+		t.Errorf("seed %d: records %v, want %v", seed, got, want)
 	}
 	if s := last.status(); !proto.Equal(s, &weirv1.LabelStatus{
 		Files: uint64(len(files)), Records: 2 * requests, Received: requests + 4, Matched: requests,
@@ -120,4 +101,16 @@ func testJoin(t *testing.T, seed uint64) {
 	if left := must(store.List(ctx, Dir(d)+feedback.LabelSegmentDir)); len(left) > 0 {
 		t.Errorf("segments remain after their windows: %v", left)
 	}
+}
+
+// readLabels returns the labeled records of a deployment as ITEM=CLICK.
+func readLabels(t *testing.T, store blob.Store, d *weirv1.Deployment) (records []string) {
+	for _, f := range must(Files(t.Context(), store, d)) {
+		table := dataloader.Source{Files: []dataloader.File{{Path: source.PathOf(f.File), Bytes: f.Bytes, SHA256: f.Digest}}}
+		must(0, table.Read(t.Context(), source.New(store, nil).Open, []string{"item", "click"}, func(fields []string, _ *dataloader.Place) error {
+			records = append(records, fmt.Sprintf("%s=%g", fields[0], must(strconv.ParseFloat(fields[1], 64))))
+			return nil
+		}))
+	}
+	return records
 }

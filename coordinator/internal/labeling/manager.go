@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -25,13 +27,71 @@ type Manager struct {
 	store  blob.Store
 	logger *slog.Logger
 
-	mu       sync.Mutex                     // guards statuses
-	statuses map[string]*weirv1.LabelStatus // by Dir; the values are immutable
+	mu sync.Mutex // guards the fields below
+	// statuses and recent are by Dir. Their values are immutable.
+	statuses map[string]*weirv1.LabelStatus
+	recent   map[string]recentFiles
+	// storedUntil has the watermarks of the nodes.
+	storedUntil map[string]uint64
 }
+
+// recentFiles lists all files of a deployment whose numbers are in (after, through].
+type recentFiles struct {
+	after, through uint64
+	files          []File
+}
+
+// maxRecentFiles bounds recentFiles. A stream that falls further behind lists the blob store.
+const maxRecentFiles = 1000
 
 // NewManager returns a Manager that has read nothing.
 func NewManager(store blob.Store, logger *slog.Logger) *Manager {
-	return &Manager{store: store, logger: logger, statuses: make(map[string]*weirv1.LabelStatus)}
+	return &Manager{store: store, logger: logger, statuses: make(map[string]*weirv1.LabelStatus), recent: make(map[string]recentFiles), storedUntil: make(map[string]uint64)}
+}
+
+// RecordWatermark records that the label events of a node's gateway before a time, in Unix microseconds, are in the store.
+func (m *Manager) RecordWatermark(node string, until uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.storedUntil[node] = until
+}
+
+// gateways returns the nodes that have a gateway, by name. An agent of an earlier release is assumed to be on time while
+// it is connected.
+func (m *Manager) gateways(nodes []*weirv1.Node, now time.Time) map[string]Gateway {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	gateways := make(map[string]Gateway)
+	for _, node := range nodes {
+		g := Gateway{StoredUntil: m.storedUntil[node.Name]}
+		if !node.Connected {
+			g.AwaySince = node.AwaySince.AsTime()
+		} else if !edition.Edition(node.Edition).Has(edition.LabelWatermarks) {
+			g.StoredUntil = micros(now)
+		}
+		if node.Gateway != "" {
+			gateways[node.Name] = g
+		}
+	}
+	maps.DeleteFunc(m.storedUntil, func(node string, _ uint64) bool { _, ok := gateways[node]; return !ok })
+	return gateways
+}
+
+// FilesAfter returns the files of a deployment whose numbers are in (after, through], oldest first. If after is recent,
+// it does not list the blob store.
+func (m *Manager) FilesAfter(ctx context.Context, d *weirv1.Deployment, after uint64) (files []File, through uint64, err error) {
+	m.mu.Lock()
+	recent, isOpen := m.recent[Dir(d)]
+	m.mu.Unlock()
+	if files, through = slices.Clone(recent.files), recent.through; !isOpen || after < recent.after {
+		if files, err = Files(ctx, m.store, d); err != nil {
+			return nil, after, err
+		}
+		if !isOpen && len(files) > 0 {
+			through = files[len(files)-1].Number
+		}
+	}
+	return slices.DeleteFunc(files, func(f File) bool { return f.Number <= after || f.Number > through }), max(after, through), nil
 }
 
 // Status returns the counts of a deployment, or nil before its first round. The caller must not modify them.
@@ -47,28 +107,30 @@ type task struct {
 	next   time.Time
 }
 
-// Run closes the windows of the deployments that the function returns, one at a time, until ctx is done.
-func (m *Manager) Run(ctx context.Context, deployments func() []*weirv1.Deployment) {
+// Run closes the windows of the deployments that view returns, one at a time, until ctx is done.
+func (m *Manager) Run(ctx context.Context, view func() ([]*weirv1.Deployment, []*weirv1.Node)) {
 	tasks := make(map[string]*task)
 	for wait.Sleep(ctx, minInterval) {
 		current := make(map[string]*task)
-		for _, d := range deployments() {
+		deployments, nodes := view()
+		for _, d := range deployments {
 			dir := Dir(d)
 			if current[dir] = tasks[dir]; current[dir] == nil {
 				current[dir] = new(task)
 			}
 			if t := current[dir]; !time.Now().Before(t.next) {
-				m.advance(ctx, d, t)
+				m.advance(ctx, d, t, nodes)
 			}
 		}
 		tasks = current
 		m.mu.Lock()
 		maps.DeleteFunc(m.statuses, func(dir string, _ *weirv1.LabelStatus) bool { return tasks[dir] == nil })
+		maps.DeleteFunc(m.recent, func(dir string, _ recentFiles) bool { return tasks[dir] == nil })
 		m.mu.Unlock()
 	}
 }
 
-func (m *Manager) advance(ctx context.Context, d *weirv1.Deployment, t *task) {
+func (m *Manager) advance(ctx context.Context, d *weirv1.Deployment, t *task, nodes []*weirv1.Node) {
 	var err error
 	var hasMore bool
 	now, window := time.Now(), longestWindow(d.GetSettings().GetLabels())
@@ -76,7 +138,7 @@ func (m *Manager) advance(ctx context.Context, d *weirv1.Deployment, t *task) {
 		t.joiner, err = openJoiner(ctx, m.store, d)
 	}
 	if err == nil {
-		hasMore, err = t.joiner.round(ctx, now, window)
+		hasMore, err = t.joiner.round(ctx, now, window, m.gateways(nodes, now))
 	}
 	if !hasMore {
 		t.next = now.Add(min(window/10, maxInterval))
@@ -84,6 +146,7 @@ func (m *Manager) advance(ctx context.Context, d *weirv1.Deployment, t *task) {
 	status := new(weirv1.LabelStatus)
 	if err == nil {
 		status = t.joiner.status()
+		status.Problem = t.joiner.problem
 	} else {
 		if ctx.Err() == nil {
 			m.logger.Warn("cannot join requests with feedback; retrying", "deployment", d.Name, "error", err)
@@ -95,5 +158,9 @@ func (m *Manager) advance(ctx context.Context, d *weirv1.Deployment, t *task) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.statuses[Dir(d)] = status
+	if m.statuses[Dir(d)] = status; t.joiner != nil {
+		m.recent[Dir(d)] = t.joiner.recent
+	} else {
+		delete(m.recent, Dir(d))
+	}
 }

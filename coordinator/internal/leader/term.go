@@ -74,11 +74,12 @@ type Term struct {
 
 // termState is common to all views of a term.
 type termState struct {
-	ctx     context.Context
-	cfg     Config
-	deps    Deps
-	streams *streamScope
-	runLock wait.Mutex // see LockRuns
+	ctx      context.Context
+	cfg      Config
+	deps     Deps
+	streams  *streamScope
+	runLock  wait.Mutex // see LockRuns
+	outdated sync.Map   // see NoteOutdatedServer
 }
 
 // New returns the unscoped view of a term that ends with ctx.
@@ -182,6 +183,20 @@ func (t *Term) Has(rule state.Rule) bool { return t.deps.Store.Has(rule) }
 // LockRuns acquires the lock that keeps a finished run from being resumed while its files are deleted.
 func (t *Term) LockRuns(ctx context.Context) (unlock func(), err error) { return t.runLock.Lock(ctx) }
 
+// NoteOutdatedServer records a connected serving process of an earlier release, until forget is called.
+func (t *Term) NoteOutdatedServer(taskID string) (forget func()) {
+	t.outdated.Store(&taskID, nil) // The address keeps the sessions of one task apart.
+	return func() { t.outdated.Delete(&taskID) }
+}
+
+// OutdatedServers returns the tasks that NoteOutdatedServer has recorded.
+func (t *Term) OutdatedServers() (taskIDs []string) {
+	for id := range t.outdated.Range {
+		taskIDs = append(taskIDs, *id.(*string))
+	}
+	return taskIDs
+}
+
 // ReconnectStreams ends the calls of all agents and tasks, which then reconnect.
 func (t *Term) ReconnectStreams() { t.streams.renew(t.ctx) }
 
@@ -201,6 +216,21 @@ func (t *Term) RequireRule(ctx context.Context, rule state.Rule) error {
 	}
 	return nil
 }
+
+// RequireFeature is state.Machine.CheckFeature after a brief wait for the rule. It returns a gRPC status.
+func (t *Term) RequireFeature(ctx context.Context, feature string, rule state.Rule, e edition.Edition) (err error) {
+	t.AwaitRule(ctx, rule)
+	if t.View(func(m *state.Machine) { err = m.CheckFeature(feature, rule, e) }); err != nil {
+		return featureError{status.New(codes.FailedPrecondition, err.Error())}
+	}
+	return nil
+}
+
+// featureError is a status whose text can be part of another message.
+type featureError struct{ status *status.Status }
+
+func (e featureError) Error() string              { return e.status.Message() }
+func (e featureError) GRPCStatus() *status.Status { return e.status }
 
 // Edition returns the edition for new runs. It is the newest that every connected node supports, so that runs stay
 // schedulable during a rolling upgrade.

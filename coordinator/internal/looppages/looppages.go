@@ -233,6 +233,9 @@ func (s Store) read(ctx context.Context, pages *weirv1.LoopPages, position uint3
 	if err == nil && (proto.Unmarshal(content, &decoded) != nil || len(decoded.Rows) != int(min(pages.Total-first, loops.PageRows))) {
 		err = cas.ErrDamaged
 	}
+	if errors.Is(err, blob.ErrNotFound) { // The cluster was restored from a backup older than the retention period.
+		return nil, fmt.Errorf("the items from %d on are no longer in the blob store; start the loop again with 'weir run retry' and --step", first)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read the items from %d on: %w", first, classify(err))
 	}

@@ -27,6 +27,7 @@ type Evidence struct {
 	// Problems describes evidence that could not be read, or needs an operator.
 	Problems []string
 
+	stateTime      time.Time
 	lastRun        uint64            // of the state
 	runs           map[uint64]string // workflows of later runs, by number; empty if unknown
 	removed        map[uint64]bool   // runs that a user removed later
@@ -38,12 +39,15 @@ type Evidence struct {
 // Gather reads the audit log, the records of ended runs and the names of training jobs. stateTime is when m was
 // current, or zero. A nil store has no evidence.
 func Gather(ctx context.Context, store blob.Store, m *state.Machine, stateTime time.Time) (*Evidence, error) {
-	e := &Evidence{lastRun: m.LastRunNumber(), runs: make(map[uint64]string), removed: make(map[uint64]bool), calls: make(map[string]int)}
+	e := &Evidence{
+		stateTime: stateTime, lastRun: m.LastRunNumber(),
+		runs: make(map[uint64]string), removed: make(map[uint64]bool), calls: make(map[string]int),
+	}
 	if store == nil {
 		return e, nil
 	}
 	// A call whose effect the state lacks is recorded after the state's audit mark.
-	problems, err := audit.Scan(ctx, store, m.AuditMark().GetBatch(), func(r *weirv1.AuditRecord) { e.addRecord(r, stateTime) })
+	problems, err := audit.Scan(ctx, store, m.AuditMark().GetBatch(), e.addRecord)
 	if err != nil {
 		return nil, err
 	}
@@ -79,11 +83,11 @@ var (
 	addedVersion = regexp.MustCompile(`, version (\d+)$`)
 )
 
-func (e *Evidence) addRecord(r *weirv1.AuditRecord, stateTime time.Time) {
+func (e *Evidence) addRecord(r *weirv1.AuditRecord) {
 	if r.Problem != "" {
 		return
 	}
-	if IsRevocation(r.Action) {
+	if IsRevocation(r) {
 		e.revocations = append(e.revocations, r)
 	}
 	if r.Action == "SubmitRun" || r.Action == "SubmitJob" {
@@ -95,7 +99,7 @@ func (e *Evidence) addRecord(r *weirv1.AuditRecord, stateTime time.Time) {
 	if match := addedVersion.FindStringSubmatch(r.Subject); match != nil && r.Action == "AddVersion" {
 		e.highestVersion = max(e.highestVersion, parseNumber(match[1]))
 	}
-	if r.Time.AsTime().After(stateTime) && r.Action != RestoreAction && r.Action != "JoinCluster" {
+	if r.Time.AsTime().After(e.stateTime) && r.Action != RestoreAction && r.Action != "JoinCluster" {
 		e.calls[r.Action]++
 	}
 }

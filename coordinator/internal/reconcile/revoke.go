@@ -14,15 +14,16 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 )
 
-// IsRevocation reports whether an API method can take access away.
-func IsRevocation(action string) bool {
-	return slices.Contains([]string{"RemoveToken", "RemovePerson", "ChangeTeam", "RemoveNode", "RemoveSecret", "RemoveDestination", "RequireTLS"}, action)
+// IsRevocation reports whether a call can take access away, or rejects an approval.
+func IsRevocation(record *weirv1.AuditRecord) bool {
+	actions := []string{"RemoveToken", "RemovePerson", "ChangeTeam", "RemoveNode", "RemoveSecret", "RemoveDestination", "RequireTLS"}
+	return slices.Contains(actions, record.Action) || isRejection(record)
 }
 
 // Revoke applies the revocations that m lacks and describes them. The audit log overlaps the state, so a record does
 // not affect anything that was created after it.
 func (e *Evidence) Revoke(m *state.Machine) (revoked []string) {
-	r := &revoker{m: m}
+	r := &revoker{m: m, stateTime: e.stateTime}
 	lastChange := make(map[[2]string]*weirv1.AuditRecord) // by team and member
 	for _, record := range e.revocations {
 		if record.Action == "ChangeTeam" {
@@ -44,6 +45,8 @@ func (e *Evidence) Revoke(m *state.Machine) (revoked []string) {
 			r.removeSecret(cmp.Or(record.Team, rbac.DefaultTeam), name)
 		case "RemoveDestination":
 			r.removeDestination(name)
+		case "DecideApproval":
+			r.reject(record)
 		case "RequireTLS":
 			if !m.OnlyTLS() {
 				r.apply(&weirv1.Entry{Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{TlsOnly: true}}}, "unencrypted calls")
@@ -75,6 +78,7 @@ func parseTeamChange(subject string) *weirv1.ChangeTeamRequest {
 
 type revoker struct {
 	m          *state.Machine
+	stateTime  time.Time
 	recordTime time.Time // of the current record
 	done       []string
 }

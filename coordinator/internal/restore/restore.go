@@ -29,6 +29,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/internal/datetime/timetable"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -75,6 +76,8 @@ type Result struct {
 	LostRuns, Unregistered, LaterCalls []string
 	// Revoked lists the revocations that were applied again, Skipped the schedule firings that were dropped.
 	Revoked, Skipped []string
+	// Streams describes where each streaming job continues.
+	Streams []string
 	// Problems describes damage in the store.
 	Problems []string
 }
@@ -128,7 +131,7 @@ func (r *Options) restore(ctx context.Context, storage *consensus.Storage) (*Res
 		return nil, err
 	}
 	restored.FromStore, restored.Problems = r.FromStore, problems
-	recovery := &weirv1.Recovery{Coordinator: self, WithoutSecret: r.Backup != nil && r.Backup.Secret == ""}
+	recovery := &weirv1.Recovery{Coordinator: self, WithoutSecret: r.Backup != nil && r.Backup.Secret == "", Streams: make(map[string]*weirv1.Stream)}
 	if r.Blobs != nil {
 		if err := r.compareWithStore(ctx, machine, last.time, recovery, restored); err != nil {
 			return nil, fmt.Errorf("check the blob store: %w", err)
@@ -245,6 +248,9 @@ func (r *Options) compareWithStore(ctx context.Context, m *state.Machine, stateT
 		for _, found := range manifests {
 			raw, stored := found.Sizes()
 			exists[found.Key()] = true
+			if listed := new(weirv1.Stream); len(found.Stream) > 0 && proto.Unmarshal(found.Stream, listed) == nil {
+				recovery.Streams[found.Key()] = listed
+			}
 			recovery.Checkpoints = append(recovery.Checkpoints, &weirv1.Checkpoint{
 				Training: found.Training, Lineage: found.Lineage, Version: found.Version, Manifest: found.Key(), ModelDigest: found.ModelDigest,
 				RawBytes: uint64(raw), StoredBytes: uint64(stored), Base: found.Base(),
@@ -388,7 +394,7 @@ func (r *Options) startTimeline(
 	if result := m.Apply(index, entry); result.Err != nil {
 		return result.Err
 	}
-	restored.Revoked = evidence.Revoke(m)
+	restored.Revoked, restored.Streams = evidence.Revoke(m), describeStreams(m)
 	if result := m.Apply(m.Index()+1, auditRestore(m, last.time, now)); result.Err != nil {
 		return result.Err
 	}
@@ -408,18 +414,32 @@ func auditRestore(m *state.Machine, stateTime, now time.Time) *weirv1.Entry {
 	return &weirv1.Entry{Format: state.Format, Time: record.Time, Command: &weirv1.Entry_AuditBacklog{AuditBacklog: backlog}}
 }
 
+// maxCountedFirings bounds the time that skippedFirings spends on a schedule.
+const maxCountedFirings = 100_000
+
 // skippedFirings describes the schedule firings that a recovery drops because they may have run.
 func skippedFirings(m *state.Machine, now time.Time) (skipped []string) {
 	for _, s := range m.Schedules("") {
 		count := uint64(len(s.Waiting))
-		if clock, err := workflow.NewClock(s.Starts); err == nil && len(clock) > 0 && !s.Paused {
-			if firing, missed := clock.Last(s.Decided.AsTime(), now); !firing.IsZero() {
-				count += 1 + missed
-			}
+		if table, err := timetable.Of(s); err == nil && !s.Paused {
+			count += uint64(len(table.First(s.Decided.AsTime(), now, maxCountedFirings)))
 		}
 		if count > 0 {
 			skipped = append(skipped, fmt.Sprintf("%s (%d)", s.Name, count))
 		}
 	}
 	return skipped
+}
+
+// describeStreams reports the segments that the active streams have after a recovery.
+func describeStreams(m *state.Machine) (streams []string) {
+	for _, id := range m.RunIDs() {
+		run, _ := m.FindRun(id) // A missing run has no steps.
+		for _, step := range run.GetSteps() {
+			if s := step.Stream; s != nil && !workflow.StepEnded(step.State) {
+				streams = append(streams, fmt.Sprintf("run %d, step %s, after segment %d", run.Number, step.Name, s.Count))
+			}
+		}
+	}
+	return streams
 }

@@ -39,6 +39,9 @@ func New(t *leader.Term, routes *routing.Manager) *Controller {
 	return &Controller{term: t, routing: routes, feedback: feedback.NewBoard(t.Blobs()), labels: labeling.NewManager(t.Blobs(), t.Logger()), loads: newLoadTracker()}
 }
 
+// Labels returns the manager of the deployments' labeled data.
+func (ctl *Controller) Labels() *labeling.Manager { return ctl.labels }
+
 // Run drives deployments until ctx is canceled.
 func (ctl *Controller) Run(ctx context.Context) {
 	wait.All(ctx, ctl.startDeploySteps, ctl.finishDeploySteps, ctl.controlTraffic, ctl.persistLoad, ctl.deleteOldFeedback, ctl.compactFeedback, ctl.joinLabels, ctl.releaseIdleCPU)
@@ -271,6 +274,7 @@ func (ctl *Controller) deleteOldFeedback(ctx context.Context) {
 // Describe returns the status of a deployment that routing.Manager.FillReplicas has completed.
 func (ctl *Controller) Describe(ctx context.Context, d *weirv1.Deployment, now time.Time) *weirv1.ShowDeploymentResponse {
 	response := &weirv1.ShowDeploymentResponse{Deployment: d, Summary: routing.Summarize(d)}
+	defer ctl.term.View(func(m *state.Machine) { response.Summary = strings.TrimSpace(response.Summary + " " + m.HoldReason(d)) })
 	share := 1.0
 	if trial := d.Trial; trial.GetReady() {
 		share = float64(trial.Share) / traffic.FullShare

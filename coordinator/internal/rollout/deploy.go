@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -16,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/routesync"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
@@ -159,12 +161,15 @@ func CheckDeployments(ctx context.Context, t *leader.Term, checks []state.Deploy
 			d.Layout = check.Current.GetLayout() // A comparison replaces it.
 		}
 		shouldCompare := check.Current != nil && !check.Config.ChangeInputs && check.Current.Digest != check.Config.Model.Digest
-		if !shouldCompare && check.Config.Measures() == nil {
+		if !shouldCompare && check.Config.Measures() == nil && check.Config.By == "" {
 			continue
 		}
 		readers.Go(func() error {
 			if shouldCompare {
 				d.Layout, d.Problem = compareSignatures(ctx, t, check)
+			}
+			if d.Problem == "" {
+				d.Problem, d.Warning = checkRoutingKey(ctx, t, &check.Config)
 			}
 			if d.Problem == "" {
 				d.Problem = checkMeasures(ctx, t, &check.Config)
@@ -204,7 +209,7 @@ func compareSignatures(ctx context.Context, t *leader.Term, check state.DeployCh
 	// Between two versions that Weir has trained, another order means that the data has changed, so it is reported.
 	// Users have little control over the order and the datatypes of an imported model.
 	canAdapt := inherited != nil || check.Current.Runtime != "" || check.Config.Model.Runtime != ""
-	t.View(func(m *state.Machine) { canAdapt = canAdapt && m.SupportsLayout(check.Current) })
+	t.View(func(m *state.Machine) { canAdapt = canAdapt && m.SupportsLayout(check.Current, t.OutdatedServers()...) })
 	difference := current.Difference(candidate)
 	if canAdapt {
 		if layout, err = protocol.InheritLayout(current, candidate, inherited, check.Config.Tried()); err == nil {
@@ -217,6 +222,31 @@ func compareSignatures(ctx context.Context, t *leader.Term, check state.DeployCh
 	}
 	return nil, fmt.Sprintf("clients of version %d would get wrong predictions from version %d: %s; if this is intended, "+"set 'change_inputs: true' (--change-inputs); otherwise deploy under another name",
 		check.Current.Version, check.Config.Model.Version, difference)
+}
+
+// checkRoutingKey examines a routing key that is not an input of the version. It may be a parameter or a further column of
+// the requests, so it is refused only if it resembles an input.
+func checkRoutingKey(ctx context.Context, t *leader.Term, config *workflow.DeployConfig) (problem, warning string) {
+	if config.By == "" || config.Model.Prefix == "" {
+		return "", ""
+	}
+	signature, err := readSignature(ctx, t, config.Model.Prefix)
+	if err != nil {
+		t.Logger().Warn("cannot validate the routing key", "deployment", config.Name, "error", err)
+		return "", ""
+	}
+	names := slices.Clone(config.KeepColumns)
+	for _, input := range signature.Inputs {
+		names = append(names, input.Name)
+	}
+	switch similar := humanize.Closest(config.By, names); {
+	case slices.Contains(names, config.By):
+	case similar != "":
+		return fmt.Sprintf("by: the model has no input %q; did you mean %q? For a further column of the requests, list it in 'keep' too", config.By, similar), ""
+	case t.Has(state.RuleDeployWarnings):
+		return "", fmt.Sprintf("by: %q is not an input of the model, so requests that do not send it are routed at random", config.By)
+	}
+	return "", ""
 }
 
 // checkMeasures returns a problem if the metrics or slices settings name a column that the version lacks, or "".

@@ -312,13 +312,14 @@ func (ctl *Controller) deleteOldLoad(ctx context.Context, now time.Time) error {
 }
 
 // modelOf returns the model name of a deployed version. Gateways report only its number and digest.
-func modelOf(d *weirv1.Deployment, curve *weirv1.VersionLoads) string {
+// modelOf returns the model of a curve, and reports whether the deployment still lists its version.
+func modelOf(d *weirv1.Deployment, curve *weirv1.VersionLoads) (model string, isListed bool) {
 	for _, v := range append([]*weirv1.ServedVersion{state.CurrentVersion(d), d.GetTrial().GetVersion()}, d.Earlier...) {
 		if v.GetVersion() == curve.Version && v.GetDigest() == curve.Digest {
-			return v.GetModel()
+			return v.GetModel(), true
 		}
 	}
-	return d.Model
+	return d.Model, false
 }
 
 // LoadHistory returns the load of each version of a deployment in the last seconds; 0 means all that is kept.
@@ -328,11 +329,16 @@ func (ctl *Controller) LoadHistory(d *weirv1.Deployment, seconds uint32) *weirv1
 		span = min(span, time.Duration(seconds)*time.Second)
 	}
 	now := time.Now()
-	times, curves := ctl.history.curves(d.Name, now.Add(-span), now)
+	// An earlier deployment of this name may have belonged to another team. Its last interval can be this one's first.
+	created := d.CreatedAt.AsTime()
+	times, curves := ctl.history.curves(d.Name, wait.Later(now.Add(-span), created), now)
+	_, own := ctl.history.curves(d.Name, wait.Later(now.Add(-span), created.Add(loadInterval)), now)
 	response := &weirv1.ListLoadResponse{Times: times, Interval: uint32(loadInterval / time.Second)}
-	for _, curve := range curves {
-		curve.Model = modelOf(d, curve)
-		response.Versions = append(response.Versions, curve)
+	for key, curve := range curves {
+		var isListed bool
+		if curve.Model, isListed = modelOf(d, curve); isListed || own[key] != nil {
+			response.Versions = append(response.Versions, curve)
+		}
 	}
 	current := state.CurrentVersion(d)
 	slices.SortFunc(response.Versions, func(a, b *weirv1.VersionLoads) int {

@@ -14,9 +14,13 @@ func (ctl *Controller) joinLabels(ctx context.Context) {
 	}
 }
 
-func (ctl *Controller) labeledDeployments() (found []*weirv1.Deployment) {
-	ctl.term.View(func(m *state.Machine) { found = m.LabeledDeployments() })
-	return found
+func (ctl *Controller) labeledDeployments() (found []*weirv1.Deployment, nodes []*weirv1.Node) {
+	ctl.term.View(func(m *state.Machine) {
+		if found = m.LabeledDeployments(); len(found) > 0 {
+			nodes = m.Nodes()
+		}
+	})
+	return found, nodes
 }
 
 // LabelStatus returns the counts of a deployment's join, or nil if it has no labels or has not been read yet.
@@ -27,7 +31,9 @@ func (ctl *Controller) LabelStatus(d *weirv1.Deployment) *weirv1.LabelStatus {
 // LabelStatuses returns all statuses that are not nil, by deployment name.
 func (ctl *Controller) LabelStatuses() map[string]*weirv1.LabelStatus {
 	statuses := make(map[string]*weirv1.LabelStatus)
-	for _, d := range ctl.labeledDeployments() {
+	var labeled []*weirv1.Deployment
+	ctl.term.View(func(m *state.Machine) { labeled = m.LabeledDeployments() })
+	for _, d := range labeled {
 		if s := ctl.labels.Status(d); s != nil {
 			statuses[d.Name] = s
 		}

@@ -1,9 +1,13 @@
 package tabular
 
 import (
+	"encoding/binary"
 	"errors"
 	"io"
+	"math"
 	"slices"
+
+	"github.com/cespare/xxhash/v2"
 )
 
 // BlockRows is the number of records that are decoded together: enough to amortize the call, and few enough to stay in
@@ -21,6 +25,35 @@ type Block struct {
 	Groups   []uint64  // empty without Layout.Group
 
 	ListWeights []float32 // parallel to Keys; empty unless model.Keys.HasWeights
+}
+
+// Hash passes a hash of each record's features, keys and classes to visit. The hashes are stored, so they must not change.
+func (b *Block) Hash(visit func(hash uint64)) {
+	if b.Rows == 0 {
+		return
+	}
+	width, numCounts, numClasses, numKeys := len(b.Features)/b.Rows, len(b.Counts)/b.Rows, len(b.Classes)/b.Rows, len(b.Keys)/b.Rows
+	var encoded []byte
+	for row, keys := 0, b.Keys; row < b.Rows; row++ {
+		encoded = encoded[:0]
+		for _, x := range b.Features[row*width : (row+1)*width] {
+			encoded = binary.LittleEndian.AppendUint32(encoded, math.Float32bits(x))
+		}
+		for _, class := range b.Classes[row*numClasses : (row+1)*numClasses] {
+			encoded = binary.LittleEndian.AppendUint32(encoded, uint32(class))
+		}
+		if numCounts > 0 {
+			numKeys = 0
+			for _, n := range b.Counts[row*numCounts : (row+1)*numCounts] {
+				numKeys += int(n)
+			}
+		}
+		for _, key := range keys[:numKeys] {
+			encoded = binary.LittleEndian.AppendUint64(encoded, key)
+		}
+		keys = keys[numKeys:]
+		visit(xxhash.Sum64(encoded))
+	}
 }
 
 // Filter removes, in place, the records for which keep returns false.

@@ -1,9 +1,12 @@
 package cas
 
 import (
+	"archive/tar"
 	"errors"
+	"io"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -134,4 +137,19 @@ func (f *follower) count(bytes int64) error {
 		return ErrLinkTooLarge
 	}
 	return nil
+}
+
+// FindExternalLink returns the name of a symbolic link in an archive whose target is outside it, or "".
+func FindExternalLink(archive io.Reader) (string, error) {
+	for r := tar.NewReader(archive); ; {
+		h, err := r.Next()
+		switch {
+		case errors.Is(err, io.EOF):
+			return "", nil
+		case err != nil:
+			return "", err
+		case h.Typeflag == tar.TypeSymlink && (path.IsAbs(h.Linkname) || !filepath.IsLocal(path.Join(path.Dir(h.Name), h.Linkname))):
+			return h.Name, nil
+		}
+	}
 }

@@ -320,7 +320,8 @@ func describeLosses(restored *coordinator.Restored) string {
 	text.WriteString("Safeguards:\n")
 	fmt.Fprintf(&text, "  run numbers continue at %d, version numbers at %d\n", restored.NextRun, restored.NextVersion)
 	list("revoked again", restored.Revoked)
-	list("scheduled runs skipped because they may already have run; use 'weir schedule trigger' to start one", restored.Skipped)
+	list("scheduled runs skipped because they may already have run; use 'weir schedule backfill' to start them", restored.Skipped)
+	list("streams that read later files again, if the source still has them", restored.Streams)
 	for _, problem := range restored.Problems {
 		fmt.Fprintf(&text, "Warning: %s\n", problem)
 	}

@@ -32,7 +32,8 @@ func newBackfillCommand() *cobra.Command {
 		Use:   "backfill NAME",
 		Short: "Run a schedule for a range of past times",
 		Long: `Start one run for each scheduled time in a range, oldest first. Each run has that time
-as ${run.time}, and the interval that ends at it as its data interval.
+as ${run.time}, and the interval that ends at it as its data interval. Triggers that the schedule
+has dropped in that range run too, even if it has no cron trigger.
 
 --from and --to are dates or times in the schedule's zone, and both are included. Intervals
 that have succeeded or are active are skipped, so repeating the command runs only the failed
@@ -169,6 +170,9 @@ func describeBackfill(b *weirv1.Backfill) string {
 	if len(parts) > 0 {
 		text += " (" + strings.Join(parts, ", ") + ")"
 	}
+	if b.GetWaitsFor() != "" {
+		text += "; waiting for schedule " + b.WaitsFor + " to work off its triggers"
+	}
 	return text
 }
 
@@ -202,9 +206,10 @@ func newScheduleRunsCommand() *cobra.Command {
 			}
 			return listIntervals(response), err
 		})
-	cmd.Long = `List the logical times of a schedule, newest first, including scheduled times that have no
-run. Of these, times from before the schedule was added are listed only with --from. If a time
-has several runs, the row shows an active one, or else the one that ended last.`
+	cmd.Long = `List the logical times of a schedule, newest first, including dropped triggers and
+scheduled times that have no run. Times from before the schedule was added are listed only
+with --from. If a time has several runs, the row shows an active one, or else the one that
+ended last.`
 	cmd.Example = "  weir schedule runs nightly\n  weir schedule runs nightly --from 2026-03-01 --to 2026-03-31 -o wide"
 	cmd.Flags().StringVar(&request.From, "from", "", "first `date` or time, in the schedule's zone")
 	cmd.Flags().StringVar(&request.To, "to", "", "last `date` or time")
@@ -227,6 +232,8 @@ func listIntervals(response *weirv1.ListIntervalsResponse) output.List {
 			row[1], row[2] = strconv.FormatUint(interval.RunNumber, 10), output.Enum(interval.State)
 		case interval.Queued:
 			row[2] = "queued"
+		case interval.Dropped != 0:
+			row[2] = "dropped (" + output.Enum(interval.Dropped) + ")"
 		}
 		for _, step := range response.Steps {
 			if state, ok := interval.Steps[step]; ok {

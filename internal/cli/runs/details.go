@@ -137,7 +137,7 @@ func softwareWarning(step *weirv1.Step) string {
 	}
 	switch {
 	case s.GetProblem() != "":
-		return "the step cache does not apply, because the installed software could not be recorded: " + s.GetProblem()
+		return "the step cache does not apply: " + s.GetProblem()
 	case s.GetMixed():
 		return "the tasks had different software installed, so the result is not cached; only the first task's software is shown"
 	case step.GetReusedFrom() != "" && len(editable) > 0:

@@ -48,7 +48,7 @@ expression, a new dataset or model version, or a successful run of another workf
 If daylight saving time moves the clocks from 02:00 to 03:00, a run that is due at
 02:30 starts at 03:00. If a time occurs twice, the schedule fires once. If several
 scheduled runs are missed while the coordinators are down, only the most recent one
-starts, unless the workflow sets 'catch_up'.
+starts, unless the workflow sets 'catch_up'. 'weir schedule runs' lists dropped triggers.
 
 A run reads its scheduled time as ${run.time} or ${run.date}, and its data interval as
 ${run.interval_start} and ${run.interval_end}. 'weir schedule backfill' runs past times.
@@ -96,6 +96,9 @@ func (opts *scheduleAddOptions) run(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
+		for _, warning := range response.GetWarnings() {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
+		}
 		s, verb := response.GetSchedule(), "is scheduled"
 		if response.GetReplaced() {
 			verb = "replaces its previous schedule"
@@ -103,6 +106,9 @@ func (opts *scheduleAddOptions) run(cmd *cobra.Command, args []string) error {
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %s: %s\n", s.GetName(), verb, strings.Join(workflow.DescribeStarts(s.GetStarts()), "; "))
 		if err == nil && s.GetNext() != nil {
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "  next     %s\n", formatNext(s, time.Now()))
+		}
+		if t := response.GetTransition(); err == nil && t != nil {
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "  interval %s to %s, which joins the old times to the new ones\n", t.IntervalStart, t.IntervalEnd)
 		}
 		if err == nil {
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "  run now  weir schedule trigger %s\n", s.GetName())

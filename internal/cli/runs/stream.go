@@ -24,7 +24,8 @@ func newRunSegmentsCommand() *cobra.Command {
 		Use:   "segments [RUN]",
 		Short: "List the files that a streaming training job reads",
 		Long: `List the segments of a stream: its files, in the order in which they are trained on. Broken
-segments are listed with the reason why they are skipped.
+segments are listed with the reason why they are skipped. LOSS is the mean loss of a segment's
+first batches, before the model was trained on them.
 
 ` + cmdline.RunHelp,
 		Example: `  weir run segments 12`,
@@ -58,16 +59,26 @@ func listSegments(ctx context.Context, client weirv1.ControlClient, run, step st
 }
 
 func printSegments(w io.Writer, s *weirv1.Stream) error {
-	rows := [][]string{{"SEGMENT", "FILE", "ADDED", "RECORDS", "INVALID", "NOTE"}}
+	rows := [][]string{{"SEGMENT", "FILE", "ADDED", "RECORDS", "INVALID", "LOSS", "NOTE"}}
 	names := stream.ShortNames(s.Segments)
 	removed := make(map[string]uint64) // numbers, by digest
 	for i, segment := range s.Segments {
-		note := ""
+		note, loss := "", "-"
+		if segment.Loss != nil {
+			loss = fmt.Sprintf("%.4g", *segment.Loss)
+		}
+		spike := slices.IndexFunc(s.Spikes, func(l *weirv1.SegmentLoss) bool {
+			return l.FirstSegment <= segment.Number && segment.Number <= l.LastSegment && segment.Records > 0
+		})
 		switch {
 		case slices.Contains(s.Removed, segment.Number):
 			note, removed[segment.Digest] = "removed", segment.Number
 		case segment.Problem != "":
 			note = "broken: " + output.OneLine(segment.Problem)
+		case segment.Warning != "":
+			note = "warning: " + output.OneLine(segment.Warning)
+		case spike >= 0:
+			note = fmt.Sprintf("loss spike; the segments before it had %.3g", s.Spikes[spike].Usual)
 		case segment.Records > 0 && segment.KnownRecords == 0:
 			delete(removed, segment.Digest)
 		case segment.Records == 0 && removed[segment.Digest] > 0:
@@ -77,7 +88,7 @@ func printSegments(w io.Writer, s *weirv1.Stream) error {
 		}
 		rows = append(rows, []string{
 			fmt.Sprint(segment.Number), output.OneLine(names[i]), segment.AddedAt.AsTime().Local().Format("2006-01-02 15:04:05"),
-			fmt.Sprint(segment.Records), fmt.Sprint(segment.BadRecords), note,
+			fmt.Sprint(segment.Records), fmt.Sprint(segment.BadRecords), loss, note,
 		})
 	}
 	return output.Table(w, rows)

@@ -56,6 +56,8 @@ To evaluate the new version (the candidate) alongside the current one, start a r
 'deploy' step. Pass the values with an equals sign: '--canary=SETTINGS'.
 
 --follow-run serves each new checkpoint of a running training job, without an export.
+With --hold-on-spike, the deployment stays at the last checkpoint before a segment of the
+job's stream whose loss is far above that of its predecessors.
 
 --file deploys several models from a YAML or JSON list. Each entry has the settings of a
 'deploy' step, and flags provide defaults for all entries. For example:
@@ -100,6 +102,7 @@ To evaluate the new version (the candidate) alongside the current one, start a r
 	flags.StringVar(&opts.notify, "notify", "", "`destinations` to notify of drift and decided rollouts, such as oncall,chat or '[{to: oncall, events: [drift]}]'; '' removes all (default: unchanged)")
 	flags.BoolVar(&opts.follow, "follow", false, "redeploy automatically whenever the alias, such as digits@latest, moves to another version")
 	flags.StringVar(&opts.followRun, "follow-run", "", "serve each checkpoint of this run's training job; use RUN/STEP, such as 17/train, if the run has several training jobs")
+	flags.BoolVar(&opts.holdOnSpike, "hold-on-spike", false, "with --follow-run, keep the last good checkpoint when a segment of the stream has a loss spike")
 	flags.BoolVar(&opts.changeInputs, "change-inputs", false, "allow the new version to have different inputs or classes than the current version")
 	flags.BoolVar(&opts.noWait, "no-wait", false, "return without waiting until the version is serving")
 	flags.Lookup("canary").NoOptDefVal, flags.Lookup("test").NoOptDefVal, flags.Lookup("shadow").NoOptDefVal = "{}", "{}", "true"
@@ -108,7 +111,7 @@ To evaluate the new version (the candidate) alongside the current one, start a r
 
 type deployOptions struct {
 	file                           string
-	noWait                         bool
+	noWait, holdOnSpike            bool
 	shards                         int
 	name, replicas, by, followRun  string
 	memory, notify                 string
@@ -121,7 +124,8 @@ type deployOptions struct {
 func (opts *deployOptions) run(cmd *cobra.Command, args []string) error {
 	settings := make(map[string]any)
 	for flag, value := range map[string]any{
-		"name": opts.name, "replicas": opts.replicas, "shards": opts.shards, "isolated": opts.isolated, "memory": opts.memory, "traffic": opts.traffic, "by": opts.by, "log": opts.log, "change-inputs": opts.changeInputs, "follow": opts.follow, "follow-run": opts.followRun,
+		"name": opts.name, "replicas": opts.replicas, "shards": opts.shards, "isolated": opts.isolated, "memory": opts.memory, "traffic": opts.traffic,
+		"by": opts.by, "log": opts.log, "change-inputs": opts.changeInputs, "follow": opts.follow, "follow-run": opts.followRun, "hold-on-spike": opts.holdOnSpike,
 	} {
 		if cmd.Flags().Changed(flag) {
 			settings[strings.ReplaceAll(flag, "-", "_")] = value

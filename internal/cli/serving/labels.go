@@ -16,8 +16,8 @@ func printLabels(w io.Writer, deployment string, s *weirv1.LabelStatus) {
 	n := humanize.Count[uint64]
 	fmt.Fprintf(w, "\nLabeled: %s in %s (data: deployment:%s).\n",
 		humanize.Amount(int(s.GetRecords()), "record"), humanize.Amount(int(s.GetFiles()), "file"), deployment)
-	fmt.Fprintf(w, "  requests  %s open, %s without ID, %s repeated, %s lost\n",
-		n(s.GetOpenRequests()), n(s.GetRequestsWithoutId()), n(s.GetRepeatedRequests()), n(s.GetLostRequests()))
+	fmt.Fprintf(w, "  requests  %s open, %s without ID, %s repeated, %s conflicting, %s lost\n",
+		n(s.GetOpenRequests()), n(s.GetRequestsWithoutId()), n(s.GetRepeatedRequests()), n(s.GetConflictingRequests()), n(s.GetLostRequests()))
 	fmt.Fprintf(w, "  feedback  %s matched, %s pending, %s late, %s duplicate, %s malformed, %s unmatched, %s rejected\n",
 		n(s.GetMatched()), n(s.GetPending()), n(s.GetLate()), n(s.GetDuplicate()), n(s.GetMalformed()), n(s.GetUnmatched()), n(s.GetRejected()))
 	if s.GetUnlabeledRecords()+s.GetDamagedSegments() > 0 {

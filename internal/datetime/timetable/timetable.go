@@ -5,6 +5,8 @@
 package timetable
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -14,9 +16,37 @@ import (
 	"github.com/weir-ml/weir/internal/datetime/cron"
 )
 
-// Timetable is the union of the scheduled times of a workflow's cron triggers, of which there may be none.
+// Timetable is the union of the scheduled times of a workflow's cron triggers, of which there may be none. If a schedule
+// had other triggers before, their times remain in force for their period, so that its intervals neither overlap nor
+// leave a gap.
 type Timetable struct {
-	triggers []trigger
+	// periods are ordered from old to new. An older one hides the times of newer ones. The last is unbounded.
+	periods []period
+}
+
+// period holds the triggers that determine the times in (after, until].
+type period struct {
+	triggers     []trigger
+	after, until time.Time
+}
+
+func (p period) contains(t time.Time) bool { return t.After(p.after) && !t.After(p.until) }
+
+// next returns the first time of the period that is later than after, or the zero time.
+func (p period) next(after time.Time) (next time.Time) {
+	for _, one := range p.triggers {
+		if t := one.schedule.Next(later(after, p.after), one.zone); p.contains(t) && (next.IsZero() || t.Before(next)) {
+			next = t
+		}
+	}
+	return next
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
 }
 
 type trigger struct {
@@ -24,8 +54,21 @@ type trigger struct {
 	zone     *time.Location
 }
 
-// New returns the timetable of the cron triggers among starts.
-func New(starts []*weirv1.Start) (t Timetable, err error) {
+// New returns the timetable of the cron triggers among starts. earlier is Schedule.earlier.
+func New(starts []*weirv1.Start, earlier ...*weirv1.EarlierTriggers) (t Timetable, err error) {
+	for _, e := range earlier {
+		old, err := New(e.Starts)
+		if err != nil || !old.HasCron() {
+			return Timetable{}, cmp.Or(err, errors.New("the earlier triggers have no cron expression"))
+		}
+		p, before := old.periods[0], e.Since.AsTime().Add(-time.Second)
+		p.after, p.until = before, e.Until.AsTime()
+		if start := old.Last(before.Add(-horizon), before, 1); len(start) > 0 { // The period's first interval starts there.
+			p.after = start[0].Add(-time.Second)
+		}
+		t.periods = append(t.periods, p)
+	}
+	current := period{until: time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)}
 	for _, start := range starts {
 		if start.GetCron() == "" {
 			continue
@@ -37,20 +80,27 @@ func New(starts []*weirv1.Start) (t Timetable, err error) {
 		if one.zone, err = datetime.Zone(start.Zone); err != nil {
 			return Timetable{}, err
 		}
-		t.triggers = append(t.triggers, one)
+		current.triggers = append(current.triggers, one)
 	}
+	if len(current.triggers) == 0 {
+		return Timetable{}, nil
+	}
+	t.periods = append(t.periods, current)
 	return t, nil
 }
 
+// Of returns the timetable of a schedule.
+func Of(s *weirv1.Schedule) (Timetable, error) { return New(s.Starts, s.Earlier...) }
+
 // HasCron reports whether there are scheduled times.
-func (t Timetable) HasCron() bool { return len(t.triggers) > 0 }
+func (t Timetable) HasCron() bool { return len(t.periods) > 0 }
 
 // Zone returns the zone in which times are written and parsed: that of the first cron trigger, or UTC.
 func (t Timetable) Zone() *time.Location {
 	if !t.HasCron() {
 		return time.UTC
 	}
-	return t.triggers[0].zone
+	return t.periods[len(t.periods)-1].triggers[0].zone
 }
 
 const (
@@ -62,11 +112,35 @@ const (
 )
 
 func (t Timetable) between(after, through time.Time) (times []time.Time) {
-	for _, one := range t.triggers {
-		times = append(times, one.schedule.Between(after, through, one.zone)...)
+	for i, p := range t.periods {
+		if !after.Before(p.until) || !through.After(p.after) {
+			continue
+		}
+		for _, one := range p.triggers {
+			times = append(times, slices.DeleteFunc(one.schedule.Between(after, through, one.zone), func(at time.Time) bool { return t.periodOf(at) != i })...)
+		}
 	}
 	slices.SortFunc(times, time.Time.Compare)
 	return slices.CompactFunc(times, time.Time.Equal)
+}
+
+// periodOf returns the index of the period that determines whether at is a scheduled time.
+func (t Timetable) periodOf(at time.Time) int {
+	return slices.IndexFunc(t.periods, func(p period) bool { return p.contains(at) })
+}
+
+// Next returns the first scheduled time that is later than after, or the zero time.
+func (t Timetable) Next(after time.Time) (next time.Time) {
+	for i, p := range t.periods {
+		at := p.next(after)
+		for !at.IsZero() && t.periodOf(at) != i {
+			at = p.next(t.periods[t.periodOf(at)].until)
+		}
+		if !at.IsZero() && (next.IsZero() || at.Before(next)) {
+			next = at
+		}
+	}
+	return next
 }
 
 // First returns the first limit scheduled times in (after, through], oldest first.

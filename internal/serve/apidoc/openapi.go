@@ -110,6 +110,7 @@ func (e *Endpoint) schemas(inputs []field) object {
 			"id":                 scalar("string", "The id in the request, if any."),
 			"prediction_id":      scalar("string", "During a canary or an A/B test: identifies the prediction in feedback."),
 			"unknown_categories": list(scalar("string", "A field with a value that the model did not see in training.")),
+			"unused_parameters":  list(scalar("string", "A parameter of the request that the model does not use.")),
 			"results":            list(ref("Result")),
 			"items":              list(ref("Item")),
 		}, "model", "version"),

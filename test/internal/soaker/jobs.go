@@ -25,8 +25,9 @@ var jobs = []job{
 		"coordinator/internal/gc": "TestMemoryDoesNotGrowWithTheStore",
 		"coordinator/schedule/replay": `TestAllJobsFinishWithoutOvercommit TestBackfillNeverMovesAReservedStart TestLargeJobDoesNotStarve
 			TestLaterWorkDoesNotDelayTheHead TestLimitsAreEnforced TestQuotasAreGuaranteed TestReplayIsDeterministic TestSharesFollowWeights`,
-		"training": "TestArrangeConvergesUnderRandomChanges",
-		"worker":   "TestChainedJobsEqualOneJob",
+		"coordinator/state": "TestEveryIntervalHasOneRunOrOneAlert",
+		"training":          "TestArrangeConvergesUnderRandomChanges",
+		"worker":            "TestChainedJobsEqualOneJob",
 	}},
 	{name: "statistics", minutes: 7, contents: "error rates of rollout verdicts, and autoscaling", tests: map[string]string{
 		"serve/traffic": `TestCanaries TestFalsePositiveRateIsBounded TestHalvedConversionIsRolledBack TestOnePointImprovementIsDetected
@@ -57,6 +58,7 @@ var jobs = []job{
 		TestFullDisksLoseNoAcceptedRuns TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
 	{name: "upgrade", minutes: 3, contents: "rolling upgrades from every release", tests: e2e(`TestRollingUpgrade
 		TestTrainingContinuesDuringUpgrade TestLegacyPortsServeAfterAnUpgrade`)},
+	{name: "old-agents", minutes: 3, contents: "each kind of active state with the agents of every release", tests: e2e("TestActiveStateWithEarlierAgents")},
 	{name: "network", minutes: 3, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",

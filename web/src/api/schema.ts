@@ -1916,6 +1916,8 @@ export interface components {
             total?: number;
             /** @description The user who requested the backfill. Its runs belong to the owner of the schedule. */
             user?: string;
+            /** @description Output only. The schedule whose queue of triggers from this backfill is full. No run starts until it has shrunk. */
+            waits_for?: string;
         };
         BackUpResponse: Record<string, never>;
         /** @description BucketAccess is the policy for reading buckets with the cluster's credentials. Since log format 6. */
@@ -2048,6 +2050,8 @@ export interface components {
             request_id?: string;
             /** @description For trigger: the run's logical time, as in SubmitRunRequest. Default: now. */
             time?: string;
+            /** @description The caller, for trigger. The coordinator sets it. Since log format 7. */
+            user?: string;
         };
         ChangeScheduleResponse: Record<string, never>;
         ChangeTeamRequest: {
@@ -2083,6 +2087,8 @@ export interface components {
             file?: string;
             /** @description See Assignment.lineage. */
             lineage?: number;
+            /** @description Only in the log entry, from which they move to the step's stream. Since log format 7. */
+            losses?: components["schemas"]["SegmentLosses"];
             /** @description Key of the manifest in the blob store. */
             manifest?: string;
             model_digest?: string;
@@ -2713,6 +2719,31 @@ export interface components {
             /** @description The node, with its remaining work. */
             node?: components["schemas"]["Node"];
         };
+        /** @description Drop is a range of consecutive scheduled times, or a single other trigger, that started no run. Since log format 7. */
+        Drop: {
+            count?: number;
+            /** @description Firing.number of the last one. */
+            firing?: number;
+            /**
+             * Format: date-time
+             * @description The first and the last logical time.
+             */
+            first?: string;
+            /** Format: date-time */
+            last?: string;
+            /** @description Unset for scheduled times. Otherwise the logical time of the triggering run, or only the field time. */
+            logical_time?: components["schemas"]["LogicalTime"];
+            /** @enum {string} */
+            reason?: "unspecified" | "missed" | "overlap" | "replaced" | "paused" | "suspended" | "backlog" | "restored" | "start_failure";
+        };
+        /** @description EarlierTriggers are cron triggers that have been replaced. They still determine the intervals of their period, which begins with the interval that ends at since. */
+        EarlierTriggers: {
+            /** Format: date-time */
+            since?: string;
+            starts?: components["schemas"]["Start"][];
+            /** Format: date-time */
+            until?: string;
+        };
         EndStreamRequest: {
             request_id?: string;
             run?: string;
@@ -2936,6 +2967,17 @@ export interface components {
         FindObjectsResponse: {
             missing?: string[];
         };
+        /** @description Fingerprint holds hashes of decoded records; see internal/stream/fingerprint.go. */
+        Fingerprint: {
+            /** @description The hashes of the first and the last record. */
+            first?: number;
+            last?: number;
+            /** @description A polynomial hash of all records in order, and the sum of their hashes. */
+            sequence?: number;
+            sum?: number;
+            /** @description Number of records that differ from their predecessor, counted up to a small limit. */
+            variety?: number;
+        };
         /** @description Firing is a decision to run a scheduled workflow once. */
         Firing: {
             /** @description Human-readable trigger, such as "data clicks@7". */
@@ -2953,6 +2995,8 @@ export interface components {
             number?: number;
             /** Format: date-time */
             time?: string;
+            /** @description See Run.triggered_by. Since log format 7. */
+            triggered_by?: string;
             /** @description The version that triggered the firing. The run uses it wherever the spec references that name, as in clicks@latest. */
             version?: components["schemas"]["NameUse"];
         };
@@ -3133,6 +3177,11 @@ export interface components {
         };
         /** @description Interval is a logical time of a schedule, with its current run: an active one, or else the one that ended last. */
         Interval: {
+            /**
+             * @description Why the schedule dropped this time, if it has no run.
+             * @enum {string}
+             */
+            dropped?: "unspecified" | "missed" | "overlap" | "replaced" | "paused" | "suspended" | "backlog" | "restored" | "start_failure";
             /** Format: date-time */
             ended_at?: string;
             /** @description Why the run failed. */
@@ -3141,7 +3190,7 @@ export interface components {
             /** @description A run for this time has yet to start: it waits for the previous run, or a backfill has not reached it. */
             queued?: boolean;
             run_number?: number;
-            /** @description Number of runs for this time. If it is 0, the following fields are unset, except for queued. */
+            /** @description Number of runs for this time. If it is 0, the following fields are unset, except for queued and dropped. */
             runs?: number;
             /** Format: date-time */
             started_at?: string;
@@ -3491,6 +3540,8 @@ export interface components {
         };
         /** @description LabelStatus counts what has happened to a deployment's logged requests and their feedback since it was created. */
         LabelStatus: {
+            /** @description Requests that were left out because a later one had the same ID and other records. Their feedback counts as malformed. */
+            conflicting_requests?: number;
             /** @description Journal segments that are corrupt. */
             damaged_segments?: number;
             /** @description Values that a later one replaced. */
@@ -3711,7 +3762,7 @@ export interface components {
         };
         ListSegmentsResponse: {
             step?: string;
-            /** @description The state of the stream, with up to 1,000 of the requested segments. More follow if the last number is below count. */
+            /** @description The state of the stream, with up to 4,000 of the requested segments. More follow if the last number is below count. */
             stream?: components["schemas"]["Stream"];
         };
         ListTeamsResponse: {
@@ -4131,6 +4182,10 @@ export interface components {
             cause?: string;
             deployment?: string;
             destination?: string;
+            /** @description For dropped triggers: their number, and the last logical time. scheduled_at is the first. Since log format 7. */
+            dropped?: number;
+            /** Format: date-time */
+            dropped_through?: string;
             /**
              * Format: date-time
              * @description When the notification stopped being pending.
@@ -4435,6 +4490,9 @@ export interface components {
         PutScheduleResponse: {
             replaced?: boolean;
             schedule?: components["schemas"]["Schedule"];
+            /** @description If the cron triggers have changed: the interval that joins the old times to the new ones. */
+            transition?: components["schemas"]["LogicalTime"];
+            warnings?: string[];
         };
         /** @description PythonEnvironment is the "python" setting of a step: the packages with which it runs. */
         PythonEnvironment: {
@@ -4824,6 +4882,8 @@ export interface components {
             team?: string;
             /** @description Time limit of the run; 0 means no limit. */
             timeout_ms?: number;
+            /** @description The user who triggered or backfilled the run's schedule, or an earlier schedule of its chain. Since log format 7. */
+            triggered_by?: string;
             /** @description Login name of the submitter, as reported by the client. It is a label and grants no permissions. */
             user?: string;
             /** @description Name of the workflow. */
@@ -4958,8 +5018,12 @@ export interface components {
             decided?: string;
             /** @description Output only. Human-readable triggers, such as "every day at 03:00 (UTC)". */
             described?: string[];
-            /** @description Number of firings that started no run, because another run was active or no coordinator was available. */
+            /** @description Number of firings that started no run. See DropReason. */
             dropped?: number;
+            /** @description The latest triggers that started no run, oldest first. ListSchedules returns only the last entry. Since log format 7, as are the following fields. */
+            drops?: components["schemas"]["Drop"][];
+            /** @description The cron triggers that the schedule had before, oldest first. */
+            earlier?: components["schemas"]["EarlierTriggers"][];
             /** @description Total number of firings. */
             firings?: number;
             /** @description Name of the workflow. */
@@ -4978,8 +5042,15 @@ export interface components {
             paused?: boolean;
             /** @description Why the last firing started no run; empty if it started one. */
             problem?: string;
+            /** @description The run during which drops were last notified. Further ones are notified when it ends. */
+            reported_during?: string;
             /** @description The request from which each run is created. */
             request?: components["schemas"]["SubmitRunRequest"];
+            /**
+             * Format: date-time
+             * @description The scheduled times up to this one may have run before a restore, so they are dropped.
+             */
+            restored_at?: string;
             /** Format: date-time */
             run_at?: string;
             /** @description The last run that the schedule started. */
@@ -4990,12 +5061,19 @@ export interface components {
              * @enum {string}
              */
             run_state?: "unspecified" | "pending" | "running" | "succeeded" | "failed" | "cancelled";
+            /**
+             * Format: date-time
+             * @description The earliest scheduled time that has been processed or backfilled.
+             */
+            since?: string;
             /** @description The schedule's triggers. */
             starts?: components["schemas"]["Start"][];
             /** @description Why the schedule starts no runs until a user takes it over; empty unless it is suspended. Since log format 6. */
             suspended?: string;
             /** @description The team that owns the schedule and its runs; empty for "default". Since log format 4. */
             team?: string;
+            /** @description The sum of the drops that have not been notified yet. */
+            unreported?: components["schemas"]["Drop"];
             /** @description Login name of the user who created the schedule. See Run.user. */
             user?: string;
             /** @description Firings that have no run yet, oldest first. */
@@ -5072,8 +5150,14 @@ export interface components {
             bytes?: number;
             /** @description SHA-256 of the content, of which the blob store has a copy. Empty if the segment is broken. */
             digest?: string;
+            /** @description Identifies the records to train on, so that they are recognized in another file. */
+            fingerprint?: components["schemas"]["Fingerprint"];
+            /** @description The extension that the file is read with, if its name indicates no format. Since edition 4. */
+            format?: string;
             /** @description Number of leading records that are skipped because the model was already trained on them. */
             known_records?: number;
+            /** @description Output only. The mean loss of the segment's first training steps, before their updates; unset if not measured. */
+            loss?: number | string;
             /** @description Path of the file in the source. */
             name?: string;
             /** @description Position in the stream, from 1. */
@@ -5084,6 +5168,26 @@ export interface components {
             problem?: string;
             /** @description Number of records to train on. */
             records?: number;
+            /** @description Why the file may make the model differ from what the user expects, or empty. Since log format 7, as is the next field. */
+            warning?: string;
+        };
+        /** @description SegmentLoss is the loss of consecutive segments that begin in the same training steps. */
+        SegmentLoss: {
+            first_segment?: number;
+            last_segment?: number;
+            /** @description NaN, Infinity and -Infinity are strings. */
+            loss?: number | string;
+            /** @description For a spike: the median loss of the preceding segments. */
+            usual?: number | string;
+            /** @description The last version that does not depend on them. */
+            version?: number;
+        };
+        /** @description SegmentLosses accompanies a checkpoint of a stream. */
+        SegmentLosses: {
+            /** @description The losses that may not be committed yet, in order. */
+            losses?: components["schemas"]["SegmentLoss"][];
+            /** @description See Stream.scored_version. */
+            scored_version?: number;
         };
         /** @description ServedVersion identifies a model version and has everything needed to load it. */
         ServedVersion: {
@@ -5276,7 +5380,7 @@ export interface components {
             packages?: {
                 [key: string]: string;
             };
-            /** @description Why the installation could not be inspected. The step then neither reads nor writes the step cache. */
+            /** @description Why the step neither reads nor writes the step cache: the installation could not be inspected, or the step can reach files that its cache key does not cover. */
             problem?: string;
             /** @description Implementation and version, such as "CPython 3.12.1"; empty if the step has no Python interpreter. */
             python?: string;
@@ -5420,8 +5524,12 @@ export interface components {
             reused_from?: string;
             /** @description The team's secrets that the step's processes receive, sorted by variable. */
             secrets?: components["schemas"]["SecretUse"][];
+            /** @description An approval in one of the step's child runs was skipped. Since log format 7. */
+            skipped_approval?: boolean;
             /** @description Incarnations up to this one may have been assigned before the cluster was restored to an earlier state. See Recovery. */
             skipped_incarnations?: number;
+            /** @description The rounds of a command gang up to this one may have been used before a restore. Since log format 7. */
+            skipped_rounds?: number;
             /** @description The interpreter and packages with which the step ran the user's code. Since log format 6. */
             software?: components["schemas"]["Software"];
             /** @description A command is restarted after this long without activity; 0 means never. Since log format 6, as is the next field. */
@@ -5524,11 +5632,18 @@ export interface components {
             ended?: boolean;
             /** @description The job adds the files that exist now, and then ends the stream. */
             ending?: boolean;
+            /** @description The latest losses, and the latest of those that were far above their predecessors. */
+            losses?: components["schemas"]["SegmentLoss"][];
             records?: number;
             /** @description Numbers of the segments that a retry has removed. */
             removed?: number[];
+            /** @description The loss of every segment that this version depends on has been examined. */
+            scored_version?: number;
             /** @description The newest segments. */
             segments?: components["schemas"]["Segment"][];
+            spikes?: components["schemas"]["SegmentLoss"][];
+            /** @description Number of segments with a warning. Since log format 7, as are the following fields. */
+            warnings?: number;
             /** @description A window of window_records records takes window_steps training steps. */
             window_records?: number;
             window_steps?: number;

@@ -36,7 +36,11 @@ func readRows(ctx context.Context, table model.RowReader, keys []uint64, dimensi
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	defer file.Close() // The mapping keeps the content.
+	defer func() {
+		if release == nil {
+			_ = file.Close() // It is discarded.
+		}
+	}()
 	const blockKeys = 1024
 	w, block := bufio.NewWriterSize(file, 1<<20), make([]float32, blockKeys*dimension)
 	for first := 0; first < len(keys); first += blockKeys {
@@ -53,7 +57,8 @@ func readRows(ctx context.Context, table model.RowReader, keys []uint64, dimensi
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	return raw.Floats(content), unknown, func() { _ = rowdisk.Unmap(content) }, nil // It fails only for an invalid mapping.
+	// The file stays open, so that the agent counts it toward resources.disk. Nothing is lost if releasing it fails.
+	return raw.Floats(content), unknown, func() { _, _ = rowdisk.Unmap(content), file.Close() }, nil
 }
 
 // writeRowFiles writes a streamed table to the directory of a bundle, and returns the list of its files. The source is

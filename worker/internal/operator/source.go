@@ -24,8 +24,6 @@ import (
 const (
 	// PollInterval is the time between two listings of a stream's source.
 	PollInterval = time.Second
-	// settleTime is how long a new file must stay unchanged.
-	settleTime = 200 * time.Millisecond
 	// maxBlankBytes is the size above which a file is assumed to have records.
 	maxBlankBytes = 64 << 10
 )
@@ -38,23 +36,46 @@ type Leader interface {
 	SetObstacle(reason string)
 }
 
-// ListSource returns the files that the source of a stream has now, oldest first or in name order.
-func (step Step) ListSource(ctx context.Context, name string) (paths []string, err error) {
-	roots := []string{name}
-	if _, _, ok := stream.ParseSource(name); ok {
-		if roots, err = step.Leader.SourceFiles(ctx, name); err != nil {
-			return nil, err
-		}
+// Pager is a Leader that can also return the files of a source from a cursor.
+type Pager interface {
+	NextSourceFiles(ctx context.Context, source, cursor string) (*weirv1.SourceFiles, error)
+}
+
+// Listing holds files of a stream's source.
+type Listing struct {
+	Paths []string
+	// IsComplete is set for a directory or a bucket, whose listing has all files in any order. The listing of a dataset or
+	// a deployment has the next files, oldest first, and Cursor selects those after them.
+	IsComplete bool
+	Cursor     string
+	HasMore    bool
+}
+
+// List lists the source of a stream. cursor is that of the previous listing, or empty.
+func List(ctx context.Context, step Step, name, cursor string) (_ Listing, err error) {
+	if _, _, ok := stream.ParseSource(name); !ok {
+		paths, err := step.files().FindSoFar(ctx, name)
+		return Listing{Paths: paths, IsComplete: true}, err
 	}
-	for _, root := range roots {
+	roots := new(weirv1.SourceFiles)
+	if pager, ok := step.Leader.(Pager); ok {
+		roots, err = pager.NextSourceFiles(ctx, name, cursor)
+	} else {
+		roots.Paths, err = step.Leader.SourceFiles(ctx, name)
+	}
+	if err != nil {
+		return Listing{}, err
+	}
+	listing := Listing{Cursor: roots.Cursor, HasMore: roots.HasMore}
+	for _, root := range roots.Paths {
 		found, err := step.files().FindSoFar(ctx, root)
 		if err != nil {
-			return nil, err
+			return Listing{}, err
 		}
 		dataloader.SortNames(found)
-		paths = append(paths, found...)
+		listing.Paths = append(listing.Paths, found...)
 	}
-	return paths, nil
+	return listing, nil
 }
 
 // StampOf returns the stamp of a file of a source. Its size is -1 if the file cannot be opened.
@@ -84,7 +105,7 @@ func (step Step) DigestOf(ctx context.Context, path string) (string, error) {
 }
 
 // isBlank reports whether a file is empty, or is a CSV or TSV file of one line.
-func (step Step) isBlank(ctx context.Context, path string) bool {
+func (step Step) isBlank(ctx context.Context, path, format string) bool {
 	in, err := step.live().Open(ctx, path)
 	if err != nil {
 		return false
@@ -96,6 +117,9 @@ func (step Step) isBlank(ctx context.Context, path string) bool {
 	content, err := io.ReadAll(io.LimitReader(in, maxBlankBytes))
 	content = bytes.TrimSpace(content)
 	name, _, _ := strings.Cut(path, "?") // A URL may have parameters.
+	if _, err := dataloader.FormatOf(path); err != nil {
+		name += "." + format
+	}
 	hasHeader := strings.HasSuffix(name, ".csv") || strings.HasSuffix(name, ".tsv")
 	return err == nil && (len(content) == 0 || hasHeader && !bytes.ContainsAny(content, "\r\n"))
 }
@@ -103,28 +127,22 @@ func (step Step) isBlank(ctx context.Context, path string) bool {
 // live returns an opener of files as they are now, and not as they were submitted.
 func (step Step) live() *source.Files { return step.files().Live() }
 
-// Settled returns the leading paths whose files are not changing.
-func (step Step) Settled(ctx context.Context, paths []string) []string {
-	if len(paths) == 0 {
-		return nil
+// unreadable returns why the name of a file keeps a stream from reading it, or "". format is dataloader.Stream.Format.
+func unreadable(path, format string) string {
+	_, err := dataloader.FormatOf(path)
+	switch {
+	case stream.IsTemporary(path):
+		return path + ": the name marks the file as incomplete; rename it, or remove it"
+	case err != nil && format == "":
+		return fmt.Sprintf("%s: the name indicates no supported format; rename the file, or set 'format' in the split", path)
 	}
-	stamps := make([]stream.Stamp, len(paths))
-	for i, path := range paths {
-		stamps[i] = step.StampOf(ctx, path)
-	}
-	wait.Sleep(ctx, settleTime)
-	for i, path := range paths {
-		if step.StampOf(ctx, path) != stamps[i] {
-			return paths[:i]
-		}
-	}
-	return paths
+	return ""
 }
 
 // StoreSegment copies a file to the blob store, so that a stream can be replayed whatever happens to its source. It
 // returns the copy, with the options for reading it. A file that is at fault yields a segment with a problem; an error
 // is temporary.
-func (step Step) StoreSegment(ctx context.Context, path string, p dataloader.Preparation) (*weirv1.Segment, dataloader.File, error) {
+func StoreSegment(ctx context.Context, step Step, path, format string, p dataloader.Preparation) (*weirv1.Segment, dataloader.File, error) {
 	segment := &weirv1.Segment{Name: path}
 	in, err := step.live().Open(ctx, path)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
@@ -134,6 +152,10 @@ func (step Step) StoreSegment(ctx context.Context, path string, p dataloader.Pre
 		return nil, dataloader.File{}, err
 	}
 	defer in.Close() // read only
+	if segment.Problem = unreadable(path, format); segment.Problem != "" {
+		segment.Bytes = uint64(in.Size())
+		return segment, dataloader.File{}, nil
+	}
 	if stored, ok := source.StoredFile(path); ok {
 		segment.Digest, segment.Bytes = stored.Digest, uint64(in.Size())
 	} else {
@@ -144,6 +166,9 @@ func (step Step) StoreSegment(ctx context.Context, path string, p dataloader.Pre
 			return nil, dataloader.File{}, fmt.Errorf("copy %s: %w", path, err)
 		}
 		segment.Digest, segment.Bytes = ref.Digest, uint64(ref.Bytes)
+	}
+	if _, err := dataloader.FormatOf(path); err != nil {
+		segment.Format = format
 	}
 	file, _ := stream.FileOf(segment) // It has no options yet.
 	err = step.ReadSegment(ctx, segment, func(open dataloader.Opener) error {
@@ -173,25 +198,18 @@ func (step Step) ReadSegment(ctx context.Context, segment *weirv1.Segment, read 
 
 // runFollow is the split of a stream. It waits for the source's first readable file, and derives the schema from it.
 func runFollow(ctx context.Context, step Step, config workflow.SplitConfig) (map[string]any, error) {
-	description := &dataloader.Stream{Source: config.Data, Window: config.Window, Read: config.Read}
+	description := &dataloader.Stream{Source: config.Data, Window: config.Window, Read: config.Read, Format: config.Format}
 	config.Follow, config.GroupSplit = false, ""
 	if config.Group != "" {
 		config.GroupSplit = "none"
 	}
 	for {
-		paths, err := step.ListSource(ctx, description.Source)
-		var candidates []string
-		for _, path := range paths {
-			if len(candidates) < stream.MaxAppend && !step.isBlank(ctx, path) {
-				candidates = append(candidates, path)
+		paths, err := step.firstFiles(ctx, description)
+		if len(paths) > 0 || source.IsRefusal(err) {
+			if step.Leader.SetObstacle(""); err != nil {
+				return nil, Permanent(fmt.Errorf("data: %w", err))
 			}
-		}
-		if paths = step.Settled(ctx, candidates); len(paths) > 0 {
-			step.Leader.SetObstacle("")
 			return splitFirst(ctx, step, config, description, paths)
-		}
-		if err == nil {
-			err = fmt.Errorf("waiting for the first file with records in %s", description.Source)
 		}
 		if step.Leader.SetObstacle(err.Error()); !wait.Sleep(ctx, PollInterval) {
 			return nil, context.Cause(ctx)
@@ -199,12 +217,56 @@ func runFollow(ctx context.Context, step Step, config workflow.SplitConfig) (map
 	}
 }
 
+// firstFiles returns the first files of a stream that have records and are not changing, or else why there are none.
+func (step Step) firstFiles(ctx context.Context, s *dataloader.Stream) ([]string, error) {
+	listing, err := List(ctx, step, s.Source, "")
+	if err != nil {
+		return nil, err
+	}
+	if listing.IsComplete {
+		dataloader.SortNames(listing.Paths)
+	}
+	var candidates, settled []string
+	var problem string
+	for _, path := range listing.Paths {
+		if reason := unreadable(path, s.Format); reason != "" {
+			problem = " (" + reason + ")"
+		} else if len(candidates) < stream.MaxAppend && !step.isBlank(ctx, path, s.Format) {
+			candidates = append(candidates, path)
+		}
+	}
+	for i, isChanging := range step.changing(ctx, candidates) {
+		if !isChanging {
+			settled = append(settled, candidates[i])
+		}
+	}
+	if len(settled) == 0 {
+		return nil, fmt.Errorf("waiting for the first file with records in %s%s", s.Source, problem)
+	}
+	return settled, nil
+}
+
+// changing reports which of the files change while it watches them.
+func (step Step) changing(ctx context.Context, paths []string) []bool {
+	stamps, isChanging := make([]stream.Stamp, len(paths)), make([]bool, len(paths))
+	for i, path := range paths {
+		stamps[i] = step.StampOf(ctx, path)
+	}
+	wait.Sleep(ctx, stream.SettleTime)
+	for i, path := range paths {
+		isChanging[i] = step.StampOf(ctx, path) != stamps[i]
+	}
+	return isChanging
+}
+
 // splitFirst splits the first of the files that is not broken. If all are, it returns the error of the first, because
 // the settings are then probably wrong.
 func splitFirst(ctx context.Context, step Step, config workflow.SplitConfig, description *dataloader.Stream, paths []string) (map[string]any, error) {
 	var first error
 	for _, path := range paths {
-		segment, file, err := step.StoreSegment(ctx, path, dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: config.Text})
+		segment, file, err := StoreSegment(ctx, step, path, description.Format, dataloader.Preparation{
+			ReadOptions: config.Read, Header: config.Header, Verbatim: config.Text,
+		})
 		if err != nil {
 			return nil, err
 		}

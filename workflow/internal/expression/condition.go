@@ -200,7 +200,13 @@ func (f *referenceFinder) Visit(node *ast.Node) {
 				return
 			}
 			index = len(f.found)
-			f.found = append(f.found, ConditionReference{Start: root.Location().From, ends: make([]int, len(path)-1)})
+			ends := make([]int, len(path)-1)
+			// An item of a list is one value, so "each.n" may be truncated to "each". At the start of a condition the
+			// offset stays 0, because the explanations in released states were built with it.
+			if root.Location().From > 0 {
+				ends[0] = root.Location().To
+			}
+			f.found = append(f.found, ConditionReference{Start: root.Location().From, ends: ends})
 		}
 		f.inReference[root], f.indexOf[n] = true, index
 		r := &f.found[index]

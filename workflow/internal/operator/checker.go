@@ -34,8 +34,8 @@ type Checker struct {
 	EncodeCollections bool
 	// EncodeNull does the same for null.
 	EncodeNull bool
-	// MinEdition is the oldest edition that supports all settings and values seen so far.
-	MinEdition edition.Edition
+	// Need covers all settings and values seen so far.
+	Need edition.Need
 	// OnInput, if set, is called for each setting whose whole value is a reference to an input.
 	OnInput func(input string, t Type)
 }
@@ -58,6 +58,9 @@ func (loc Location) Field(name string, at syntax.Span, early bool) Location {
 	}
 	return Location{Path: path, At: at, Early: early || loc.Early}
 }
+
+// Value names the value at loc, as a feature that needs an edition.
+func (loc Location) Value() string { return "this value of " + loc.Path }
 
 // Check validates n against t and returns its JSON value. If ok is false, the problem has been reported.
 func (c *Checker) Check(t Type, n *syntax.Node, loc Location) (value any, ok bool) {
@@ -85,7 +88,8 @@ func (c *Checker) Check(t Type, n *syntax.Node, loc Location) (value any, ok boo
 		return value, ok
 	}
 	if or := t.Or; or != nil && !c.Recheck && (or.Kind == List && n.Form == syntax.FormList || or.Kind == Map && n.Form == syntax.FormMapping) {
-		t, c.MinEdition = *or, max(c.MinEdition, t.OrSince)
+		c.Need.Add(t.OrSince, loc.Value())
+		t = *or
 	}
 	switch t.Kind {
 	case JSON:
@@ -234,7 +238,7 @@ func (c *Checker) checkObject(t Type, n *syntax.Node, loc Location) (any, bool) 
 			ok = false
 			continue
 		}
-		c.MinEdition = max(c.MinEdition, setting.Since)
+		c.Need.Add(setting.Since, "the setting "+f.Name)
 		field := loc.Field(f.Name, f.At, setting.Early)
 		if follow := n.Get("follow"); follow != nil {
 			field.isFollowed = follow.Value == true
@@ -358,7 +362,7 @@ func (c *Checker) checkString(t Type, n *syntax.Node, loc Location) (any, bool) 
 		return nil, false
 	}
 	if t.minEditionOf != nil && !c.Recheck {
-		c.MinEdition = max(c.MinEdition, t.minEditionOf(unescaped))
+		c.Need.Add(t.minEditionOf(unescaped), loc.Value())
 	}
 	if t.Pattern != "" && !CompiledPattern(t.Pattern).MatchString(unescaped) {
 		c.Report(n.At, "%s must be %s, got %q", loc.Path, t.Form, syntax.Shorten(unescaped))
@@ -414,7 +418,7 @@ func (c *Checker) checkNumber(t Type, n *syntax.Node, loc Location) (any, bool) 
 	if t.ZeroSince != 0 && c.Recheck {
 		t.Range.AboveLow = true
 	} else if x == 0 {
-		c.MinEdition = max(c.MinEdition, t.ZeroSince)
+		c.Need.Add(t.ZeroSince, loc.Value())
 	}
 	if !t.Range.contains(x) {
 		c.Report(n.At, "%s must be %s, got %s", loc.Path, t.Range, n)

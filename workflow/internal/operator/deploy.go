@@ -51,6 +51,10 @@ type DeployConfig struct {
 	// Training is "<run>/<step>" if the checkpoints of that training job are deployed as they appear. The coordinators
 	// set it.
 	Training string `json:"training,omitempty"`
+	// HoldOnSpike stops loading the checkpoints of Training before a segment with a loss spike. Spikes up to
+	// AcceptedSegment do not count; the coordinators set it.
+	HoldOnSpike     bool   `json:"hold_on_spike,omitempty"`
+	AcceptedSegment uint64 `json:"accepted_segment,omitempty"`
 	// Memory is the memory of each process in bytes; 0 for as much as the models need.
 	Memory int64 `json:"memory,omitempty"`
 	// AwaitDecision keeps the step running until the candidate is promoted or rolled back.

@@ -11,6 +11,10 @@ import (
 var (
 	followSetting = Setting{Name: "follow", Since: edition.Streams, Type: Type{Kind: Boolean}, Doc: "Streaming training: the train step keeps reading the files that are added to 'data', which is a directory, a bucket prefix, dataset:NAME or deployment:NAME. The first file fixes the columns, classes and scaling. No records are held out. See docs/guides/streaming.md."}
 	windowSetting = Setting{Name: "window", Since: edition.Streams, Type: Type{Kind: Integer, Range: Between(1, 1<<26)}, Doc: "With 'follow': number of consecutive records to shuffle together, rounded up to whole training steps. Training waits until a window is full. Default: no shuffling."}
+	formatSetting = Setting{
+		Name: "format", Since: edition.StreamFormats, Type: OneOf("csv", "tsv", "jsonl", "libsvm", "tfrecord", "parquet"),
+		Doc: "With 'follow': format of the files whose names have no known extension, such as part-00000. Default: they are reported and not read.",
+	}
 )
 
 // SettingsFor returns the type of a step's settings. The source of a stream is a string and not a file input, because it
@@ -27,8 +31,10 @@ func (o *Operator) SettingsFor(with *syntax.Node) Type {
 // followRule rejects the settings of a split that need all records in advance.
 func followRule(config map[string]any, with *syntax.Node) (setting, problem string) {
 	if config["follow"] != true {
-		if config["window"] != nil {
-			return "window", "'window' applies only to a stream; add 'follow: true', or remove it"
+		for _, name := range []string{"window", "format"} {
+			if config[name] != nil {
+				return name, "'" + name + "' applies only to a stream; add 'follow: true', or remove it"
+			}
 		}
 		return "", ""
 	}

@@ -99,7 +99,7 @@ func (c *Checker) resolveName(t Type, n *syntax.Node, loc Location) (value any, 
 	name, isName := ParseName(text)
 	kind := t.Kind
 	if deployment, ok := DeploymentData(text); ok && (t.Table || t.Kind == Records) {
-		c.MinEdition = max(c.MinEdition, edition.FeedbackLabels)
+		c.Need.Add(edition.FeedbackLabels, loc.Value())
 		if loc.isFollowed {
 			return text, true, true
 		}
@@ -108,7 +108,7 @@ func (c *Checker) resolveName(t Type, n *syntax.Node, loc Location) (value any, 
 	if !isName {
 		return nil, false, false
 	}
-	c.MinEdition = max(c.MinEdition, edition.Names)
+	c.Need.Add(edition.Names, loc.Value())
 	if c.Names == nil {
 		return text, true, true
 	}

@@ -74,7 +74,7 @@ func (c *Checker) checkDuration(t Type, n *syntax.Node, loc Location) (any, bool
 // parseDuration calls ParseDuration, and records the edition that a duration in days requires.
 func (c *Checker) parseDuration(text string) (time.Duration, error) {
 	if strings.Contains(text, "d") {
-		c.MinEdition = max(c.MinEdition, edition.Rollouts)
+		c.Need.Add(edition.Rollouts, "a duration in days")
 	}
 	return ParseDuration(text)
 }
@@ -170,7 +170,7 @@ func (c *Checker) replicas(t Type, n *syntax.Node, loc Location) (any, bool) {
 	if n.Form == syntax.FormInteger && r.Least > 0 {
 		return n.Value, true
 	}
-	c.MinEdition = max(c.MinEdition, edition.Rollouts)
+	c.Need.Add(edition.Rollouts, loc.Value())
 	if r.Least == r.Most {
 		return int64(r.Least), true
 	}
@@ -215,7 +215,7 @@ func (c *Checker) checkElastic(t Type, n *syntax.Node, loc Location) (any, bool)
 	if err == nil && !t.Range.contains(float64(r.Most)) {
 		err = errors.New(t.Range.String())
 	}
-	c.MinEdition = max(c.MinEdition, t.RangeSince)
+	c.Need.Add(t.RangeSince, loc.Value())
 	if err != nil {
 		c.Report(n.At, "%s must be %v, got %s", loc.Path, err, n)
 		return nil, false

@@ -40,7 +40,8 @@ func TestSettingsMatchConfigTypes(t *testing.T) {
 var internalSettings = []string{
 	"train.model.catalog", "train.catalog.features", "train.catalog.digest", "train.catalog.items",
 	"split.labels", "split.number_labels", "compare.ranking_metric",
-	"deploy.keep", "deploy.training", "split.robust", "train.model.code_object", "train.model.layout", "train.model.python_lock",
+	"deploy.keep", "deploy.training", "deploy.hold_on_spike", "deploy.accepted_segment",
+	"split.robust", "train.model.code_object", "train.model.layout", "train.model.python_lock",
 }
 
 func matchObject(t *testing.T, path string, object Type, typ reflect.Type) {

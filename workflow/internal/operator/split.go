@@ -25,6 +25,8 @@ type SplitConfig struct {
 	// Follow makes the training set a stream of the files that are added to Data. Window is dataloader.Stream.Window.
 	Follow bool `json:"follow,omitempty"`
 	Window int  `json:"window,omitempty"`
+	// Format is dataloader.Stream.Format.
+	Format string `json:"format,omitempty"`
 	// Read overrides what is inferred about the files.
 	Read dataloader.ReadOptions `json:"read,omitzero"`
 	// Header names the columns of CSV files without a header row.
@@ -99,6 +101,7 @@ var _ = register(Operator{
 		readSetting,
 		followSetting,
 		windowSetting,
+		formatSetting,
 		Setting{Name: "label", requiredUnless: isPositivesOnly, Type: labelType, Doc: "Target column to predict, or a list of them for a multi-task model (see docs/guides/multi-task.md). All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories. Required unless the data trains a model with a 'catalog'."},
 		Setting{Name: "positives", Since: edition.Catalogs, Type: Type{Kind: Boolean}, Doc: "The data has no label, because every record is a positive example, such as a click. Default: true if 'label' is omitted and a train step with a 'catalog' reads the training set."},
 		Setting{Name: "predict", Type: predictType, Doc: "Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. With several labels, use a mapping such as {seconds: number}; each class must then be 0 or 1. Default: class."},

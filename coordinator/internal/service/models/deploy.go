@@ -64,7 +64,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 	var problems []string
 	var checks []state.DeployCheck
 	known := make(map[string]int)
-	followed := make([]string, len(settings))
+	followed := make([]followedJob, len(settings))
 	settings = slices.Clone(settings)
 	for i := range settings {
 		if settings[i], followed[i], err = c.followedTraining(ctx, settings[i]); err != nil {
@@ -77,8 +77,8 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 		for i, text := range settings {
 			alias := ""
 			config, _, err := workflow.CompileDeployment(text, func(_ workflow.Kind, name workflow.Name) (string, error) {
-				if followed[i] != "" {
-					return latestCheckpoint(m, followed[i], name.Base)
+				if followed[i].training != "" {
+					return latestCheckpoint(m, followed[i].training, name.Base)
 				}
 				if name.Number() == 0 {
 					alias = name.Version
@@ -93,11 +93,14 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 			if err == nil {
 				err = json.Unmarshal([]byte(config), &check.Config)
 			}
-			if err == nil && len(check.Config.KeepColumns) > 0 && !(m.Has(state.RuleLayouts) && m.Edition().Has(edition.KeptColumns)) {
-				err = errors.New("keep: not all coordinators and nodes support this setting; finish upgrading the cluster")
+			if err == nil && len(check.Config.KeepColumns) > 0 {
+				err = m.CheckFeature("keep", state.RuleLayouts, edition.KeptColumns)
 			}
-			if err == nil && len(check.Config.Labels) > 0 && !(m.Has(state.RuleLabels) && m.Edition().Has(edition.FeedbackLabels)) {
-				err = errors.New("labels: not all coordinators and nodes support this setting; finish upgrading the cluster")
+			if err == nil && len(check.Config.Labels) > 0 {
+				err = m.CheckFeature("labels", state.RuleLabels, edition.FeedbackLabels)
+			}
+			if check.Config.HoldOnSpike = followed[i].holds; err == nil && followed[i].holds {
+				check.Config.AcceptedSegment, err = m.AcceptSpikes(followed[i].training)
 			}
 			if err == nil {
 				err = c.checkSubscriptions(m, check.Config.Notify)
@@ -106,7 +109,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 				problems = append(problems, messagePrefix(i, len(settings), "")+err.Error())
 				continue
 			}
-			check.Config.Training, check.Config.Keep = followed[i], workflow.UnnamedSettings(config)
+			check.Config.Training, check.Config.Keep = followed[i].training, workflow.UnnamedSettings(config)
 			m.KeepSettings(&check.Config)
 			name := cmp.Or(check.Config.Name, check.Config.Model.Name)
 			if other, duplicate := known[name]; duplicate {
@@ -197,20 +200,34 @@ func changeEntry(request *weirv1.ChangeDeploymentRequest, user string) (*weirv1.
 // several training jobs.
 const settingFollowRun = "follow_run"
 
+// settingHold is workflow.DeployConfig.HoldOnSpike. Like follow_run, it is not a setting of a step.
+const settingHold = "hold_on_spike"
+
+// followedJob is a training job, "<run>/<step>", that a deployment follows.
+type followedJob struct {
+	training string
+	holds    bool
+}
+
 // followedTraining resolves the follow_run setting to a training job, "<run>/<step>", and replaces it with a model
 // setting. Settings without follow_run are returned unchanged.
-func (c *call) followedTraining(ctx context.Context, text string) (settings, training string, err error) {
+func (c *call) followedTraining(ctx context.Context, text string) (settings string, job followedJob, err error) {
 	var fields map[string]json.RawMessage
-	if !strings.Contains(text, settingFollowRun) || json.Unmarshal([]byte(text), &fields) != nil || fields[settingFollowRun] == nil {
-		return text, "", nil
+	switch {
+	case json.Unmarshal([]byte(text), &fields) != nil, fields[settingFollowRun] == nil && fields[settingHold] == nil:
+		return text, job, nil
+	case fields[settingFollowRun] == nil:
+		return "", job, errors.New("'hold_on_spike' applies only with 'follow_run'; remove it")
+	case fields[settingHold] != nil && json.Unmarshal(fields[settingHold], &job.holds) != nil:
+		return "", job, errors.New("'hold_on_spike' must be true or false")
 	}
 	if fields["model"] != nil || fields["follow"] != nil {
-		return "", "", errors.New("'follow_run' cannot be combined with 'model' or 'follow', because 'follow_run' already selects the model")
+		return "", job, errors.New("'follow_run' cannot be combined with 'model' or 'follow', because 'follow_run' already selects the model")
 	}
 	runName, step, _ := strings.Cut(strings.Trim(string(fields[settingFollowRun]), `"`), "/")
 	run, err := c.runs().Find(ctx, runName)
 	if err != nil {
-		return "", "", fmt.Errorf("follow_run: %s", strings.ReplaceAll(err.Error(), state.ErrNotFound.Error()+": ", ""))
+		return "", job, fmt.Errorf("follow_run: %s", strings.ReplaceAll(err.Error(), state.ErrNotFound.Error()+": ", ""))
 	}
 	var steps, customLoops, trees []string
 	for _, s := range run.Steps {
@@ -226,29 +243,31 @@ func (c *call) followedTraining(ctx context.Context, text string) (settings, tra
 	}
 	switch {
 	case len(steps) == 0 && len(customLoops) > 0:
-		return "", "", fmt.Errorf("follow_run: step %s of run %d has a custom training loop, whose checkpoints hold parameters "+
+		return "", job, fmt.Errorf("follow_run: step %s of run %d has a custom training loop, whose checkpoints hold parameters "+
 			"but no network to serve; write an ONNX file in the script, register it in an export step, and deploy it with 'follow'",
 			customLoops[0], run.Number)
 	case len(steps) == 0 && len(trees) > 0:
-		return "", "", fmt.Errorf("follow_run: step %s of run %d trains trees, which can predict only after the last round; "+
+		return "", job, fmt.Errorf("follow_run: step %s of run %d trains trees, which can predict only after the last round; "+
 			"register them in an export step, and deploy them with 'follow'", trees[0], run.Number)
 	case len(steps) == 0 && step != "":
-		return "", "", fmt.Errorf("follow_run: run %d has no training job %q", run.Number, step)
+		return "", job, fmt.Errorf("follow_run: run %d has no training job %q", run.Number, step)
 	case len(steps) == 0:
-		return "", "", fmt.Errorf("follow_run: run %d has no training job", run.Number)
+		return "", job, fmt.Errorf("follow_run: run %d has no training job", run.Number)
 	case len(steps) > 1:
-		return "", "", fmt.Errorf("follow_run: run %d has several training jobs; specify one, such as %[1]d/%s", run.Number, steps[0])
+		return "", job, fmt.Errorf("follow_run: run %d has several training jobs; specify one, such as %[1]d/%s", run.Number, steps[0])
 	}
 	name := run.Workflow
 	if fields["name"] != nil && json.Unmarshal(fields["name"], &name) != nil {
-		return "", "", errors.New("'name' must be a string")
+		return "", job, errors.New("'name' must be a string")
 	}
 	delete(fields, settingFollowRun)
+	delete(fields, settingHold)
 	if fields["model"], err = json.Marshal(workflow.Name{Base: name, Version: workflow.Latest}.String()); err != nil {
-		return "", "", err
+		return "", job, err
 	}
 	content, err := json.Marshal(fields)
-	return string(content), run.Id + "/" + steps[0], err
+	job.training = run.Id + "/" + steps[0]
+	return string(content), job, err
 }
 
 // latestCheckpoint returns the newest checkpoint of a training job as a model value.

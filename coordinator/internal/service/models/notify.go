@@ -2,7 +2,6 @@ package models
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -57,8 +56,8 @@ func (c *call) raiseIfDrifted(ctx context.Context, alert *weirv1.DeploymentCondi
 
 // checkSubscriptions returns an error unless the caller's team may use the destinations that a deploy specifies.
 func (c *call) checkSubscriptions(m *state.Machine, subscriptions []workflow.Subscription) error {
-	if len(subscriptions) > 0 && !(m.Has(state.RuleNotify) && m.Edition().Has(edition.Notifications)) {
-		return errors.New("notify: not all coordinators and nodes support this setting; finish upgrading the cluster")
+	if err := m.CheckFeature("notify", state.RuleNotify, edition.Notifications); err != nil && len(subscriptions) > 0 {
+		return err
 	}
 	for _, s := range subscriptions {
 		if err := m.CheckDestination(c.Team(), s.To); err != nil {

@@ -39,7 +39,7 @@ func (h Handler) ReadLogs(request *weirv1.ReadLogsRequest, stream weirv1.Control
 		return err
 	}
 	logs := newLogMerge(c.Blobs(), prefix)
-	if runID == "" && c.Teams() != nil {
+	if runID == "" {
 		logs.include = c.isVisibleServingLine
 	}
 	var numbers map[string]uint64 // run numbers of the descendant runs, by id
@@ -123,7 +123,8 @@ func (c *call) locateLogs(ctx context.Context, request *weirv1.ReadLogsRequest) 
 var deploymentAttr = regexp.MustCompile(`\bdeployment(?:=|":")([^\s"]+)`)
 
 // isVisibleServingLine reports whether a line of a serving process concerns a deployment of the caller's teams. Teams
-// share these processes.
+// share these processes, and a name can pass from one team to another, so a line from before the deployment was created is
+// omitted. A caller who sees all teams also gets the lines that concern no existing deployment.
 func (c *call) isVisibleServingLine(line *weirv1.LogLine) bool {
 	id, err := state.ParseTaskID(line.TaskId)
 	if err != nil {
@@ -135,9 +136,11 @@ func (c *call) isVisibleServingLine(line *weirv1.LogLine) bool {
 			name = match[1]
 		}
 	}
-	own := false
-	c.View(func(m *state.Machine) { own = name != "" && len(m.Deployments(name)) > 0 })
-	return own
+	var created time.Time
+	if c.View(func(m *state.Machine) { created = m.CreationTime(name) }); created.IsZero() {
+		return c.Teams() == nil
+	}
+	return !line.Time.AsTime().Before(created)
 }
 
 // descendantRuns returns the run numbers, by id, of all descendants of a step, or of all steps if step is empty.

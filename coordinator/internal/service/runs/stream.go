@@ -2,6 +2,7 @@ package runs
 
 import (
 	"context"
+	"maps"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -10,11 +11,12 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/stream"
 	"github.com/weir-ml/weir/workflow"
 )
 
-const maxListedSegments = 1000
+const maxListedSegments = 4000
 
 // ListSegments returns the files that a streaming training job reads, in order.
 func (h Handler) ListSegments(ctx context.Context, request *weirv1.ListSegmentsRequest) (*weirv1.ListSegmentsResponse, error) {
@@ -27,17 +29,25 @@ func (h Handler) ListSegments(ctx context.Context, request *weirv1.ListSegmentsR
 	if err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
-	listed := proto.CloneOf(step.Stream)
-	first := listed.Count - uint64(len(listed.Segments))
-	if request.GetAfter() < first {
-		var log stream.Log
-		if err := log.Update(ctx, cas.New(ownership.StoreOfRun(c.Term, run)), step.Stream); err != nil {
-			return nil, err
-		}
-		listed.Segments, first = log.Segments, 0
+	var log stream.Log
+	if err := log.Update(ctx, cas.New(ownership.StoreOfRun(c.Term, run)), step.Stream); err != nil {
+		return nil, err
 	}
-	listed.Segments = listed.Segments[min(request.GetAfter(), listed.Count)-first:]
-	listed.Segments = listed.Segments[:min(len(listed.Segments), maxListedSegments)]
+	curve, err := series.Read(ctx, c.Blobs(), run.Id, step.Name)
+	if err != nil {
+		return nil, err
+	}
+	listed, losses := proto.CloneOf(step.Stream), maps.Collect(curve.Values(stream.LossMetric))
+	listed.Segments = nil
+	for i := int(min(request.GetAfter(), listed.Count)); i < len(log.Segments) && len(listed.Segments) < maxListedSegments; i++ {
+		segment := proto.CloneOf(log.Segments[i])
+		if _, _, end, ok := log.LossSteps(i); ok {
+			if loss, isMeasured := losses[end]; isMeasured {
+				segment.Loss = &loss
+			}
+		}
+		segment.Fingerprint, listed.Segments = nil, append(listed.Segments, segment)
+	}
 	return &weirv1.ListSegmentsResponse{Step: step.Name, Stream: listed}, nil
 }
 

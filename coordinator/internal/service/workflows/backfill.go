@@ -10,12 +10,14 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/intervals"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/datetime/timetable"
@@ -36,7 +38,7 @@ const (
 // StartBackfill plans a backfill, and starts it unless the request is a dry run.
 func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfillRequest) (*weirv1.StartBackfillResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleLogicalTime); err != nil {
+	if err := c.requireTimes(ctx, "backfill"); err != nil {
 		return nil, err
 	}
 	s, table, err := c.readSchedule(ctx, request.GetName())
@@ -51,6 +53,11 @@ func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfil
 	if action := backfillAction(s.Request, names.find); action != "" {
 		warnings = append(warnings, action+"; it does so for past intervals too, unless a condition such as 'when: not run.backfill' skips it")
 	}
+	c.View(func(m *state.Machine) {
+		for _, name := range m.StoppedDownstream(s.Name) {
+			warnings = append(warnings, fmt.Sprintf("schedule %s is paused or suspended, so it drops the triggers of this backfill; resume it now, or backfill it later", name))
+		}
+	})
 	b := &weirv1.Backfill{
 		First: timestamppb.New(times[0]), Last: timestamppb.New(times[len(times)-1]), Total: uint32(len(times)),
 		Concurrency: max(request.Concurrency, 1), Rerun: request.Rerun, User: auth.CallOf(ctx).User,
@@ -58,11 +65,11 @@ func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfil
 	response := &weirv1.StartBackfillResponse{Backfill: b, Warnings: warnings, Zone: table.Zone().String()}
 	if request.DryRun {
 		covered, err := c.coveredTimes(ctx, s, b, times)
-		for i, interval := range table.Intervals(times) {
-			if covered[times[i].Unix()] {
+		for _, t := range times {
+			if covered[t.Unix()] {
 				b.Skipped++
 			} else if len(response.Planned) < maxPlanned {
-				response.Planned = append(response.Planned, interval)
+				response.Planned = append(response.Planned, intervals.Resolve(table, timeToBackfill(s, table, t)))
 			}
 		}
 		return response, err
@@ -114,8 +121,8 @@ func (c *call) changeBackfill(ctx context.Context, requestID string, change *wei
 // backfillTimes validates a request and returns its scheduled times, of which there is at least one.
 func backfillTimes(s *weirv1.Schedule, table timetable.Timetable, request *weirv1.StartBackfillRequest, now time.Time) (times []time.Time, warnings []string, err error) {
 	switch {
-	case !table.HasCron():
-		return nil, nil, fmt.Errorf("schedule %s: it has no cron trigger, so it has no intervals; run single times with 'weir schedule trigger %[1]s --time DATE'", s.Name)
+	case !table.HasCron() && len(s.Drops) == 0:
+		return nil, nil, fmt.Errorf("schedule %s: it has no cron trigger and has dropped no trigger; backfill the schedule that triggers it, or run single times with 'weir schedule trigger %[1]s --time DATE'", s.Name)
 	case request.From == "":
 		return nil, nil, fmt.Errorf("from: missing; specify the first date of the backfill, such as %s", now.AddDate(0, 0, -7).Format(time.DateOnly))
 	case request.Concurrency > state.MaxBackfillConcurrency:
@@ -127,18 +134,21 @@ func backfillTimes(s *weirv1.Schedule, table timetable.Timetable, request *weirv
 	}
 	// Times that the schedule has not decided yet are left to it. Otherwise they would run twice.
 	limit := now
-	if stopped := s.Paused || s.Suspended != ""; (!stopped || state.CatchesUp(s)) && s.Decided.AsTime().Before(now) {
+	if (!intervals.IsStopped(s) || state.CatchesUp(s)) && s.Decided.AsTime().Before(now) {
 		limit = s.Decided.AsTime()
 	}
 	if last.After(limit) {
 		if later := table.First(limit, last, 1); len(later) > 0 {
 			warnings = append(warnings, "the times from "+table.Format(later[0])+" are left to the schedule, which has not reached them yet")
+			last = later[0].Add(-time.Second)
 		}
-		last = limit
 	}
-	switch times = table.First(first.Add(-time.Second), last, maxBackfillIntervals+1); {
+	if n := len(s.Earlier); n > 0 && first.Before(s.Earlier[n-1].Until.AsTime()) && !last.Before(s.Earlier[0].Since.AsTime()) {
+		warnings = append(warnings, "the times up to "+table.Format(s.Earlier[n-1].Until.AsTime())+" follow the cron triggers that were in force then")
+	}
+	switch times = intervals.Backfillable(s, table, first.Add(-time.Second), last, maxBackfillIntervals+1); {
 	case len(times) == 0:
-		return nil, nil, fmt.Errorf("schedule %s: it has no past scheduled time from %s to %s; widen the range", s.Name, request.From, cmp.Or(request.To, "now"))
+		return nil, nil, fmt.Errorf("schedule %s: it has no past scheduled time or dropped trigger from %s to %s; widen the range", s.Name, request.From, cmp.Or(request.To, "now"))
 	case len(times) > maxBackfillIntervals:
 		return nil, nil, fmt.Errorf("schedule %s: the range has more than %d intervals; backfill up to %s first", s.Name, maxBackfillIntervals, table.Format(times[maxBackfillIntervals-1]))
 	}
@@ -178,7 +188,7 @@ func (c *call) coveredTimes(ctx context.Context, s *weirv1.Schedule, b *weirv1.B
 		return nil, err
 	}
 	for _, firing := range s.Waiting {
-		covered[pendingTime(firing).Unix()] = true
+		covered[intervals.TimeOf(firing).Unix()] = true
 	}
 	return covered, nil
 }
@@ -196,12 +206,10 @@ func spanOf(s *weirv1.Schedule, first, last time.Time) runs.Span {
 	return runs.Span{Team: cmp.Or(s.Team, rbac.DefaultTeam), Schedule: s.Name, First: first, Last: last}
 }
 
-// pendingTime returns the logical time that the run of a firing will have.
-func pendingTime(firing *weirv1.Firing) time.Time {
-	if firing.LogicalTime != nil {
-		return timetable.Instant(firing.LogicalTime)
-	}
-	return firing.Time.AsTime().Truncate(time.Second)
+// timeToBackfill returns the logical time of a dropped trigger, or else the scheduled time t.
+func timeToBackfill(s *weirv1.Schedule, table timetable.Timetable, t time.Time) *weirv1.LogicalTime {
+	dropped := intervals.DroppedTriggers(s, t.Add(-time.Second), t)[t.Unix()]
+	return cmp.Or(proto.CloneOf(dropped), &weirv1.LogicalTime{Time: table.Format(t)})
 }
 
 // runBackfills advances backfills as their runs end, until ctx is canceled. It is separate from runSchedules, so that a
@@ -227,7 +235,7 @@ func (c *call) runBackfills(ctx context.Context) {
 // advanceBackfill skips the next times of a backfill if they are covered, or else fills its free slots. It stops at the
 // first error, because a later entry would move the cursor past a time that has no run.
 func (c *call) advanceBackfill(ctx context.Context, s *weirv1.Schedule) error {
-	table, err := timetable.New(s.Starts)
+	table, err := timetable.Of(s)
 	if err != nil {
 		return err
 	}
@@ -237,7 +245,7 @@ func (c *call) advanceBackfill(ctx context.Context, s *weirv1.Schedule) error {
 		_, err := c.changeBackfill(ctx, "", &weirv1.BackfillChange{Schedule: s.Name, CreatedAt: s.CreatedAt, Change: change})
 		return err
 	}
-	times := table.First(backfillCursor(b), b.Last.AsTime(), lookahead)
+	times := intervals.Backfillable(s, table, backfillCursor(b), b.Last.AsTime(), lookahead)
 	if len(times) == 0 { // A newer time zone database has moved the last time.
 		return skip(b.Last.AsTime(), 0)
 	}
@@ -256,8 +264,9 @@ func (c *call) advanceBackfill(ctx context.Context, s *weirv1.Schedule) error {
 		if covered[t.Unix()] {
 			break
 		}
-		firing := &weirv1.Firing{Time: timestamppb.New(t), Chain: []string{s.Name}, LogicalTime: &weirv1.LogicalTime{Time: table.Format(t), Backfill: true}}
-		due := state.Due{Schedule: s.Name, Team: s.Team, User: s.User, Firing: firing, Request: s.Request, Names: s.Names, Starts: s.Starts, Backfill: b}
+		firing := &weirv1.Firing{Time: timestamppb.New(t), Chain: []string{s.Name}, LogicalTime: timeToBackfill(s, table, t)}
+		firing.LogicalTime.Backfill = true
+		due := state.Due{Schedule: s.Name, Team: s.Team, User: s.User, Firing: firing, Request: s.Request, Names: s.Names, Starts: s.Starts, Earlier: s.Earlier, Backfill: b}
 		if err := c.submitFiring(ctx, due); err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/intervals"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/internal/datetime/timetable"
@@ -19,7 +20,8 @@ import (
 
 const defaultIntervals, maxIntervals = 30, 1000
 
-// ListIntervals returns a page of the logical times of a schedule: those that have runs, and its past scheduled times.
+// ListIntervals returns a page of the logical times of a schedule: those that have runs, are queued or were
+// dropped, and its past scheduled times.
 func (h Handler) ListIntervals(ctx context.Context, request *weirv1.ListIntervalsRequest) (*weirv1.ListIntervalsResponse, error) {
 	c, now := h.newCall(ctx), time.Now()
 	s, table, err := c.readSchedule(ctx, request.GetName())
@@ -38,10 +40,20 @@ func (h Handler) ListIntervals(ctx context.Context, request *weirv1.ListInterval
 	if err != nil {
 		return nil, err
 	}
+	triggers := intervals.DroppedTriggers(s, first.Add(-time.Second), last)
+	for _, f := range s.Waiting {
+		if at := intervals.TimeOf(f); !at.Before(first) && !at.After(last) {
+			triggers[at.Unix()] = cmp.Or(f.LogicalTime, &weirv1.LogicalTime{Time: table.Format(at)})
+		}
+	}
+	rows := make(map[int64]*weirv1.Interval)
+	newest := slices.Sorted(maps.Keys(triggers))
+	for _, at := range newest[max(len(newest)-limit-1, 0):] {
+		rows[at] = &weirv1.Interval{LogicalTime: intervals.Resolve(table, triggers[at])}
+	}
 	if last.After(now) {
 		last = now
 	}
-	rows := make(map[int64]*weirv1.Interval)
 	addScheduled := func(after, through time.Time) {
 		scheduled := table.Last(after, through, limit+1)
 		slices.Reverse(scheduled)
@@ -51,6 +63,11 @@ func (h Handler) ListIntervals(ctx context.Context, request *weirv1.ListInterval
 	}
 	if request.From == "" { // No run was due before the schedule existed, except those that its backfill has yet to start.
 		first = s.CreatedAt.AsTime()
+		for _, drop := range s.Drops { // They may predate the last replacement of the schedule.
+			if drop.LogicalTime == nil && drop.First.AsTime().Before(first) {
+				first = drop.First.AsTime()
+			}
+		}
 		if b := s.Backfill; b != nil && b.Stopped == "" {
 			addScheduled(backfillCursor(b), slices.MinFunc([]time.Time{b.Last.AsTime(), last}, time.Time.Compare))
 		}
@@ -67,7 +84,9 @@ func (h Handler) ListIntervals(ctx context.Context, request *weirv1.ListInterval
 			response.NextTo = row.LogicalTime.Time
 			break
 		}
-		row.Queued = isQueued(s, row, time.Unix(at, 0))
+		if row.Queued = isQueued(s, row, time.Unix(at, 0)); row.Runs == 0 {
+			row.Dropped = intervals.ReasonAt(s, time.Unix(at, 0))
+		}
 		response.Intervals, bytes = append(response.Intervals, row), bytes+proto.Size(row)
 	}
 	listed := make(map[string]bool)
@@ -98,7 +117,7 @@ func intervalOf(found runs.Interval, table timetable.Timetable) *weirv1.Interval
 
 // isQueued reports whether a pending firing or the schedule's backfill will start a run for a time.
 func isQueued(s *weirv1.Schedule, row *weirv1.Interval, at time.Time) bool {
-	if slices.ContainsFunc(s.Waiting, func(f *weirv1.Firing) bool { return pendingTime(f).Equal(at) }) {
+	if slices.ContainsFunc(s.Waiting, func(f *weirv1.Firing) bool { return intervals.TimeOf(f).Equal(at) }) {
 		return true
 	}
 	b := s.Backfill
@@ -106,5 +125,5 @@ func isQueued(s *weirv1.Schedule, row *weirv1.Interval, at time.Time) bool {
 		return false
 	}
 	needsRun := row.Runs == 0 || row.State == weirv1.RunState_RUN_STATE_FAILED || row.State == weirv1.RunState_RUN_STATE_CANCELLED
-	return row.LogicalTime.Time == row.LogicalTime.IntervalEnd && (b.Rerun || needsRun)
+	return (row.LogicalTime.Time == row.LogicalTime.IntervalEnd || intervals.ReasonAt(s, at) != 0) && (b.Rerun || needsRun)
 }

@@ -2,7 +2,6 @@ package workflows
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -11,9 +10,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/intervals"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/datetime/timetable"
-	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // submittedTime returns the logical time of a submitted run: the requested one, or now. It is nil until all coordinators
@@ -27,14 +27,21 @@ func (c *call) submittedTime(ctx context.Context, starts []*weirv1.Start, reques
 		return nil, nil
 	case requested == "":
 		return table.At(time.Now()), nil
-	case !c.AwaitRule(ctx, state.RuleLogicalTime):
-		return nil, errors.New("time: not supported until all coordinators are upgraded")
+	}
+	if err := c.requireTimes(ctx, "time"); err != nil {
+		return nil, err
 	}
 	instant, err := table.ParseTime(requested)
 	if err != nil {
 		return nil, fmt.Errorf("time: %w", err)
 	}
 	return table.At(instant), nil
+}
+
+// requireTimes refuses a feature that chooses logical times, unless all nodes pass them to their commands. A run would
+// otherwise succeed without knowing its day.
+func (c *call) requireTimes(ctx context.Context, feature string) error {
+	return c.RequireFeature(ctx, feature, state.RuleLogicalTime, edition.Third)
 }
 
 // inheritTime gives a run the logical time of the run that it derives from, unless the request has one.
@@ -48,19 +55,14 @@ func inheritTime(run, from *weirv1.Run, request *weirv1.SubmitRunRequest) (diffe
 
 // firingTime returns the logical time of a firing's run.
 func firingTime(due state.Due) (*weirv1.LogicalTime, error) {
-	table, err := timetable.New(due.Starts)
-	given := due.Firing.LogicalTime
+	table, err := timetable.New(due.Starts, due.Earlier...)
 	switch {
 	case err != nil:
 		return nil, err
-	case given == nil:
+	case due.Firing.LogicalTime == nil:
 		return table.At(due.Firing.Time.AsTime()), nil
-	case given.Zone != "" && !table.HasCron(): // A workflow without intervals continues the one of the triggering run.
-		return given, nil
 	}
-	logical := table.At(timetable.Instant(given))
-	logical.Backfill = given.Backfill
-	return logical, nil
+	return intervals.Resolve(table, due.Firing.LogicalTime), nil
 }
 
 // resolveTriggerTime replaces the time in a request by an RFC 3339 time, which the state can read without a zone.
@@ -71,7 +73,7 @@ func (c *call) resolveTriggerTime(ctx context.Context, request *weirv1.ChangeSch
 	if request.Action != weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER {
 		return status.Error(codes.InvalidArgument, "time: it applies only to the action trigger")
 	}
-	if err := c.RequireRule(ctx, state.RuleLogicalTime); err != nil {
+	if err := c.requireTimes(ctx, "time"); err != nil {
 		return err
 	}
 	_, table, err := c.readSchedule(ctx, request.Name)
@@ -94,17 +96,6 @@ func (c *call) readSchedule(ctx context.Context, name string) (s *weirv1.Schedul
 	if s == nil {
 		return nil, table, status.Errorf(codes.NotFound, "schedule %q not found", name)
 	}
-	table, err = timetable.New(s.Starts)
+	table, err = timetable.Of(s)
 	return s, table, err
-}
-
-// nextInstant returns the scheduled time to commit now according to the schedule's catch_up, or the zero time.
-func nextInstant(s *weirv1.Schedule, clock workflow.Clock, now time.Time) (instant time.Time, missed uint64) {
-	if s.CatchUp != workflow.CatchUpAll {
-		return clock.Last(s.Decided.AsTime(), now)
-	}
-	if next := clock.Next(s.Decided.AsTime()); !next.After(now) {
-		return next, 0
-	}
-	return time.Time{}, 0
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -21,9 +22,13 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/intervals"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/datetime/timetable"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
@@ -65,20 +70,21 @@ func (c *call) runSchedules(ctx context.Context) {
 // the schedule's catch_up selects those that fire.
 func (c *call) commitDueTriggers(ctx context.Context, schedules []*weirv1.Schedule, now time.Time) (next time.Time) {
 	for _, s := range schedules {
-		clock, err := workflow.NewClock(s.Starts)
-		if err != nil || len(clock) == 0 {
+		table, err := timetable.Of(s)
+		if err != nil {
 			continue // It was valid for the newer release that added it.
 		}
 		decidedAt := s.Decided.AsTime()
-		if instant, missed := nextInstant(s, clock, now); !instant.IsZero() {
-			reached := &weirv1.ScheduleInstant{Schedule: s.Name, Instant: timestamppb.New(instant), Missed: missed}
-			reached.Skipped = s.CatchUp == workflow.CatchUpNone && now.Sub(instant) > state.MissedAfter
+		if reached := intervals.Next(s, table, now); reached != nil {
+			if !c.Has(state.RuleIntervals) {
+				reached.First, reached.Previous, reached.After = nil, nil, nil
+			}
 			if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleInstant{ScheduleInstant: reached}}); err != nil {
 				c.Logger().Debug("schedule trigger rejected", "schedule", s.Name, "error", err)
 			}
-			decidedAt = instant
+			decidedAt = reached.Instant.AsTime()
 		}
-		if nextTime := clock.Next(decidedAt); !nextTime.IsZero() && (next.IsZero() || nextTime.Before(next)) {
+		if nextTime := table.Next(decidedAt); !nextTime.IsZero() && (next.IsZero() || nextTime.Before(next)) {
 			next = nextTime
 		}
 	}
@@ -94,6 +100,9 @@ func (c *call) submitFiring(ctx context.Context, due state.Due) error {
 	}
 	scoped := c.forSchedule(due)
 	run, err := scoped.compile(auth.WithTeam(ctx, due.Team), due.Request, scoped.triggerNames(due.Firing)...)
+	if err == nil && intervals.IsBackfill(due.Firing) { // An older node may have joined since the backfill began.
+		err = c.requireTimes(ctx, "backfill")
+	}
 	var overQuota error
 	if c.Blobs().Store != nil {
 		overQuota = c.retention.Collector().CheckQuota(ctx, due.Team)
@@ -197,7 +206,7 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 	if err := c.checkDeployPermission(run); err != nil {
 		return nil, err
 	}
-	response := new(weirv1.PutScheduleResponse)
+	response := &weirv1.PutScheduleResponse{Warnings: frozenInputs(compiled, run.GetFiles())}
 	c.View(func(m *state.Machine) { response.Replaced = len(m.Schedules(compiled.Name)) > 0 })
 	schedule := &weirv1.Schedule{Name: compiled.Name, Request: run, Starts: compiled.Starts, Overlap: compiled.Overlap, User: auth.CallOf(ctx).User}
 	schedule.CatchUp, schedule.DeadlineMs = compiled.CatchUp, uint64(compiled.Deadline.Milliseconds())
@@ -216,8 +225,36 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 	listed, err := h.ListSchedules(ctx, &weirv1.ListSchedulesRequest{Name: compiled.Name})
 	if err == nil && len(listed.Schedules) == 1 {
 		response.Schedule = listed.Schedules[0]
+		response.Transition = transitionOf(response.Schedule)
 	}
 	return response, err
+}
+
+// frozenInputs warns of each input that is a directory or a glob. A user may expect later runs to find its new files.
+func frozenInputs(w *workflow.Workflow, files []*weirv1.InputFile) (warnings []string) {
+	for _, input := range w.Inputs() {
+		var name string
+		if input.Kind != workflow.File || json.Unmarshal([]byte(input.Value), &name) != nil {
+			continue
+		}
+		if selected := source.Select(name, files); len(selected) > 0 && selected[0].Path != name {
+			warnings = append(warnings, fmt.Sprintf("input %s: every run gets the %s that %s has now; to read files that are added later, "+
+				"give the input the type 'string', or register a dataset", input.Name, humanize.Amount(len(selected), "file"), name))
+		}
+	}
+	return warnings
+}
+
+// transitionOf returns the first interval of a schedule's new cron triggers, if it was added to replace others.
+func transitionOf(s *weirv1.Schedule) *weirv1.LogicalTime {
+	table, err := timetable.Of(s)
+	if err != nil || len(s.Earlier) == 0 || !proto.Equal(s.Earlier[len(s.Earlier)-1].Until, s.CreatedAt) {
+		return nil
+	}
+	if next := table.Next(s.CreatedAt.AsTime()); !next.IsZero() {
+		return table.At(next)
+	}
+	return nil
 }
 
 func (h Handler) ListSchedules(ctx context.Context, request *weirv1.ListSchedulesRequest) (*weirv1.ListSchedulesResponse, error) {
@@ -228,9 +265,14 @@ func (h Handler) ListSchedules(ctx context.Context, request *weirv1.ListSchedule
 		schedule.Described = workflow.DescribeStarts(schedule.Starts)
 		if schedule.Suspended != "" { // Clients that do not know suspensions show the problem.
 			schedule.Problem = state.Suspension(schedule)
-		} else if clock, err := workflow.NewClock(schedule.Starts); err == nil && !schedule.Paused {
-			if next := clock.Next(schedule.Decided.AsTime()); !next.IsZero() {
+		} else if table, err := timetable.Of(schedule); err == nil && !schedule.Paused {
+			if next := table.Next(schedule.Decided.AsTime()); !next.IsZero() {
 				schedule.Next = timestamppb.New(next)
+			}
+		}
+		for _, drop := range schedule.Drops {
+			if schedule.Problem == "" && !schedule.Paused && drop.Firing == schedule.Firings {
+				schedule.Problem = "the last trigger was dropped: " + intervals.Explain(schedule.Name, drop)
 			}
 		}
 		if schedule.RunId != "" {
@@ -263,6 +305,9 @@ func (h Handler) ChangeSchedule(ctx context.Context, request *weirv1.ChangeSched
 	}
 	if err != nil {
 		return nil, err
+	}
+	if request.User = ""; c.Has(state.RuleStandingDecisions) {
+		request.User = auth.CallOf(ctx).User
 	}
 	if request.GetAction() == weirv1.ScheduleAction_SCHEDULE_ACTION_TAKE_OVER {
 		err = h.takeOverSchedule(ctx, request)

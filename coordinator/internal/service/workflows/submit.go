@@ -161,6 +161,9 @@ func checkSize(request interface {
 	return nil
 }
 
+// ruleOfEdition has the rule that the coordinators need for the features of each edition after the first.
+var ruleOfEdition = map[edition.Edition]state.Rule{2: state.RuleNewValues, 3: state.RuleFlow, 4: state.RuleStreamAccounts}
+
 // compile builds the run for a request. known pins the resolution of some names.
 func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, known ...*weirv1.NameUse) (*weirv1.Run, error) {
 	names := &nameResolver{call: c.forTeam(c.Team()), known: known}
@@ -170,9 +173,10 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 	if err != nil {
 		return nil, err
 	}
-	if needed := compiled.Edition(); c.Edition() < needed || needed > edition.First && !c.AwaitRule(ctx, state.RuleNewValues) ||
-		needed >= edition.Third && !c.AwaitRule(ctx, state.RuleFlow) {
-		return nil, fmt.Errorf("%s uses a feature that some nodes or coordinators do not support yet; upgrade them all, then resubmit", request.GetSpecName())
+	if needed := compiled.Edition(); needed > edition.First {
+		if err := c.RequireFeature(ctx, request.GetSpecName()+": "+compiled.NewestFeature(), ruleOfEdition[needed], needed); err != nil {
+			return nil, err
+		}
 	}
 	if err := compiled.CheckLocks(request.GetCode()); err != nil {
 		return nil, err

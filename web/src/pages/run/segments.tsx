@@ -1,5 +1,6 @@
 // The newest files of a streaming training job.
-import { formatNumber } from '../../ui'
+import type { Schemas } from '../../api'
+import { formatNumber, Notice } from '../../ui'
 import type { Step } from './types'
 
 const shown = 8
@@ -7,6 +8,14 @@ const shown = 8
 /** The file name, with the key=value directories that contain it. */
 function shortName(path: string) {
   return /(?:[^/]+=[^/]*\/)*[^/]*$/.exec(path.split('?')[0] ?? path)?.[0] ?? path
+}
+
+function describe(stream: Schemas['Stream'], { number = 0, records = 0, problem, warning }: Schemas['Segment']) {
+  if (stream.removed?.includes(number)) return 'removed'
+  if (problem) return `broken: ${problem}`
+  if (warning) return `warning: ${warning}`
+  const loss = stream.losses?.find(({ first_segment: first = 0, last_segment: last = 0 }) => first <= number && number <= last)?.loss
+  return `${formatNumber(records)} records${records && loss !== undefined ? `, loss ${Number(loss).toPrecision(3)}` : ''}`
 }
 
 export function Segments({ step, run }: { step: Step; run?: number }) {
@@ -20,10 +29,15 @@ export function Segments({ step, run }: { step: Step; run?: number }) {
         {formatNumber(stream.broken ?? 0)} broken; {formatNumber(stream.records ?? 0)} records, {formatNumber(stream.bad_records ?? 0)}{' '}
         invalid. For the full list, run <code>weir run segments {run}</code>.
       </p>
-      {newest.map(({ number = 0, name = '', records = 0, problem }) => (
-        <p key={number} className="faint" title={name}>
-          {number}. {shortName(name)}:{' '}
-          {stream.removed?.includes(number) ? 'removed' : problem ? `broken: ${problem}` : `${formatNumber(records)} records`}
+      {stream.spikes?.slice(-1).map(({ first_segment: number, loss = 0, usual = 0 }) => (
+        <Notice key={number}>
+          Segment {number} has a loss spike: {Number(loss).toPrecision(3)}, against {Number(usual).toPrecision(3)} for the segments before
+          it. If its data is wrong, run <code>{`weir run retry ${run} --without ${number}`}</code>.
+        </Notice>
+      ))}
+      {newest.map((segment) => (
+        <p key={segment.number} className="faint" title={segment.name}>
+          {segment.number}. {shortName(segment.name ?? '')}: {describe(stream, segment)}
         </p>
       ))}
     </section>

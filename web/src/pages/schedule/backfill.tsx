@@ -15,6 +15,7 @@ export function BackfillProgress({ name, backfill }: { name: string; backfill: S
       <span>
         {ended ? 'Last backfill' : 'Backfill'}: {done} of {total} done
         {counts.length > 0 && ` (${counts.map(([label, n]) => `${n} ${label}`).join(', ')})`}.{stopped && ` Stopped: ${stopped}.`}
+        {backfill.waits_for && ` Waiting for schedule ${backfill.waits_for} to work off its triggers.`}
       </span>
       {!ended && (
         <Button busy={cancel.isPending && 'Canceling…'} onClick={() => cancel.mutate()} title={`weir schedule backfill ${name} --cancel`}>

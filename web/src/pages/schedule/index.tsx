@@ -26,9 +26,9 @@ export default function Schedule() {
   const [to, setTo] = useParameter('to')
   const schedule = useGet('/schedules/{name}', { name }).data?.schedules?.[0]
   const query = useGet('/schedules/{name}/intervals', { name, to: to || undefined, limit: pageSize })
-  const hasCron = schedule?.starts?.some((start) => start.cron)
+  const canBackfill = schedule?.starts?.some((start) => start.cron) || Boolean(schedule?.drops?.length)
   return (
-    <Page title={name} sentence={summarize(schedule, query.data?.intervals ?? [])} actions={hasCron && <BackfillButton name={name} />}>
+    <Page title={name} sentence={summarize(schedule, query.data?.intervals ?? [])} actions={canBackfill && <BackfillButton name={name} />}>
       {schedule?.backfill && <BackfillProgress name={name} backfill={schedule.backfill} />}
       <QueryView query={query}>
         {({ intervals = [], steps = [], next_to: older }) =>
@@ -61,7 +61,26 @@ function columnsFor(intervals: Interval[], steps: string[]): DataColumn<Interval
   ]
 }
 
-function RunCell({ interval: { runs = 0, run_number: number, state, queued } }: { interval: Interval }) {
+const dropReasons: Partial<Record<NonNullable<Interval['dropped']>, string>> = {
+  missed: 'missed during an outage or pause',
+  overlap: 'a run was still active',
+  replaced: 'replaced by a later trigger',
+  paused: 'the schedule was paused',
+  suspended: 'the schedule was suspended',
+  backlog: 'too many triggers were waiting',
+  restored: 'the cluster was restored',
+  start_failure: 'the run could not start',
+}
+
+function RunCell({ interval: { runs = 0, run_number: number, state, queued, dropped } }: { interval: Interval }) {
+  const reason = dropped && dropReasons[dropped]
+  if (!runs && !queued && reason) {
+    return (
+      <>
+        <StateMark state="skipped" title="dropped" /> dropped <span className="faint">({reason})</span>
+      </>
+    )
+  }
   if (!runs) return <span className="faint">{queued ? 'queued' : 'no run'}</span>
   return (
     <>

@@ -8,6 +8,7 @@ const counts = [
   ['open_requests', 'Requests with an open window'],
   ['requests_without_id', 'Requests without an ID'],
   ['repeated_requests', 'Repeated requests'],
+  ['conflicting_requests', 'Requests repeated with other records'],
   ['lost_requests', 'Lost requests'],
   ['damaged_segments', 'Damaged journal segments'],
   ['matched', 'Matched feedback'],

@@ -1,0 +1,41 @@
+package workdir
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/humanize"
+)
+
+// mayReadInPlace reports whether a command may get the path of a directory or glob whose recorded files are unchanged.
+// A cached command must see exactly what its cache key covers. It gets a copy if data files have been added, and is not
+// cached if there are other files, which are never recorded. A command without a key may see more, with a note.
+func (r *rewriter) mayReadInPlace(ctx context.Context, path string, files []*weirv1.InputFile) bool {
+	if len(files) == 0 || len(files) == 1 && files[0].GetPath() == path {
+		return true
+	}
+	recorded := make(map[string]bool, len(files))
+	for _, file := range files {
+		recorded[file.GetPath()] = true
+	}
+	isExpected := func(path string) bool { return recorded[path] || !r.canRead(path) }
+	listing, _ := source.ListAll(ctx, path) // What cannot be listed, the command cannot see either.
+	added, isCached := slices.DeleteFunc(listing.Paths, isExpected), r.spec.GetSoftwareCheck().GetCacheable()
+	switch {
+	case len(added) > 0 && isCached:
+		r.notes = append(r.notes, fmt.Sprintf("%s has %s from after the submission, which this step did not see", path, humanize.Amount(len(added), "file")))
+		return false
+	case len(added) > 0:
+		r.notes = append(r.notes, fmt.Sprintf("%s has %s from after the submission, which this step saw, but built-in and cached steps do not",
+			path, humanize.Amount(len(added), "file")))
+	case isCached:
+		visible, _ := source.New(nil, nil).FindSoFar(ctx, path)
+		if others := slices.DeleteFunc(visible, isExpected); len(others) > 0 {
+			r.unverified = others[0] + " is not part of the table in its directory, so changes to it would go unnoticed; pass it as a separate input"
+		}
+	}
+	return true
+}

@@ -1,0 +1,103 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/intervals"
+)
+
+// Every trigger that starts no run is recorded and notified (V13). During one pause, or one run, the drops after the first
+// are notified together when it ends.
+
+// dropFirings drops the pending firings that match.
+func (c change) dropFirings(s *weirv1.Schedule, reason weirv1.DropReason, matches func(*weirv1.Firing) bool) {
+	s.Waiting = slices.DeleteFunc(s.Waiting, func(f *weirv1.Firing) bool {
+		if !matches(f) {
+			return false
+		}
+		c.drop(s, intervals.DropOf(f, reason))
+		return true
+	})
+}
+
+// dropFirst drops the firing that is next in line.
+func (c change) dropFirst(s *weirv1.Schedule, reason weirv1.DropReason) {
+	first := s.Waiting[0]
+	c.dropFirings(s, reason, func(f *weirv1.Firing) bool { return f == first })
+}
+
+func anyFiring(*weirv1.Firing) bool { return true }
+
+// drop records triggers that start no run. The caller must call reportDrops afterward.
+func (c change) drop(s *weirv1.Schedule, drop *weirv1.Drop) {
+	if s.Dropped += drop.Count; !c.Has(RuleIntervals) {
+		return
+	}
+	intervals.RecordDrop(s, drop)
+	if drop.Reason == weirv1.DropReason_DROP_REASON_START_FAILURE {
+		return // failFiring notifies with the problem.
+	}
+	if s.Unreported.GetReason() != drop.Reason {
+		c.flushDrops(s)
+	}
+	s.Unreported = intervals.Sum(s.Unreported, drop)
+}
+
+// reportDrops notifies of the schedule's drops, unless further ones are expected for the same reason.
+func (c change) reportDrops(s *weirv1.Schedule) {
+	switch isRunning := c.hasActiveRun(s); {
+	case s.Unreported == nil, intervals.IsStopped(s), isRunning && s.ReportedDuring == s.RunId && isDueToRun(s.Unreported):
+	case isRunning:
+		s.ReportedDuring = s.RunId
+		fallthrough
+	default:
+		c.flushDrops(s)
+	}
+}
+
+// isDueToRun reports whether an active run caused a drop.
+func isDueToRun(drop *weirv1.Drop) bool {
+	return drop.Reason == weirv1.DropReason_DROP_REASON_OVERLAP || drop.Reason == weirv1.DropReason_DROP_REASON_BACKLOG
+}
+
+func (c change) flushDrops(s *weirv1.Schedule) {
+	if s.GetUnreported() != nil {
+		c.enqueue(s.Notify, intervals.Notification(s, s.Unreported))
+		s.Unreported = nil
+	}
+}
+
+// dropReasonOfStop returns the reason for the drops of a paused or suspended schedule.
+func dropReasonOfStop(s *weirv1.Schedule) weirv1.DropReason {
+	if s.Suspended != "" {
+		return weirv1.DropReason_DROP_REASON_SUSPENDED
+	}
+	return weirv1.DropReason_DROP_REASON_PAUSED
+}
+
+// dropPassed drops the scheduled times of an entry that start no run.
+func (c change) dropPassed(s *weirv1.Schedule, reached *weirv1.ScheduleInstant, skipped bool) {
+	drop := &weirv1.Drop{First: reached.First, Last: reached.Instant, Count: reached.Missed, Reason: weirv1.DropReason_DROP_REASON_MISSED}
+	switch {
+	case !reached.Instant.AsTime().After(s.RestoredAt.AsTime()):
+		drop.Reason = weirv1.DropReason_DROP_REASON_RESTORED
+	case intervals.IsStopped(s):
+		drop.Reason = dropReasonOfStop(s)
+	}
+	if skipped {
+		drop.Count++
+	} else {
+		drop.Last = reached.Previous
+	}
+	if drop.First == nil || drop.Last == nil { // The leader proposed the entry before the format was raised.
+		drop.First, drop.Last = timestamppb.New(s.Decided.AsTime().Add(time.Second)), reached.Instant
+	}
+	if s.Firings += drop.Count; drop.Count > 0 {
+		drop.Firing = s.Firings
+		c.drop(s, drop)
+	}
+}

@@ -1,0 +1,18 @@
+package edition
+
+// Rules of edition 4.
+const (
+	// RecordsOnce makes a stream skip the records that it has already read under another name, as after a file is renamed,
+	// compressed or compacted, and read a removed file again once it is corrected. Earlier editions only report such files.
+	RecordsOnce Edition = 4
+)
+
+// Features of edition 4.
+const (
+	// StreamFormats lets a stream read files whose names indicate no format.
+	StreamFormats Edition = 4
+	// SegmentLosses makes workers report the loss of each segment, so that a deployment can hold its checkpoint.
+	SegmentLosses Edition = 4
+	// LabelWatermarks makes agents report up to when they have stored their gateway's label events.
+	LabelWatermarks Edition = 4
+)

@@ -1,0 +1,83 @@
+package stream
+
+import (
+	"math"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+const (
+	// LossMetric is the name of the segments' losses in the metric series.
+	LossMetric = "segment_loss"
+	// lossSteps is the most training steps over which the loss of a segment is averaged. In later ones, the model has
+	// already adapted to it.
+	lossSteps = 8
+)
+
+// LossSteps returns the training steps [first, end) whose mean loss is that of the segment with index i (SG10): the first
+// ones of its first whole window, or else of the window in which it begins. Version clean does not depend on the segment.
+// ok is false if the segment contributes no records.
+func (l *Log) LossSteps(i int) (clean, first, end uint64, ok bool) {
+	records, steps := l.State.GetWindowRecords(), l.State.GetWindowSteps()
+	if l.ends[i] == l.start(i) || records == 0 {
+		return 0, 0, 0, false
+	}
+	clean = l.start(i) / records * steps
+	first, end = (l.start(i)+records-1)/records*steps, l.ends[i]/records*steps
+	if first >= end {
+		first, end = clean, clean+steps
+	}
+	if perStep := records / steps; l.State.Ended {
+		end = min(end, (l.Records()+perStep-1)/perStep)
+	}
+	return clean, first, min(end, first+lossSteps), true
+}
+
+// Meter computes the losses of segments from those of training steps. The zero value has observed none.
+type Meter struct {
+	recent [lossSteps]stepLoss // by training step, modulo the length
+	// next is the index of the first segment that has not been measured, and version the last observed one.
+	next    int
+	version uint64
+}
+
+type stepLoss struct {
+	version uint64
+	records int
+	sum     float64
+}
+
+// Observe adds the training step that produced version, and returns the loss that it completes, if any. A segment whose
+// steps this process has missed gets none. Every segment that version scored depends on has been dealt with.
+func (m *Meter) Observe(l *Log, version uint64, records int, sum float64) (loss *weirv1.SegmentLoss, scored uint64) {
+	if version <= m.version { // The job has rolled back.
+		*m = Meter{}
+	}
+	m.version, m.recent[version%lossSteps] = version, stepLoss{version, records, sum}
+	for ; m.next < len(l.Segments); m.next++ {
+		clean, first, end, ok := l.LossSteps(m.next)
+		switch {
+		case !ok || end < version:
+		case end > version:
+			return loss, min(clean, version)
+		case loss != nil:
+			loss.LastSegment = uint64(m.next + 1)
+		default:
+			if mean := m.mean(first, end); !math.IsNaN(mean) && !math.IsInf(mean, 0) {
+				loss = &weirv1.SegmentLoss{FirstSegment: uint64(m.next + 1), LastSegment: uint64(m.next + 1), Version: clean, Loss: mean}
+			}
+		}
+	}
+	return loss, version
+}
+
+// mean returns the mean loss of the observed steps among [first, end), or NaN.
+func (m *Meter) mean(first, end uint64) float64 {
+	var sum, records float64
+	for version := first + 1; version <= end; version++ {
+		if step := m.recent[version%lossSteps]; step.version == version {
+			sum, records = sum+step.sum, records+float64(step.records)
+		}
+	}
+	return float64(float32(sum / records))
+}

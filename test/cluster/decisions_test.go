@@ -1,0 +1,71 @@
+package cluster_test
+
+import (
+	"crypto/rand"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+func TestUserWhoStartsAScheduleCannotApproveItsRun(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		n := newNightly(t, 1, `start: [{cron: "0 3 * * *"}], `+quickStep)
+		spec := notifyingSpec("gated", `start: [{run: nightly}]`, "review: {operator: approve, with: {self_approval: false}}")
+		orFatal(n.api.PutSchedule(t.Context(), &weirv1.PutScheduleRequest{Run: &weirv1.SubmitRunRequest{SpecName: "a.yaml", Spec: spec}}))(t)
+		anna, ben := n.clientWithRole("anna", weirv1.Right_RIGHT_OPERATOR), n.clientWithRole("ben", weirv1.Right_RIGHT_OPERATOR)
+		for _, name := range []string{"gated", "nightly", ""} {
+			if name == "" {
+				orFatal(anna.Control().StartBackfill(t.Context(), &weirv1.StartBackfillRequest{RequestId: rand.Text(), Name: "nightly", From: "1999-12-31"}))(t)
+			} else {
+				orFatal(anna.Control().ChangeSchedule(t.Context(), &weirv1.ChangeScheduleRequest{Name: name, Action: weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER, User: "ben"}))(t)
+			}
+			time.Sleep(5 * time.Second)
+			last := &weirv1.Run{Id: "last"}
+			wantRefused(t, n.decide(anna, last, approve, ""), codes.PermissionDenied, "self-approval")
+			orFatal(0, n.decide(ben, last, approve, ""))(t)
+		}
+	})
+}
+
+const nestedGateSteps = `before: {operator: command, with: {command: [sleep, 5s]}}
+  gate: {after: [before], steps: {inner: {steps: {review: {operator: approve, when: inputs.ask}, log: {operator: command, with: {command: [sleep, 0s]}}}}}}
+  between: {operator: command, after: [gate], with: {command: [sleep, 0s]}}
+  ship: {operator: command, after: [between, before], with: {command: [sleep, 0s]}}`
+
+func TestSkippedNestedApprovalSkipsTheStepsAfterIt(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.startNode("n1")
+		client := c.client(secret)
+		run := c.watch(client, c.submit(client, notifyingSpec("gated", "inputs: {ask: {type: boolean, default: false}}", nestedGateSteps), nil).Id, nil)
+		for _, step := range run.Steps[2:] {
+			if step.State != weirv1.StepState_STEP_STATE_SKIPPED || !strings.Contains(step.Reason, "approval inside step gate") {
+				t.Errorf("step %s: %v, %s", step.Name, step.State, step.Reason)
+			}
+		}
+	})
+}
+
+// The row "approval" of TestActiveState has a backup in which the approval is pending.
+func TestRestoreDoesNotAskAgainForARejectedApproval(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		d := newRestoreCluster(t, 1)
+		d.startNode("n1")
+		run := d.submit(d.admin, notifyingSpec("gated", "inputs: {ask: {type: boolean, default: true}}", nestedGateSteps), nil)
+		file := d.backUp()
+		d.awaitApprovals(d.admin, run)
+		orFatal(0, d.decide(d.admin, run, reject, "no"))(t)
+		d.destroy()
+		if restored := d.restore(file); len(restored.Revoked) != 1 || d.watch(d.admin, run.Id, nil).State != weirv1.RunState_RUN_STATE_CANCELLED {
+			t.Errorf("revoked: %q", restored.Revoked)
+		}
+	})
+}
