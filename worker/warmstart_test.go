@@ -314,7 +314,7 @@ func TestEveryEditionAfterTheFirstWarmStartsTheNewest(t *testing.T) {
 	files, config := clickFiles(t, rand.New(rand.NewPCG(5, 0)), 2, 80), clicksConfig()
 	for e := edition.First + 1; e < edition.Newest; e++ {
 		c := newChain(t)
-		c.train(config, splitClicks(t, files[:1], func(d *dataloader.Description) { d.Edition = e }))
+		c.train(config, splitClicks(t, files[:1], func(d *dataloader.Description) { d.Edition, d.Holdout, d.Test = e, 1e-9, files[1:] }))
 		c.export()
 		wantText(t, c.train(config, splitClicks(t, files)).Notes, "already trained on 1 of the 2 files")
 	}

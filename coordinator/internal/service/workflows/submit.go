@@ -173,8 +173,14 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 	if err != nil {
 		return nil, err
 	}
-	if needed := compiled.Edition(); needed > edition.First {
-		if err := c.RequireFeature(ctx, request.GetSpecName()+": "+compiled.NewestFeature(), ruleOfEdition[needed], needed); err != nil {
+	need := edition.Need{Edition: compiled.Edition(), Feature: compiled.NewestFeature()}
+	for _, use := range names.used {
+		if use.Kind == state.KindData { // An input may name a dataset in any setting that takes a file.
+			need.Add(edition.Names, "the dataset "+use.Name)
+		}
+	}
+	if need.Edition > edition.First {
+		if err := c.RequireFeature(ctx, request.GetSpecName()+": "+need.Feature, ruleOfEdition[need.Edition], need.Edition); err != nil {
 			return nil, err
 		}
 	}
