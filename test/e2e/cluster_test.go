@@ -40,6 +40,12 @@ type cluster struct {
 // caller must stop the cluster.
 func startCluster(t *testing.T, binary, directory string, environment ...string) *cluster {
 	t.Helper()
+	return startDev(t, binary, directory, nil, environment...)
+}
+
+// startDev is startCluster with further flags for 'weir dev'.
+func startDev(t *testing.T, binary, directory string, flags []string, environment ...string) *cluster {
+	t.Helper()
 	c := &cluster{binary: binary, directory: directory, exited: make(chan struct{})}
 	c.environment = baseEnvironment(filepath.Join(directory, "home"), "TMPDIR="+c.tempDir(), "WEIR_CONTEXT="+filepath.Join(directory, "context.json"))
 	c.environment = slices.Clip(append(c.environment, environment...))
@@ -49,7 +55,7 @@ func startCluster(t *testing.T, binary, directory string, environment ...string)
 		}
 	}
 	c.dev = exec.Command(binary, "dev", "--port", strconv.Itoa(reservePorts(t)), "--serve-port", "0", "--dir", filepath.Join(directory, "data"))
-	c.dev.Env = c.environment
+	c.dev.Args, c.dev.Env = append(c.dev.Args, flags...), c.environment
 	c.dev.SysProcAttr = exitWithParent()
 	stdout, err := c.dev.StdoutPipe()
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
@@ -58,6 +59,17 @@ func TestLoadHistorySurvivesLeaderChange(t *testing.T) {
 					t.Errorf("rewrote interval %d of the previous leader", p.Interval-intervalOf(start))
 				}
 			}
+		}
+	}
+}
+
+func TestLoadOfAnEarlierDeploymentWithTheNameIsHidden(t *testing.T) {
+	ctl, now := new(Controller), time.Now()
+	ctl.history.record(loadReport("shop", 1, 100, 0), now.Add(-time.Minute))
+	for age, want := range map[time.Duration]int{time.Hour: 1, time.Minute: 0, 30 * time.Second: 0} {
+		d := &weirv1.Deployment{Name: "shop", Version: 2, CreatedAt: timestamppb.New(now.Add(-age))}
+		if got := ctl.LoadHistory(d, 0).Versions; len(got) != want {
+			t.Errorf("a deployment of age %v has the load %v", age, got)
 		}
 	}
 }

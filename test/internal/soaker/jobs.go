@@ -72,7 +72,8 @@ var jobs = []job{
 		TestNoRequestFailsWhenProcessesAreKilled TestGatewayRecoversFromKills TestChallengerReplacesLightGBMModel`)},
 	{name: "pipelines", minutes: 2, contents: "backfills and notifications with leader kills", tests: e2e(`TestBackfillSurvivesLeaderKills
 		TestNotificationsArriveDespiteReceiversAndLeaderKills`)},
-	{name: "online-learning", minutes: 3, contents: "the recommender example with kills", tests: e2e("TestRecommenderLearnsOnlineDespiteKills")},
+	{name: "online-learning", minutes: 5, contents: "the recommender example, and a counted closed loop, with kills", tests: e2e(`
+		TestRecommenderLearnsOnlineDespiteKills TestClosedLoopAccountsForEveryRecord`)},
 	{name: "cpu-levels", minutes: 5, contents: "the same digest from a build for GOAMD64=v3", tests: e2e("TestCPUDoesNotChangeResult")},
 	{name: "torch-loops", minutes: 2, contents: "every pattern of PyTorch loop with every fault", tests: map[string]string{
 		"worker": "TestPythonLoopPatterns",
