@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/coordinator/internal/profiler"
 	"github.com/weir-ml/weir/coordinator/internal/progress"
 	"github.com/weir-ml/weir/coordinator/internal/relay"
 	"github.com/weir-ml/weir/coordinator/internal/retention"
@@ -51,6 +52,7 @@ type leaderState struct {
 	leadership     *consensus.Leadership
 	auditor        *auth.Auditor
 	progress       *progress.Tracker
+	profiler       *profiler.Profiler
 	blockedReasons *progress.BlockedReasons
 	finder         *lookup.Finder
 	owners         *ownership.Registry
@@ -113,7 +115,7 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	l.files, l.diagnostics, l.faults = relay.NewFileLocator(), relay.NewDiagnostics(), relay.NewFaultInjector()
 	l.blockedReasons = progress.NewBlockedReasons(l.progress, c.feed)
 	l.liveness = liveness.New(t, l.progress, l.blockedReasons, c.feed, c.metrics)
-	l.checkpoints = checkpointer.New(t, c.metrics)
+	l.checkpoints, l.profiler = checkpointer.New(t, c.metrics), profiler.New(t)
 	l.routing = routing.New(t, c.store)
 	l.rollout = rollout.New(t, l.routing)
 	l.finder = lookup.NewFinder(t, l.blockedReasons, c.seriesCache, c.historyCache)
@@ -127,7 +129,8 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	rotator := secrets.NewRotator(t, c.store, c.certs, l.liveness)
 
 	api := newControlService()
-	l.runService = runs.New(l.finder, l.progress, c.feed, tracker, retentionManager, l.faults, runlog.New(c.blobs, runs.LogIndexBytes), dismissals, c.statusOf)
+	l.runService = runs.New(l.finder, l.progress, l.profiler, c.feed, tracker, retentionManager, l.faults,
+		runlog.New(c.blobs, runs.LogIndexBytes), dismissals, c.statusOf)
 	l.workflowService = workflows.New(l.finder, l.owners, retentionManager, l.auditor, l.files, api.runHandler, api.jobHandler)
 	l.modelService = models.New(l.finder, retentionManager, l.routing, l.rollout, l.liveness, l.blockedReasons)
 	l.monitoringService = monitoring.New(l.finder, l.utilization, dismissals, l.rollout, api.modelHandler)
@@ -144,7 +147,7 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 		loops = append(loops, shipper.Run)
 	}
 	if t.Blobs().Store != nil {
-		loops = append(loops, l.utilization.Run)
+		loops = append(loops, l.utilization.Run, l.profiler.Run)
 	}
 	return loops
 }

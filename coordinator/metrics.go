@@ -10,6 +10,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/metrics"
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
+	"github.com/weir-ml/weir/coordinator/internal/profiler"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/telemetry"
 )
@@ -43,6 +44,7 @@ func (c stateCollector) Describe(descriptions chan<- *prometheus.Desc) {
 		descriptions <- d
 	}
 	notifier.Describe(descriptions)
+	profiler.Describe(descriptions)
 }
 
 func (c stateCollector) Collect(ch chan<- prometheus.Metric) {
@@ -75,6 +77,7 @@ func (c stateCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(nodesDesc, census.Lost, "lost")
 	collectNodeFaults(ch, census.Unhealthy)
 	notifier.Collect(ch, t.Term)
+	t.profiler.Collect(ch)
 	gauge(blockedTasksDesc, len(t.blockedReasons.Current().Tasks))
 	for name, s := range t.rollout.LabelStatuses() {
 		collectLabels(ch, name, s)

@@ -163,7 +163,7 @@ func (c *taskSession) sendUpdates(ctx context.Context) (changed <-chan struct{},
 			current, lookupErr = m.Task(c.taskID)
 		} else {
 			current, lookupErr = m.TaskUpdates(c.taskID)
-			current.Spec = c.sent.Spec
+			current.Spec, current.Node = c.sent.Spec, c.sent.Node
 		}
 		for len(c.pending) > 0 && c.pending[0].canAck(m) {
 			c.pending = c.pending[1:]
@@ -274,6 +274,11 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	case *weirv1.TaskReport_Progress:
 		if training, advanced := c.progress.Record(c.taskID, r.Progress); advanced {
 			c.liveness.ClearSuspicions(training)
+		}
+		return nil
+	case *weirv1.TaskReport_Timing:
+		if c.sent.Spec.GetReportsTiming() {
+			c.profiler.Record(c.taskID, c.sent.Node, r.Timing)
 		}
 		return nil
 	case *weirv1.TaskReport_Pong:

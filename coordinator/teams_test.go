@@ -44,6 +44,7 @@ var namedRequests = map[string]func(of resources) []proto.Message{
 		return []proto.Message{&weirv1.SetPriorityRequest{Run: of.run, Priority: weirv1.Priority_PRIORITY_LOW}}
 	},
 	"ListQueue":     func(of resources) []proto.Message { return []proto.Message{&weirv1.ListQueueRequest{Run: of.run}} },
+	"GetProfile":    func(of resources) []proto.Message { return []proto.Message{&weirv1.GetProfileRequest{Run: of.run}} },
 	"ListSegments":  func(of resources) []proto.Message { return []proto.Message{&weirv1.ListSegmentsRequest{Run: of.run}} },
 	"EndStream":     func(of resources) []proto.Message { return []proto.Message{&weirv1.EndStreamRequest{Run: of.run}} },
 	"ListApprovals": func(of resources) []proto.Message { return []proto.Message{&weirv1.ListApprovalsRequest{Run: of.run}} },

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
 )
@@ -74,11 +75,14 @@ func (s *host) writePart(ctx context.Context, a *weirv1.Assignment, p *partition
 	start := time.Now()
 	_, first, _ := shard.Cut(s.spec.Ends(), int(a.GetPartitions()), int(p.index))
 	live := p.live(f.Frozen)
+	s.meter.Begin(timing.Checkpoint)
 	part, err := s.checkpoints.WritePart(ctx, checkpoint.State{
 		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: f.Version, Partition: p.index,
 		Partitions: int(a.GetPartitions()), First: first, Live: live,
 		Chain: f.Chain, Records: f.Records, Loss: f.Loss, Skipped: f.Skipped, Marks: f.Marks, Missed: f.Missed,
 	}, s.committed.Load().GetManifest())
+	s.meter.End(timing.Checkpoint)
+	s.reportTimingOnce()
 	if err == nil {
 		err = ctx.Err() // An empty part may succeed even after cancellation.
 	}

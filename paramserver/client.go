@@ -12,6 +12,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
@@ -69,6 +70,8 @@ type ClientConfig struct {
 	Faults *fault.Plan
 	// Learned, if not nil, is called with a newer assignment that a server returned.
 	Learned func(a *weirv1.Assignment)
+	// Meter, if not nil, counts the transfers.
+	Meter *timing.Meter
 }
 
 // Client pushes gradients to, and pulls parameters from, all partitions of a training job. It keeps one connection per
@@ -87,6 +90,7 @@ type Client struct {
 	early         earlyStep
 	contributions []worker.Contribution
 	parts         []partitionView // by partition
+	arrivals      []timing.Arrival
 
 	relayHost string                    // task that runs the relay of this node, or ""
 	relay     atomic.Pointer[relayHost] // nil unless this worker has been that task
@@ -260,6 +264,8 @@ func (c *Client) Pull(version uint64, parameters []float32, tables ...Rows) (Sum
 // returns when every partition has published t+1, after which the gradients may be overwritten. freeze requests a
 // checkpoint of version t+1; only the worker with replica 0 may set it.
 func (c *Client) Step(t uint64, contributions []Contribution, freeze bool, parameters []float32, tables ...Rows) (Summary, error) {
+	defer c.cfg.Meter.End(c.cfg.Meter.Begin(timing.WaitServers))
+	defer c.compareResponses()
 	if c.isComputing() {
 		return c.finishEarlyStep(contributions)
 	}

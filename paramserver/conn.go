@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
@@ -184,6 +185,7 @@ func (c *conn) trySend() bool {
 	c.sending, c.queue = c.queue, c.sending[:0]
 	c.mu.Unlock()
 	defer c.release()
+	defer c.out.Meter.End(c.out.Meter.Begin(timing.Send))
 	for i := range c.sending {
 		if c.bufferResponse(&c.sending[i]) != nil {
 			_ = c.Close() // The worker specified an invalid shared memory location.

@@ -43,6 +43,7 @@ func (p *peer) open() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.conn, p.r, p.w = stream, stream.Reader, transport.NewWriter(stream)
+	p.r.Meter, p.w.Meter = p.cfg.Meter, p.cfg.Meter
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"
@@ -22,6 +23,7 @@ type gang struct {
 	fence             wire.Fence
 	encodedAssignment []byte          // encoded assignment, returned to senders with a stale fence
 	workers           func() []uint32 // cached training.Gang.WorkerIndices
+	numPrimaries      int             // partitions that this server leads
 	// partitions has the copies that this server stores or is receiving.
 	partitions  map[uint32]*partition
 	norms       *norms       // nil unless updates need the norm of the gradient
@@ -51,7 +53,8 @@ func (s *host) assign(a *weirv1.Assignment) error {
 		return fmt.Errorf("encode assignment %v: %w", training.FenceOf(a.GetFence()), err)
 	}
 	next := &gang{Gang: training.GangOf(a), fence: training.FenceOf(a.GetFence()), encodedAssignment: encoded}
-	next.workers = sync.OnceValue(next.WorkerIndices)
+	next.workers, next.numPrimaries = sync.OnceValue(next.WorkerIndices), len(primaryPartitions(next.Gang, s.cfg.TaskID))
+	s.meter.Set(timing.Start, next.numPrimaries > 0)
 	if old != nil && old.GetLineage() == a.GetLineage() {
 		err = s.carryOver(old, next)
 	} else {

@@ -12,6 +12,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"
@@ -51,6 +52,7 @@ func (s *host) withPartition(p *partition, wakeups *wakeList, do func(core *serv
 
 // handle handles a worker's frame.
 func (s *host) handle(p *partition, f *server.Frame, wakeups *wakeList) error {
+	defer s.meter.End(s.meter.Begin(timing.Update))
 	if s.cfg.Faults.Planned() {
 		return s.handleWithFaults(p, f, wakeups)
 	}
@@ -60,6 +62,7 @@ func (s *host) handle(p *partition, f *server.Frame, wakeups *wakeList) error {
 // followFrame handles a frame from the partition's primary. It reports whether an update is waiting to be applied,
 // which the caller defers until the acknowledgment is sent (B2).
 func (s *host) followFrame(p *partition, f *server.Frame, wakeups *wakeList) (behind bool, err error) {
+	defer s.meter.End(s.meter.Begin(timing.Replicate))
 	err = s.withPartition(p, wakeups, func(core *server.Partition, out *server.Out) error {
 		err := core.Follow(f, out)
 		behind = out.Behind
@@ -78,6 +81,7 @@ func (s *host) handleAck(p *partition, task string, h *wire.Header, wakeups *wak
 
 // catchUp applies a follower's queued updates.
 func (s *host) catchUp(p *partition, wakeups *wakeList) error {
+	defer s.meter.End(s.meter.Begin(timing.Replicate))
 	s.cfg.Faults.At(fault.UpdateConfirmed, fault.LatestVersion)
 	defer s.cfg.Faults.At(fault.UpdateFollowed, fault.LatestVersion)
 	return s.withPartition(p, wakeups, (*server.Partition).CatchUp)
@@ -164,6 +168,7 @@ func (s *host) handleEvent(p *partition, g *gang, event *server.Event, wakeups *
 	switch event.Kind {
 	case server.Published:
 		s.metrics.versions.Inc()
+		s.notePublished(g, p, event.Version)
 		if p.index == 0 && s.spec.Guard.SkipNonFinite {
 			p.mu.Lock()
 			skipped := p.core.State().Skipped()

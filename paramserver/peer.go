@@ -52,10 +52,11 @@ type peer struct {
 	pending int // queries without a response, sent or not
 	out     worker.Out
 
-	startRound chan struct{} // starts a roundTrip on the peer's goroutine
-	done       chan struct{} // signals its completion
-	err        error         // result of the last transfer
-	running    bool          // see Client.transferConcurrently
+	startRound  chan struct{} // starts a roundTrip on the peer's goroutine
+	done        chan struct{} // signals its completion
+	err         error         // result of the last transfer
+	running     bool          // see Client.transferConcurrently
+	respondedAt time.Time     // when its last concurrent round trip ended
 
 	conn         *transport.ClientConn // nil while disconnected
 	memory       *shm.Memory           // message buffer shared with a local server, or nil
@@ -128,6 +129,7 @@ func (p *peer) roundTrip(x *exchange) error {
 			p.failingSince, p.backoff = time.Time{}, minBackoff
 		}
 		if err == nil {
+			p.respondedAt = time.Now()
 			return nil
 		}
 		if p.via != "" && !needsDecision(err) {

@@ -67,6 +67,7 @@ func (s *host) handleConn(ctx context.Context, nc net.Conn) error {
 func (s *host) serve(ctx context.Context, nc net.Conn) error {
 	return serveFrames(ctx, nc, &s.conns, s.cfg.Faults, training.FlagAdmits, func(ctx context.Context, r *reader, nonce, hello []byte) error {
 		r.host, r.lastPull = s, make(map[uint32]*lookup)
+		r.frames.Meter, r.conn.out.Meter = s.meter, s.meter // The writer has nothing to send yet.
 		g, err := r.awaitGang(ctx)
 		if err == nil {
 			err = r.verify(g.GetSecret(), nonce, hello)
@@ -270,6 +271,9 @@ func (r *reader) handle(ctx context.Context) error {
 	}
 	if !ok || h.Lineage != g.GetLineage() {
 		return fmt.Errorf("received a frame for partition %d (training lineage %d), but this server does not hold that partition", h.Partition, h.Lineage)
+	}
+	if h.Type == training.FramePush || h.Type == training.FrameOffer {
+		r.host.noteArrival(&r.frame)
 	}
 	r.frame.Payload = server.Payload{}
 	switch {

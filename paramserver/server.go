@@ -28,6 +28,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/security/scope"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/warmstart"
@@ -112,7 +113,7 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 func newHost(cfg Config, session Session) *host {
 	s := &host{
 		cfg: cfg, session: session, metrics: newMetrics(cfg.Registry), fallbacks: transport.NewFallbacks(cfg.Logger), changed: make(chan struct{}),
-		connected: make(chan struct{}, 1),
+		connected: make(chan struct{}, 1), meter: timing.NewMeter(timing.WaitWorkers), steps: stepTimer{senders: make(map[string]bool)},
 	}
 	s.links = newServerLinks(s)
 	s.send = s.links.send
@@ -121,10 +122,13 @@ func newHost(cfg Config, session Session) *host {
 
 // host is the state of a running parameter server.
 type host struct {
-	cfg       Config
-	session   Session
-	metrics   *metrics
-	fallbacks *transport.Fallbacks // of connections to other servers
+	cfg              Config
+	session          Session
+	metrics          *metrics
+	fallbacks        *transport.Fallbacks // of connections to other servers
+	meter            *timing.Meter
+	steps            stepTimer
+	isFirstTimingDue atomic.Bool
 	// checkpoints writes all partitions.
 	checkpoints *checkpoint.Writer
 	// group owns every goroutine, and ctx cancels them. ctx is a field because a checkpoint write outlives the
@@ -213,6 +217,10 @@ func (s *host) setSpec(spec *weirv1.TaskSpec) error {
 		t.Tables[i].OpenFile = s.openTableFile
 	}
 	s.spec, s.warmStart, s.deferred = t, before, nil
+	if spec.GetReportsTiming() {
+		s.isFirstTimingDue.Store(true)
+		s.group.Go(func() error { s.meter.Run(s.ctx, s.session.Tell); return nil })
+	}
 	return nil
 }
 

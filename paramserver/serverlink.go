@@ -11,6 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
@@ -367,6 +368,7 @@ func (l *serverLink) open() error {
 	l.mu.Lock()
 	previous := l.fillBuf
 	l.fillBuf, l.sendBuf = transport.NewWriter(l.peer.conn), transport.NewWriter(l.peer.conn)
+	l.fillBuf.Meter, l.sendBuf.Meter = l.host.meter, l.host.meter
 	clear(l.updates)
 	l.mu.Unlock()
 	return previous.Flush()
@@ -401,6 +403,7 @@ func (l *serverLink) writeLoop(ctx context.Context) error {
 func (l *serverLink) flush() error {
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
+	defer l.host.meter.End(l.host.meter.Begin(timing.Replicate))
 	if l.unsent.Load() > 0 { // trySend left a partial write.
 		if err := l.sendBuf.Flush(); err != nil {
 			return err

@@ -56,6 +56,8 @@ type Config struct {
 	// DoubleAfter enables speculative execution: a worker also computes the replicas of others that take this many
 	// times as long as its own. 0 disables it.
 	DoubleAfter float64 `json:"double_after,omitempty"`
+	// Rebalance is false if slow workers keep their replicas and nodes. Only the coordinators read it.
+	Rebalance *bool `json:"rebalance,omitempty"`
 	// Codec is the gradient compression: "none" (or empty), "fp16", "bf16", "int8" or "topk".
 	Codec string `json:"codec,omitempty"`
 	// Validation is the dataset on which versions are scored, and the best version becomes the output. Nil disables

@@ -136,3 +136,26 @@ func AdoptReplicas(replicas int, nodes []string, owned [][]uint32) {
 		slices.Sort(owned[target])
 	}
 }
+
+// LimitReplicas takes from each worker in limits the replicas beyond its limit, and gives them one by one to the other
+// workers that have the fewest. Nothing else moves, because a replica that moves may restart a script. owned has the
+// replicas of each worker in ascending order. It does nothing if every worker has a limit.
+func LimitReplicas(owned [][]uint32, limits map[int]int) {
+	var surplus []uint32
+	var helpers []int
+	for worker := range owned {
+		if _, isLimited := limits[worker]; !isLimited {
+			helpers = append(helpers, worker)
+		}
+	}
+	for worker, replicas := range owned {
+		if limit, isLimited := limits[worker]; isLimited && limit < len(replicas) && len(helpers) > 0 {
+			surplus, owned[worker] = append(surplus, replicas[limit:]...), replicas[:limit]
+		}
+	}
+	for _, replica := range surplus {
+		helper := slices.MinFunc(helpers, func(a, b int) int { return len(owned[a]) - len(owned[b]) })
+		at, _ := slices.BinarySearch(owned[helper], replica)
+		owned[helper] = slices.Insert(owned[helper], at, replica)
+	}
+}

@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training"
 	protocol "github.com/weir-ml/weir/training/worker"
@@ -57,6 +58,7 @@ func (t *trainer) runAssignment(taskCtx context.Context, a *weirv1.Assignment) (
 	assigned := t.assignedIndices(a)
 	t.cfg.Logger.Info("assignment applied", "fence", a.GetFence().GetIndex(), "lineage", a.GetLineage(), "replicas", assigned)
 	t.cfg.Faults.At(fault.ReplicasReceived, fault.LatestVersion)
+	t.meter.Set(timing.Start, len(assigned) > 0)
 	t.scripts.retain(assigned)
 	s := &membership{trainer: t, assignment: a, speculator: t.startSpeculator(ctx, &running, a, assigned), cancel: cancel}
 	t.membership = s

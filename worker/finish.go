@@ -192,6 +192,7 @@ func (t *trainer) digestCheckpoint(ctx context.Context, client *paramserver.Clie
 	if version == t.versions() {
 		return nil
 	}
+	defer t.timeCheckpoint()()
 	if isLead {
 		if err := t.series.collect(&t.objective, client); err != nil {
 			return err

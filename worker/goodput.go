@@ -11,18 +11,18 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/training/ledger"
 )
 
 // goodputRecorder maintains the time ledger of a training job (T5). Only the lead worker stores it. The other workers
 // track the assignments too, because any of them may become the lead.
 type goodputRecorder struct {
-	store           blob.Store
-	logger          *slog.Logger
-	metrics         *metrics
-	task            string
-	isCheckpointing func() bool // reports whether a checkpoint is being written
-	attemptStart    time.Time   // start of this attempt; zero if an older coordinator did not send it
+	store        blob.Store
+	logger       *slog.Logger
+	metrics      *metrics
+	task         string
+	attemptStart time.Time // start of this attempt; zero if an older coordinator did not send it
 
 	mu            sync.Mutex // guards the fields below
 	ledger        *ledger.Ledger
@@ -36,7 +36,6 @@ type goodputRecorder struct {
 func newGoodputRecorder(t *trainer) *goodputRecorder {
 	g := &goodputRecorder{
 		store: t.cfg.Store, logger: t.cfg.Logger, metrics: t.cfg.metrics, task: t.cfg.TaskID, ledger: &ledger.Ledger{Preemptions: t.step.Spec.GetPreemptions()},
-		isCheckpointing: func() bool { return t.requestedCheckpoint > max(t.orders.committed(), t.abandonedCheckpoint.Load()) },
 	}
 	if start := t.step.Spec.GetStepStartedAt(); start != nil {
 		g.attemptStart = start.AsTime()
@@ -98,14 +97,20 @@ func (g *goodputRecorder) load(ctx context.Context, a *weirv1.Assignment) error 
 
 // recordVersion records that a version was published.
 func (g *goodputRecorder) recordVersion(version uint64, now time.Time) {
-	checkpointing := g.isCheckpointing()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if checkpointing {
-		g.ledger.NoteCheckpoint()
-	}
-	if g.ledger.Publish(version, now); checkpointing {
-		g.ledger.NoteCheckpoint()
+	g.ledger.Publish(version, now)
+}
+
+// timeCheckpoint accounts for the time until stop, in which a checkpoint holds up this worker.
+func (t *trainer) timeCheckpoint() (stop func()) {
+	g, start := t.progress.goodput, time.Now()
+	t.meter.Begin(timing.Checkpoint)
+	return func() {
+		t.meter.End(timing.Checkpoint)
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		g.ledger.Save(time.Since(start))
 	}
 }
 

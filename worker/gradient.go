@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/model/retrieval"
 	"github.com/weir-ml/weir/internal/stream"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/codec"
@@ -63,6 +64,7 @@ type objective struct {
 	end uint64
 	// warmStartSteps is the number of training steps before a warm start. Random streams continue after them.
 	warmStartSteps uint64
+	meter          *timing.Meter // nil outside a gang
 }
 
 // gradientSource computes gradients in a user's program.
@@ -175,6 +177,7 @@ func (o *objective) gradientLen(leaf int) int {
 
 // loadBatch loads the records of a replica for training step t.
 func (o *objective) loadBatch(r *replica, t uint64) {
+	defer o.meter.End(o.meter.Begin(timing.Data))
 	r.records = o.recordsOf(r, t)
 	o.table.Batch(r.records, &r.current.batch)
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/model/retrieval"
 	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/shard"
@@ -97,6 +98,7 @@ func (s *replicaSet) prepare(t uint64) []paramserver.Rows {
 	if a == nil {
 		return nil
 	}
+	defer s.objective.meter.End(s.objective.meter.Begin(timing.Compute)) // Most of it is indexing.
 	for _, r := range s.replicas {
 		r.records = r.records[:0]
 		if exists {

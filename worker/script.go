@@ -51,6 +51,8 @@ type scriptRequest struct {
 	Loss    *float64 `json:"loss"`
 	// The values that Control writes are in the shared memory at Values.
 	Control *optim.Control `json:"control"`
+	// Loading is the time in seconds that the script waited for this step's data, if it knows that.
+	Loading float64 `json:"loading"`
 }
 
 // scriptMemory is the size of the memory that a script shares with its worker. Pages are allocated only when written.
@@ -111,7 +113,7 @@ const exitSuccess = "exit status 0"
 // receive waits for the next request of a script.
 func (s *scriptPool) receive(p *script) error {
 	defer context.AfterFunc(s.ctx, p.process.Kill)()
-	p.request.Verb, p.request.Records, p.request.Loss, p.request.Control = "", 0, nil, nil
+	p.request.Verb, p.request.Records, p.request.Loss, p.request.Control, p.request.Loading = "", 0, nil, nil, 0
 	if err := p.process.Receive(&p.request, 0); err != nil {
 		return s.scriptError(p, err)
 	}

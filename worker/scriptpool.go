@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
@@ -30,6 +32,8 @@ import (
 // gradient of a step and receives the next version. A script that starts late therefore continues at the job's current
 // version.
 type scriptPool struct {
+	loadTime atomic.Int64 // see takeLoadTime
+
 	ctx          context.Context // of the task
 	store        blob.Store
 	config       workflow.ReplicateConfig
@@ -274,6 +278,14 @@ func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) (err e
 	return err
 }
 
+// takeLoadTime returns the time that all scripts have waited for data since the last call.
+func (s *scriptPool) takeLoadTime() time.Duration {
+	if s == nil {
+		return 0
+	}
+	return time.Duration(s.loadTime.Swap(0))
+}
+
 // stopScript stops the script of a replica.
 func (s *scriptPool) stopScript(replica int) {
 	s.mu.Lock()
@@ -307,6 +319,7 @@ func (s *scriptPool) fetchGradient(r *replica, t uint64, parameters []float32) e
 			return Permanent(fmt.Errorf("%s: invalid optimizer control in training step %d: %w", p.title(), t, err))
 		}
 		p.step, p.hasGradient = t, true
+		s.loadTime.Add(int64(p.request.Loading * float64(time.Second)))
 	}
 	copy(r.gradient, p.gradient())
 	r.loss, r.count, r.control = 0, p.request.Records, p.request.Control

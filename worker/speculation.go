@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
+	protocol "github.com/weir-ml/weir/training/worker"
 )
 
 // minSpeculationDelay is the shortest wait before a replica counts as a straggler. A shorter one would mistake the
@@ -31,7 +32,6 @@ type speculator struct {
 	// assignment is the one under which the speculator was started.
 	assignment *weirv1.Assignment
 	factor     float64     // delay as a multiple of this worker's compute time; 0 disables speculation
-	offset     int         // this worker's first replica; spreads speculators over the missing replicas
 	timer      *time.Timer // signals wakeup
 	wakeup     chan struct{}
 
@@ -40,6 +40,7 @@ type speculator struct {
 	version uint64
 	freeze  bool          // whether replica 0 requests a checkpoint in that step
 	delay   time.Duration // after which stragglers are computed in that step; 0 means never
+	turn    int           // the number of delays that have passed in that step, less one
 	adopted []uint32      // replicas of lost workers, which are computed without delay
 
 	leadVersion atomic.Uint64 // last version for which this speculator computed replica 0
@@ -51,7 +52,7 @@ func (t *trainer) startSpeculator(ctx context.Context, running *sync.WaitGroup, 
 	if t.async || t.isSharded() || t.scripts != nil || t.trees != nil || len(assigned) == 0 || len(assigned) == t.plan.Replicas {
 		return nil
 	}
-	sp := &speculator{trainer: t, assignment: assignment, factor: t.config.DoubleAfter, offset: int(assigned[0]), wakeup: make(chan struct{}, 1)}
+	sp := &speculator{trainer: t, assignment: assignment, factor: t.config.DoubleAfter, wakeup: make(chan struct{}, 1)}
 	sp.timer = time.AfterFunc(time.Hour, sp.wake)
 	sp.timer.Stop() // beginWait arms it.
 	running.Go(func() {
@@ -97,7 +98,7 @@ func (sp *speculator) beginWait(version uint64, freeze bool, computeTime time.Du
 	}
 	sp.mu.Lock()
 	defer sp.mu.Unlock()
-	sp.waiting, sp.version, sp.freeze, sp.delay = true, version, freeze, 0
+	sp.waiting, sp.version, sp.freeze, sp.delay, sp.turn = true, version, freeze, 0, 0
 	if len(sp.adopted) > 0 {
 		sp.wake()
 	} else if sp.factor > 0 && computeTime != noSpeculation {
@@ -139,23 +140,24 @@ func (sp *speculator) run(ctx context.Context) {
 			}
 		}
 		sp.mu.Lock()
-		version, freeze, adopted := sp.version, sp.freeze, slices.Clone(sp.adopted)
+		version, freeze, turn, adopted := sp.version, sp.freeze, sp.turn, slices.Clone(sp.adopted)
 		sp.mu.Unlock()
 		// ErrGone means that the step has completed. Any other error invalidates the assignment.
-		if err := sp.computeMissing(client, version, freeze, adopted); err != nil && !errors.Is(err, paramserver.ErrGone) {
+		if err := sp.computeMissing(client, version, freeze, turn, adopted); err != nil && !errors.Is(err, paramserver.ErrGone) {
 			return
 		}
 		sp.mu.Lock()
 		if sp.waiting && sp.version == version && sp.delay > 0 { // A worker that waited for room may yet become a straggler.
+			sp.turn++
 			sp.timer.Reset(sp.delay)
 		}
 		sp.mu.Unlock()
 	}
 }
 
-// computeMissing computes the missing replicas of a training step one at a time, until none is left. If adopted is not
-// empty, it computes only those replicas.
-func (sp *speculator) computeMissing(client *paramserver.Client, version uint64, freeze bool, adopted []uint32) error {
+// computeMissing computes missing replicas of a training step one at a time, until none is left for this worker: those in
+// adopted or, if that is empty, those for which it is this worker's turn.
+func (sp *speculator) computeMissing(client *paramserver.Client, version uint64, freeze bool, turn int, adopted []uint32) error {
 	t := sp.trainer
 	var parameters []float32
 	findMissing := client.Stragglers
@@ -166,12 +168,14 @@ func (sp *speculator) computeMissing(client *paramserver.Client, version uint64,
 		missing, err := findMissing(version)
 		if len(adopted) > 0 {
 			missing = slices.DeleteFunc(missing, func(replica uint32) bool { return !slices.Contains(adopted, replica) })
+		} else {
+			missing = protocol.StandIns(t.orders.latest(), t.cfg.TaskID, missing, turn)
 		}
 		if err != nil || len(missing) == 0 {
 			return err
 		}
 		parameters = sparse.Resize(parameters, t.model.NumParameters())
-		index := missing[sp.offset%len(missing)]
+		index := missing[0]
 		s := newReplicaSet(&t.objective, []uint32{index})
 		if _, err := client.Pull(version, parameters, s.prepare(version)...); err != nil || s.starved { // A stream has moved on.
 			return err

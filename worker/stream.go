@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/stream"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/worker/internal/operator"
@@ -120,6 +121,7 @@ func (t *trainer) awaitRecords(ctx, taskCtx context.Context, client *paramserver
 	if !s.starved {
 		return nil
 	}
+	defer t.meter.End(t.meter.Begin(timing.Data))
 	start := time.Now()
 	if s.isLead() && version > joined && version < t.feed.last() && t.requestedCheckpoint == version && t.abandonedCheckpoint.Load() != version {
 		// Otherwise frequent small files could supersede every checkpoint before it is committed.

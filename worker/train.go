@@ -11,6 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/internal/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
@@ -136,6 +137,7 @@ func (t *trainer) start(ctx context.Context) (map[string]any, error) {
 
 // runJob runs the job, and waits for its background reports.
 func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
+	t.meter = timing.NewMeter(timing.Other)
 	goodput := newGoodputRecorder(t)
 	t.progress, t.series = newProgressReporter(t.session, &t.objective, goodput), newMetricWriter(t, goodput)
 	t.progress.faults = t.cfg.Faults
@@ -151,6 +153,9 @@ func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
 	defer cancel()
 	if t.feed != nil {
 		t.reports.Go(func() { t.ingest(ctx) })
+	}
+	if t.step.Spec.GetReportsTiming() {
+		t.reports.Go(func() { t.meter.Run(ctx, t.session.Tell) })
 	}
 	return t.run(ctx)
 }
@@ -225,7 +230,7 @@ func (t *trainer) clientConfig(a *weirv1.Assignment) paramserver.ClientConfig {
 	return paramserver.ClientConfig{
 		TaskID: t.cfg.TaskID, NumParameters: size, Dimensions: dimensions, Codec: t.codec, Seed: t.plan.Seed,
 		Ends: ends, First: first, Last: last,
-		Async: t.async, Staleness: t.staleness, Faults: t.cfg.Faults, Dial: t.cfg.Dial, Fallbacks: t.cfg.fallbacks,
+		Async: t.async, Staleness: t.staleness, Faults: t.cfg.Faults, Dial: t.cfg.Dial, Fallbacks: t.cfg.fallbacks, Meter: t.meter,
 		Accuse: func(taskID, reason string) { t.reportSuspect(t.orders.latest(), taskID, reason) }, Learned: t.orders.applyFromServer,
 	}
 }
@@ -299,6 +304,7 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 			return err
 		}
 		t.summary = summary
+		t.meter.Step(version+1, len(s.replicas))
 		exchangeEnd := time.Now()
 		isLead := spec.endWait(version+1) || isLeadWorker
 		t.cfg.metrics.observeStep(contributions, computeEnd.Sub(start), exchangeEnd.Sub(computeEnd))
@@ -335,8 +341,7 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 			}
 		}
 	}
-	t.cfg.Faults.Conclude()
-	if err := t.membership.endSteps(); err != nil {
+	if err := t.endSteps(); err != nil {
 		return err
 	}
 	if isLeadWorker && t.isScored(version) {
@@ -349,9 +354,19 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 	return err
 }
 
+// endSteps is called after the last training step. It returns errReassigned if the worker must rejoin.
+func (t *trainer) endSteps() error {
+	t.cfg.Faults.Conclude()
+	if t.meter.Set(timing.Start, true); t.step.Spec.GetReportsTiming() {
+		t.session.Tell(t.meter.Report())
+	}
+	return t.membership.endSteps()
+}
+
 // computeStep computes this worker's contributions to the step from a version, and reports whether the next version is
 // to be checkpointed.
 func (t *trainer) computeStep(ctx context.Context, s *replicaSet, version uint64) (c []paramserver.Contribution, checkpoint bool, err error) {
+	defer t.meter.End(t.meter.Begin(timing.Compute))
 	overlaps := s.overlap.pays()
 	if overlaps { // The first push carries the decision.
 		if checkpoint, err = t.wantsCheckpoint(s, version+1, time.Now()); err != nil {
@@ -364,6 +379,7 @@ func (t *trainer) computeStep(ctx context.Context, s *replicaSet, version uint64
 		return nil, false, err
 	}
 	t.cfg.Faults.At(fault.Computed, version)
+	t.meter.Shift(timing.Compute, timing.Data, t.scripts.takeLoadTime()/time.Duration(len(s.replicas)))
 	if t.feed != nil {
 		if _, err := t.loadRecords(ctx, version+1); err != nil {
 			return nil, false, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training"
@@ -104,8 +105,7 @@ func (t *treeTrainer) join(ctx, taskCtx context.Context, assigned []uint32) (map
 		}
 	}
 	t.last = version
-	t.cfg.Faults.Conclude()
-	if err := t.membership.endSteps(); err != nil {
+	if err := t.endSteps(); err != nil {
 		return nil, err
 	}
 	if isLead {
@@ -189,6 +189,7 @@ func (t *treeTrainer) isLast(version uint64) bool {
 
 // compute applies the candidates of a version, and returns the contributions to the next.
 func (t *treeTrainer) compute(version uint64) ([]paramserver.Contribution, error) {
+	defer t.meter.End(t.meter.Begin(timing.Compute))
 	t.candidates = t.data.config.AppendCandidates(t.candidates[:0], t.parameters)
 	if err := inParallel(len(t.ranges), func(i int) (err error) {
 		r, partitions := t.ranges[i], t.config.Partitions
@@ -259,6 +260,7 @@ func (t *treeTrainer) runStep(taskCtx context.Context, client *paramserver.Clien
 		return err
 	}
 	now := time.Now()
+	t.meter.Step(version+1, len(t.assignedIndices(t.assignment)))
 	t.cfg.metrics.observeStep(contributions, computeEnd.Sub(start), now.Sub(computeEnd))
 	t.cfg.Faults.At(fault.StepEnded, version+1)
 	t.cfg.Faults.At(fault.Published, version+1)
@@ -286,6 +288,7 @@ func (t *treeTrainer) runStep(taskCtx context.Context, client *paramserver.Clien
 // digestState completes the checkpoint of a version before the last in the background. That version has no model yet, so
 // its digest is that of the records.
 func (t *treeTrainer) digestState(taskCtx context.Context, client *paramserver.Client, version uint64) error {
+	defer t.timeCheckpoint()()
 	tables, err := client.Digests(version)
 	if errors.Is(err, paramserver.ErrGone) {
 		t.abandonedCheckpoint.Store(version) // Another worker has taken over replica 0 and moved on.

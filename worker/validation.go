@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/model/retrieval"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/worker/internal/operator"
@@ -129,6 +130,7 @@ func (t *trainer) validate(ctx context.Context, client *paramserver.Client, vers
 
 // scoreVersion scores the version in t.parameters and waits for its checkpoint. It reports whether the job stops early.
 func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, version uint64) (stop bool, err error) {
+	defer t.meter.End(t.meter.Begin(timing.Validate))
 	v, start := t.validator, time.Now()
 	if err := v.pull(client, version, t.parameters); err != nil {
 		return false, err

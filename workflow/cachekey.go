@@ -88,7 +88,7 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 
 // isExecutionSetting reports whether a setting affects only how a training job is executed, and not its result.
 func isExecutionSetting(setting string) bool {
-	return setting == "workers" || setting == "servers" || setting == "copies" || setting == "double_after" || setting == "verify_versions" || strings.HasPrefix(setting, "checkpoint_")
+	return slices.Contains([]string{"workers", "servers", "copies", "rebalance", "double_after", "verify_versions"}, setting) || strings.HasPrefix(setting, "checkpoint_")
 }
 
 // readsUnrecordedFiles reports whether settings of type t name files that the run has not recorded.

@@ -57,6 +57,7 @@ var routes = []route{
 	{"GET", "/approvals", "ListApprovals", "Lists the steps that are waiting for approval."},
 	{"POST", "/runs/{run}/approval", "DecideApproval", "Approves or rejects a pending approval of a run or of one of its child runs."},
 	{"POST", "/runs/{run}/labels", "LabelRun", "Updates the tags and the note of a run."},
+	{"GET", "/runs/{run}/profile", "GetProfile", "Returns how the processes of a training job spend their time, and what slows it most."},
 	{"GET", "/runs/{run}/segments", "ListSegments", "Lists the files that a streaming training job reads, in order."},
 	{"POST", "/runs/{run}/end", "EndStream", "Makes a streaming training job finish with the files that exist now."},
 	{"POST", "/runs/{run}/scale", "ScaleRun", "Changes the number of workers or parameter servers of a running training job."},

@@ -293,6 +293,10 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		if c.Has(RuleCopies) {
 			return "", c.applyCopyReport(command.Copy)
 		}
+	case *weirv1.Entry_Straggler:
+		if c.Has(RuleStragglers) {
+			return "", c.changeStraggler(command.Straggler)
+		}
 	case *weirv1.Entry_Late:
 		if c.Has(RuleLate) {
 			return "", c.setLate(command.Late)

@@ -349,6 +349,7 @@ func (c change) assignReplicas(config topology, previous []*weirv1.Member, procs
 	default:
 		adoptSingly(numUnits, owned)
 	}
+	relieveStragglers(procs.workers, owned)
 	for i, worker := range workers {
 		worker.Indices = owned[i]
 	}

@@ -81,5 +81,6 @@ func (c change) changedSettings(before, now string) []string {
 // isExecutionSetting reports whether a training setting affects only how the job runs, not its result. Changing this
 // list needs a new Rule.
 func (c change) isExecutionSetting(setting string) bool {
-	return setting == "workers" || setting == "servers" || setting == "copies" && c.Has(RuleCopies) || setting == "double_after" || strings.HasPrefix(setting, "checkpoint_")
+	return setting == "workers" || setting == "servers" || setting == "copies" && c.Has(RuleCopies) || setting == "double_after" ||
+		setting == "rebalance" || strings.HasPrefix(setting, "checkpoint_")
 }

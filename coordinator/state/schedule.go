@@ -146,6 +146,9 @@ func (c change) fire(o trigger, cause *weirv1.Run) {
 			continue
 		}
 		firing := &weirv1.Firing{Time: c.timestamp(), Cause: o.String(), Chain: append(slices.Clone(cause.GetChain()), s.Name), TriggeredBy: cause.GetTriggeredBy()}
+		if cause.GetSchedule() == "" && c.Has(RuleStandingDecisions) {
+			firing.TriggeredBy = cause.GetUser()
+		}
 		if o.kind != kindRun {
 			ref := o.name + "@" + cmp.Or(o.alias, workflow.Latest)
 			firing.Version = &weirv1.NameUse{Kind: o.kind, Name: o.name, Version: o.version, Written: ref}

@@ -27,20 +27,22 @@ const (
 
 func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
 
-// isSpike reports whether a loss is far above its predecessors, and returns their median.
-func isSpike(loss float64, predecessors []*weirv1.SegmentLoss) (usual float64, ok bool) {
+// isSpike reports whether a loss is far above its predecessors, and returns their median. The loss of a small segment
+// is noisier than theirs, so it must be higher.
+func isSpike(loss *weirv1.SegmentLoss, predecessors []*weirv1.SegmentLoss) (usual float64, ok bool) {
 	if len(predecessors) < minBaseline {
 		return 0, false
 	}
-	values := make([]float64, len(predecessors))
+	values, steps := make([]float64, len(predecessors)), make([]float64, len(predecessors))
 	for i, p := range predecessors {
-		values[i] = p.Loss
+		values[i], steps[i] = p.Loss, float64(p.Steps)
 	}
 	usual = median(values)
 	for i := range values {
 		values[i] = math.Abs(values[i] - usual)
 	}
-	return usual, loss-usual > max(spikeDeviations*median(values), spikeRatio*math.Abs(usual))
+	noise := math.Sqrt(max(median(steps)/float64(max(loss.Steps, 1)), 1))
+	return usual, loss.Loss-usual > noise*max(spikeDeviations*median(values), spikeRatio*math.Abs(usual))
 }
 
 // recordLosses adds the losses that accompany a checkpoint to the step's stream. Of consecutive spikes, the first is
@@ -56,7 +58,7 @@ func (c change) recordLosses(run *weirv1.Run, step *weirv1.Step, report *weirv1.
 		if loss.FirstSegment <= previous.GetLastSegment() {
 			continue
 		}
-		usual, ok := isSpike(loss.Loss, s.Losses)
+		usual, ok := isSpike(loss, s.Losses)
 		if s.Losses = keepLast(append(s.Losses, loss), maxBaseline); !ok {
 			continue
 		}
@@ -122,8 +124,12 @@ func (m *Machine) HoldReason(d *weirv1.Deployment) string {
 	config, ok := followedConfig(d)
 	if _, spike := m.holdLimit(&config); ok && spike != nil {
 		run, _, _ := m.findTraining(config.Training) // It has a stream.
-		return fmt.Sprintf("It holds this checkpoint because of a loss spike in segment %d; remove the segment with "+
-			"'weir run retry %d --without %[1]d', or deploy again to accept it.", spike.FirstSegment, run.Number)
+		command, spikes := fmt.Sprint("weir run retry ", run.Number), m.StreamOf(config.Training).Spikes
+		for _, later := range spikes[slices.Index(spikes, spike):] {
+			command += fmt.Sprint(" --without ", later.FirstSegment)
+		}
+		return fmt.Sprintf("It holds this checkpoint because of a loss spike in segment %d; remove the data with '%s', or deploy again to accept it.",
+			spike.FirstSegment, command)
 	}
 	return ""
 }

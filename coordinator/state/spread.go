@@ -28,10 +28,12 @@ type crowding struct {
 	fullNodes []string
 }
 
-// crowdingsOf returns the training jobs of a run whose servers are crowded.
+// crowdingsOf returns the training jobs of a run whose servers are crowded, or else whose slow workers should move.
 func crowdingsOf(run *weirv1.Run) (all []crowding) {
 	for _, step := range run.Steps {
 		if c := crowdingOf(step); len(c.surplus) > 0 {
+			all = append(all, c)
+		} else if c := movingStragglers(step); len(c.surplus) > 0 {
 			all = append(all, c)
 		}
 	}

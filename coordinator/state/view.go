@@ -282,6 +282,7 @@ func (o taskRef) spec() *weirv1.TaskSpec {
 // Task is the current configuration of a task, as the leader sends it.
 type Task struct {
 	Spec *weirv1.TaskSpec
+	Node string // set with Spec
 	// Assignment and Checkpoint belong to the task's training job. Either may be nil. Assignment is shared, and must
 	// not be modified.
 	Assignment *weirv1.Assignment
@@ -314,11 +315,12 @@ func (m *Machine) Task(taskID string) (Task, error) {
 		return Task{}, err
 	}
 	task := m.updatesOf(o)
-	task.Spec = o.spec()
+	task.Spec, task.Node = o.spec(), o.task.Node
 	task.Spec.RequiresHealthyNode = m.requiresHealth(o.task.Node)
 	if o.step != nil {
 		task.Spec.Gang, task.Spec.Job = m.gangPosition(o.step, o.id), jobInfo(o)
 		task.Spec.SoftwareCheck, task.Spec.StallCheck = o.softwareCheck(), m.stallCheck(o.step)
+		task.Spec.ReportsTiming = isTraining(o.step) && m.Has(RuleStragglers)
 		if o.run.Packs && o.run.Parent != "" {
 			task.Spec.WholeOutputs = m.inlineOutputs(o.run)
 		}

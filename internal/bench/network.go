@@ -16,6 +16,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/host/netns"
 	"github.com/weir-ml/weir/internal/plugin"
+	"github.com/weir-ml/weir/training/capacity"
 )
 
 const (
@@ -43,7 +44,7 @@ var stepCases = []stepCase{
 // networkRows returns the names of the rows that contain only, divided by whether they need PyTorch.
 func networkRows(only string) (plain, torch []string) {
 	for _, c := range stepCases {
-		for _, reference := range []string{"/limit", "/tcp", "/ddp"} {
+		for _, reference := range []string{"/limit", "/model", "/tcp", "/ddp"} {
 			switch name := c.name + reference; {
 			case !strings.Contains(name, only):
 			case c.job.module || reference == "/ddp":
@@ -168,6 +169,8 @@ type networkBench struct {
 	// goodput, in bits per second, and ddp, by the number of hosts, are measured once for all rows.
 	goodput float64
 	ddp     map[int]ddpResult
+	// computeSeconds is the time per step in which the first worker of the last job computed.
+	computeSeconds float64
 }
 
 func (n *networkBench) isSelected(name string) bool { return slices.Contains(n.request.Rows, name) }
@@ -199,6 +202,10 @@ func (n *networkBench) measureStep(ctx context.Context, c stepCase) (err error) 
 		}
 	}
 	add("/limit", fmt.Sprintf("the links' limit at their nominal %d Mbit/s", linkRate/1_000_000), stepLimit(hosts, c.job.copies, networkModelBytes, linkRate))
+	model := capacity.Job{
+		Nodes: hosts, Servers: hosts, Copies: c.job.copies, ModelBytes: networkModelBytes, LinkRate: linkRate / 8, ComputeSeconds: n.computeSeconds,
+	}
+	add("/model", fmt.Sprintf("the capacity model, for %.0f ms of computation", 1e3*n.computeSeconds), 1e3*model.StepSeconds())
 	if n.isSelected(c.name+"/tcp") && n.goodput == 0 {
 		if n.goodput, err = measureGoodput(ctx); err != nil {
 			return fmt.Errorf("measure TCP goodput: %w", err)

@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/netns"
 	"github.com/weir-ml/weir/internal/plugin"
+	"github.com/weir-ml/weir/internal/timing"
 )
 
 // The model of the network benchmarks, as in ddp.py.
@@ -152,7 +153,14 @@ func (n *networkBench) train(ctx context.Context, job networkJob, agents [][]str
 			}
 			return sampleErr != nil || len(samples) > windows
 		})
-		return errors.Join(err, sampleErr, job.checkTasks(run, hosts[0].Name))
+		if err := errors.Join(err, sampleErr, job.checkTasks(run, hosts[0].Name)); err != nil {
+			return err
+		}
+		profile, err := api.GetProfile(ctx, &weirv1.GetProfileRequest{Run: run.GetId()})
+		if processes := profile.GetProcesses(); len(processes) > 0 {
+			n.computeSeconds = processes[0].Seconds[timing.Compute.String()] / float64(max(processes[0].Steps, 1))
+		}
+		return err
 	})
 	return samples, err
 }

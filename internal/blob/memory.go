@@ -13,8 +13,10 @@ import (
 
 // memory is an in-memory Store for tests.
 type memory struct {
-	mu      sync.Mutex // guards objects
+	mu      sync.Mutex // guards the fields below
 	objects map[string]memoryObject
+	// entries lists the keys and subdirectories that each directory has had, so that List does not visit all objects.
+	entries map[string]map[string]bool
 }
 
 type memoryObject struct {
@@ -22,7 +24,37 @@ type memoryObject struct {
 	modified time.Time
 }
 
-func newMemory() *memory { return &memory{objects: make(map[string]memoryObject)} }
+func newMemory() *memory {
+	return &memory{objects: make(map[string]memoryObject), entries: make(map[string]map[string]bool)}
+}
+
+// directoryOf returns a key or prefix up to its last slash.
+func directoryOf(key string) string { return key[:strings.LastIndexByte(key, '/')+1] }
+
+func (m *memory) store(key string, content []byte) {
+	m.objects[key] = memoryObject{bytes.Clone(content), time.Now()}
+	for entry := key; entry != ""; {
+		dir := directoryOf(strings.TrimSuffix(entry, "/"))
+		if m.entries[dir] == nil {
+			m.entries[dir] = make(map[string]bool)
+		}
+		m.entries[dir][entry], entry = true, dir
+	}
+}
+
+// appendObjects appends the objects below a directory that have the prefix.
+func (m *memory) appendObjects(objects []Object, dir, prefix string) []Object {
+	for entry := range m.entries[dir] {
+		if !strings.HasPrefix(entry, prefix) {
+			continue
+		}
+		if object, exists := m.objects[entry]; exists {
+			objects = append(objects, Object{Key: entry, Bytes: int64(len(object.content)), Modified: object.modified})
+		}
+		objects = m.appendObjects(objects, entry, prefix)
+	}
+	return objects
+}
 
 func (m *memory) Put(ctx context.Context, key string, content []byte) error {
 	if err := check(ctx, key); err != nil {
@@ -30,7 +62,7 @@ func (m *memory) Put(ctx context.Context, key string, content []byte) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.objects[key] = memoryObject{bytes.Clone(content), time.Now()}
+	m.store(key, content)
 	return nil
 }
 
@@ -47,7 +79,7 @@ func (m *memory) Create(ctx context.Context, key string, content []byte) (bool, 
 	if _, exists := m.objects[key]; exists {
 		return false, nil
 	}
-	m.objects[key] = memoryObject{bytes.Clone(content), time.Now()}
+	m.store(key, content)
 	return true, nil
 }
 
@@ -76,12 +108,7 @@ func (m *memory) List(ctx context.Context, prefix string) ([]Object, error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	var objects []Object
-	for key, object := range m.objects {
-		if strings.HasPrefix(key, prefix) {
-			objects = append(objects, Object{Key: key, Bytes: int64(len(object.content)), Modified: object.modified})
-		}
-	}
+	objects := m.appendObjects(nil, directoryOf(prefix), prefix)
 	slices.SortFunc(objects, func(a, b Object) int { return cmp.Compare(a.Key, b.Key) })
 	return objects, nil
 }

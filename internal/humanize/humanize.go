@@ -27,6 +27,14 @@ func Duration(d time.Duration) string {
 	return twoUnits(d, 24*time.Hour, "days", time.Hour, "h")
 }
 
+// Seconds is Duration with three digits below a second, such as "0.46 ms".
+func Seconds(s float64) string {
+	if s < 0.9995 {
+		return fmt.Sprintf("%.3g ms", 1000*s)
+	}
+	return Duration(time.Duration(s * float64(time.Second)))
+}
+
 func twoUnits(d, large time.Duration, largeName string, small time.Duration, smallName string) string {
 	text := fmt.Sprintf("%d %s", d/large, largeName)
 	if rest := d % large / small; rest > 0 {

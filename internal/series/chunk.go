@@ -243,7 +243,7 @@ func Steps(ctx context.Context, store blob.Store, run string) ([]string, error) 
 	var steps []string
 	for _, object := range objects {
 		step, _, _ := strings.Cut(strings.TrimPrefix(object.Key, Prefix(run)), "/")
-		if !strings.HasSuffix(step, ledgerSuffix) && (len(steps) == 0 || steps[len(steps)-1] != step) {
+		if !strings.Contains(step, ".") && (len(steps) == 0 || steps[len(steps)-1] != step) {
 			steps = append(steps, step)
 		}
 	}
@@ -271,6 +271,25 @@ func Ledger(ctx context.Context, store blob.Store, run, step string) ([]byte, er
 	content, err := store.Get(ctx, objects[len(objects)-1].Key, maxLedgerBytes)
 	if errors.Is(err, blob.ErrNotFound) {
 		return nil, nil // The run was deleted concurrently.
+	}
+	return content, err
+}
+
+// maxProfileBytes limits the size of a profile.
+const maxProfileBytes = 256 << 20
+
+func profileKey(run, step string) string { return Prefix(run) + step + ".profile" }
+
+// PutProfile stores the timing of a training job; see package training/profile.
+func PutProfile(ctx context.Context, store blob.Store, run, step string, content []byte) error {
+	return store.PutUnsynced(ctx, profileKey(run, step), content)
+}
+
+// Profile returns what PutProfile has stored, or nil if there is nothing.
+func Profile(ctx context.Context, store blob.Store, run, step string) ([]byte, error) {
+	content, err := store.Get(ctx, profileKey(run, step), maxProfileBytes)
+	if errors.Is(err, blob.ErrNotFound) {
+		return nil, nil
 	}
 	return content, err
 }

@@ -24,6 +24,8 @@ const (
 	maxCandidates = 4
 	// maxReordered is the number of recent segments that are recognized in another order.
 	maxReordered = 10_000
+	// maxFalseSuspects is the probability of a coincidence below which a file is reported while its suspects still exist.
+	maxFalseSuspects = 0.005
 )
 
 // catalog holds the segments that contribute records and have a fingerprint, in order.
@@ -131,8 +133,9 @@ func (s *Scan) overlap(hasVanished func(*weirv1.Segment) bool) (o Overlap) {
 		return cmp.Or(cmp.Compare(a.start, b.start), cmp.Compare(b.end, a.end), cmp.Compare(b.index, a.index))
 	})
 	var runs [][]occurrence
-	for last := (occurrence{index: -2}); len(s.found) > 0; s.found = s.found[1:] {
-		switch next := s.found[0]; {
+	last := occurrence{index: -2}
+	for _, next := range s.found {
+		switch {
 		case next.start < last.end:
 			continue
 		case next.start == last.end && next.index == last.index+1:
@@ -140,7 +143,7 @@ func (s *Scan) overlap(hasVanished func(*weirv1.Segment) bool) (o Overlap) {
 		default:
 			runs = append(runs, []occurrence{next})
 		}
-		last = s.found[0]
+		last = next
 	}
 	for _, run := range runs {
 		var variety uint32
@@ -187,15 +190,32 @@ func (s *Scan) reordered() []*weirv1.Segment {
 // isDiverse reports whether the file's records rarely repeat. Otherwise a few equal records are no evidence.
 func (s *Scan) isDiverse() bool { return 20*uint64(len(s.sample)) >= 19*min(s.records, sampleRecords) }
 
-// suspects returns the segments whose first and last record the file has.
-func (s *Scan) suspects() (segments []*weirv1.Segment) {
+// suspects returns the segments whose first and last record the file has, apart from those that o accounts for.
+func (s *Scan) suspects(o Overlap) (segments []*weirv1.Segment) {
 	if !s.isDiverse() {
 		return nil
 	}
 	for _, i := range slices.Sorted(maps.Keys(s.hasFirst)) {
-		if s.hasLast[i] {
+		isSkipped := func(found occurrence) bool { return found.index == i && found.end <= o.Leading }
+		if s.hasLast[i] && !slices.Contains(o.Segments, s.catalog.segments[i]) && !slices.ContainsFunc(s.found, isSkipped) {
 			segments = append(segments, s.catalog.segments[i])
 		}
 	}
 	return segments
+}
+
+// isConclusive reports whether chance would hardly make any segment a suspect. It estimates the probability that the file
+// has a given record in two ways: from the file's own repetitions, and from the segments of which it has only one end.
+func (s *Scan) isConclusive() bool {
+	oneEnd := 0
+	for _, ends := range [][2]map[int]bool{{s.hasFirst, s.hasLast}, {s.hasLast, s.hasFirst}} {
+		for i, has := range ends[0] {
+			if has && !ends[1][i] {
+				oneEnd++
+			}
+		}
+	}
+	segments, sampled := float64(len(s.catalog.segments)), float64(min(s.records, sampleRecords))
+	chance := min(2*(sampled-float64(len(s.sample))+1)*float64(s.records)/(sampled*sampled), float64(oneEnd+1)/(2*segments))
+	return segments*chance*chance < maxFalseSuspects
 }

@@ -65,8 +65,9 @@ func TestRepeatedRecordsAreRecognized(t *testing.T) {
 		{name: "compacted backward, with new records", records: slices.Concat(b, a, fresh), known: 90, new: 30},
 		{name: "compacted and sorted", records: slices.Sorted(slices.Values(slices.Concat(a, b))), known: 90},
 		{name: "new records in between", records: slices.Concat(a, fresh, b), problem: "90 of its 120 records were already read from a, b"},
-		{name: "sorted with new records", records: slices.Sorted(slices.Values(slices.Concat(a, fresh))), removed: []string{"a"}, new: 70, warning: "replaces a"},
-		{name: "read within a record", records: slices.Concat(a[:39], fresh), removed: []string{"a"}, new: 69, warning: "replaces a"},
+		{name: "sorted with new records", records: slices.Sorted(slices.Values(slices.Concat(a, fresh))), removed: []string{"a"}, new: 70, warning: "repeats records of a"},
+		{name: "begins like a small one", records: slices.Concat(tiny[:1], fresh[:9]), removed: []string{"tiny"}, new: 10, warning: "replaces tiny"},
+		{name: "read within a record", records: slices.Concat(a[:39], fresh), removed: []string{"a"}, new: 69, warning: "repeats records of a"},
 	} {
 		for _, e := range []edition.Edition{edition.Third, edition.RecordsOnce} {
 			d := &directory{Index: NewIndex(e), t: t}
@@ -90,6 +91,20 @@ func TestRepeatedRecordsAreRecognized(t *testing.T) {
 }
 
 // Files of few distinct records share some by chance, and a producer may delete each file that has been read.
+func TestMixedCopyIsReportedWhileItsPartsExist(t *testing.T) {
+	random, d := rand.New(rand.NewPCG(2, 0)), &directory{Index: NewIndex(edition.Newest), t: t}
+	a, b, c := randomRecords(random, 200, 1<<60), randomRecords(random, 200, 1<<60), randomRecords(random, 200, 1<<60)
+	d.add("a", a)
+	d.add("b", b)
+	d.add("c", c)
+	if s := d.add("sorted", slices.Sorted(slices.Values(slices.Concat(a, c)))); !strings.Contains(s.Warning, "repeats records of a, c") {
+		t.Errorf("a sorted copy of two segments: %v", s)
+	}
+	if s := d.add("part", b[:100]); !strings.Contains(s.Warning, "repeats records of b") {
+		t.Errorf("the first half of a segment: %v", s)
+	}
+}
+
 func TestIndependentFilesAreTrainedOnWhole(t *testing.T) {
 	for _, distinct := range []uint64{2, 10, 40, 2000} {
 		random, d := rand.New(rand.NewPCG(distinct, 0)), &directory{Index: NewIndex(edition.Newest), t: t}

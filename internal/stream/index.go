@@ -229,8 +229,11 @@ func (x *Index) Match(s *weirv1.Segment, scan *Scan) {
 	default:
 		s.Records, s.KnownRecords = length(s)-known, known
 	}
-	suspects := slices.DeleteFunc(scan.suspects(), func(suspect *weirv1.Segment) bool { return slices.Contains(o.Segments, suspect) })
-	if s.Records > 0 && s.Warning == "" && len(suspects) > 0 && !IsStored(s.Name) {
+	switch suspects := scan.suspects(o); {
+	case s.Records == 0 || s.Warning != "" || len(suspects) == 0:
+	case scan.isConclusive():
+		s.Warning = fmt.Sprintf("%s: it probably repeats records of %s; remove one of the files with 'weir run retry --without'", s.Name, listNames(suspects))
+	case !IsStored(s.Name):
 		x.suspicions = append(x.suspicions, suspicion{s.Name, suspects, x.listings})
 	}
 	x.catalog.add(s)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
@@ -16,6 +17,9 @@ const readBufferBytes = 16 << 10
 // Reader reads frames from a connection. Call Next, and then consume the whole payload with Payload, one or more calls
 // of Part, or Discard.
 type Reader struct {
+	// Meter, if not nil, counts the payloads and the time in which they are awaited.
+	Meter *timing.Meter
+
 	r             *bufio.Reader
 	remaining     int    // unread bytes of the current payload
 	shared        Shared // memory shared with the sender; may be empty
@@ -55,6 +59,7 @@ func (r *Reader) Next(h *wire.Header) error {
 	// Discard cannot fail: the bytes are buffered.
 	_, _ = r.r.Discard(wire.HeaderBytes)
 	r.remaining = int(h.PayloadBytes)
+	r.Meter.CountReceived(r.remaining, h.Offset != 0)
 	return nil
 }
 
@@ -79,6 +84,9 @@ func (r *Reader) Part(dst []byte) error {
 		}
 		r.sharedPayload = r.sharedPayload[len(dst):]
 		return nil
+	}
+	if r.r.Buffered() < len(dst) {
+		defer r.Meter.End(r.Meter.Begin(timing.Send))
 	}
 	_, err := io.ReadFull(r.r, dst)
 	return noEOF(err)

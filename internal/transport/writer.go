@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
@@ -13,6 +14,9 @@ const CopyBytes = 16 << 10
 
 // Writer batches frames, so that many small frames take one system call and large payloads are not copied.
 type Writer struct {
+	// Meter, if not nil, counts the payloads and the time of Flush.
+	Meter *timing.Meter
+
 	w       io.Writer
 	socket  *socket // for nonblocking writes to w; nil if unsupported
 	copyBuf []byte  // headers and small payloads
@@ -75,6 +79,7 @@ func (w *Writer) OffsetOf(memory []byte) uint64 { return w.shared.vectorOffset(m
 // than CopyBytes must not be modified until Flush returns, and a part in Vectors not until the response arrives.
 func (w *Writer) Frame(h *wire.Header, parts ...[]byte) {
 	size := w.setPayloadSize(h, parts)
+	defer func() { w.Meter.CountSent(size, h.Offset != 0) }()
 	if offset := w.shared.vectorOffset(firstPart(parts)); offset != 0 && size == len(parts[0]) {
 		h.Offset = offset
 		w.copyBuf = h.Append(w.copyBuf)
@@ -101,6 +106,7 @@ func (w *Writer) Respond(offset uint64, h *wire.Header, parts ...[]byte) error {
 	to, err := w.shared.slice(offset, w.setPayloadSize(h, parts))
 	if err == nil {
 		w.addShared(h, to, offset, parts)
+		w.Meter.CountSent(len(to), true)
 	}
 	return err
 }
@@ -174,6 +180,7 @@ func (w *Writer) TryFlush() bool {
 
 // Flush writes all frames. After an error the connection is unusable.
 func (w *Writer) Flush() error {
+	defer w.Meter.End(w.Meter.Begin(timing.Send))
 	w.endSegment()
 	var err error
 	if secureConn, ok := w.w.(*tlsConn); ok {

@@ -47,6 +47,7 @@ class Gang:
     gradient: Values
     stop: float = math.inf  # the step at which successive halving pauses the job, ending the loop early
     numerics = ""  # the numerics class of the GPU that computes the gradients, on which all replicas must agree
+    loading = 0.0  # seconds that the current step has waited for its batch
     controls = True  # whether step accepts a control message; false in editions 1 and 2
 
     def join(self, tensors: Sequence[Tensor], start: Values, optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
@@ -121,7 +122,9 @@ class ClusterGang(Gang):
         self.version, self.stop = response["version"], response.get("stop", math.inf)
 
     def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
-        self.version = self._request("step", records=records, loss=loss if math.isfinite(loss) else None, control=control)["version"]
+        loading, self.loading = self.loading, 0.0
+        response = self._request("step", records=records, loss=loss if math.isfinite(loss) else None, control=control, loading=loading)
+        self.version = response["version"]
 
     def _request(self, verb: str, **content: Any) -> dict[str, Any]:
         self._requests.write(json.dumps({"verb": verb, **content}) + "\n")

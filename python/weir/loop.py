@@ -165,7 +165,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         Raises:
             TypeError: The loader is not a `DataLoader` of a map-style dataset.
         """
-        return Batches(loader, epochs, seed, self.rank, self.size, lambda count: self._iterations(count, seeded=True))
+        return Batches(loader, epochs, seed, self._gang, lambda count: self._iterations(count, seeded=True))
 
     def zero_grad(self, set_to_none: bool = True) -> None:
         """Reset the gradients."""

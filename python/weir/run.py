@@ -375,6 +375,15 @@ class Run(Mapping[str, Any]):
             if not (start := page.get("next", 0)):
                 return found
 
+    def profile(self, step: str = "", *, trace: bool = False) -> dict[str, Any]:
+        """Return what slows a training job as `verdict`, and the seconds that each of its `processes` spent in each phase.
+
+        Args:
+            step: The training step, if the run has several.
+            trace: Also return `trace`: some training steps of all processes, as JSON text in the Chrome trace format.
+        """
+        return dict(self.cluster.call("GET", f"/runs/{self.id}/profile", step=step, trace=str(trace).lower()))
+
     def segments(self, step: str = "") -> list[dict[str, Any]]:
         """Return the files that a streaming training job reads, in order. A broken file has a `problem`."""
         found: list[dict[str, Any]] = []

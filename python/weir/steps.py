@@ -571,6 +571,7 @@ def train(
     workers: int | str | None = None,
     servers: int | None = None,
     copies: int | None = None,
+    rebalance: bool | None = None,
     batch: int | None = None,
     epochs: int | None = None,
     order: Literal["shuffled", "file"] | None = None,
@@ -609,6 +610,7 @@ def train(
     workers: Number of worker processes; it cannot exceed 'replicas'. It affects throughput, not the result. A range such as 2..8 enables elastic training: the job starts with the minimum, grows into idle capacity, and shrinks when other work needs that capacity. Default: 2.
     servers: Number of parameter servers; it cannot exceed 'partitions'. It affects throughput, not the result. Default: 2.
     copies: Number of copies of each partition, each on a different parameter server. As long as one copy survives, no progress is lost when a server or node fails. It affects server memory and throughput, not the result. Default: 2 if the servers are on several nodes, otherwise 1.
+    rebalance: Whether replicas move off a worker that is steadily slow, and the worker moves to a node with idle capacity. It affects throughput, not the result. Default: true.
     batch: Batch size per replica: the number of records that one replica processes in one training step. Default: 32.
     epochs: Number of passes over the training set. Default: 10.
     order: Order of the records in an epoch: reshuffled for every epoch, or file order. Default: "shuffled".
@@ -1045,6 +1047,7 @@ def replicate(
     workers: int | str | None = None,
     servers: int | None = None,
     copies: int | None = None,
+    rebalance: bool | None = None,
     checkpoint_every: int | None = None,
     checkpoint_keep: int | None = None,
     clip_norm: float | None = None,
@@ -1062,6 +1065,7 @@ def replicate(
     workers: Number of worker processes; it cannot exceed 'replicas'. It affects throughput, not the result. A range such as 2..8 enables elastic training: the job starts with the minimum, grows into idle capacity, and shrinks when other work needs that capacity. Default: 2.
     servers: Number of parameter servers; it cannot exceed 'partitions'. It affects throughput, not the result. Default: 2.
     copies: Number of copies of each partition, each on a different parameter server. As long as one copy survives, no progress is lost when a server or node fails. It affects server memory and throughput, not the result. Default: 2 if the servers are on several nodes, otherwise 1.
+    rebalance: Whether replicas move off a worker that is steadily slow, and the worker moves to a node with idle capacity. It affects throughput, not the result. Default: true.
     checkpoint_every: Training steps between checkpoints. A checkpoint is also written at least once a minute and after the last step. A checkpoint is skipped if the previous one is still being written. With the default of 100, a job that keeps two copies of each partition also limits checkpointing to 1% of its time. Default: 100.
     checkpoint_keep: Number of recent checkpoints to keep. Older ones are deleted. Default: 3.
     clip_norm: Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping.

@@ -81,6 +81,7 @@ func (q *Query) readOutputRequest() error {
 						err = r.mustBe("parameter classification", "a number of classes")
 					}
 				default:
+					q.options.noteUnused(field)
 					err = r.skip()
 				}
 				return err

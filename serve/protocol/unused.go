@@ -22,8 +22,8 @@ var (
 	knownParameters = []string{parameterTop, parameterExclude, parameterBy, parameterScore, parameterExplain, "binary_data_output", "min_version"}
 	// harmlessNames are sent by the clients of MLServer and TensorFlow Serving with every request, or are read elsewhere.
 	harmlessNames = []string{"content_type", "headers", "signature_name", "model_name", "model_version", "context", "examples", "instances", "id"}
-	// topSynonyms are the names that other systems have for top.
-	topSynonyms = []string{"topk", "top_k", "topn", "top_n", "tops"}
+	// topSynonyms are the names that other systems have for top, and its likely typos.
+	topSynonyms = []string{"topk", "top_k", "topn", "top_n", "tops", "tpo"}
 )
 
 // noteParameter records a request parameter, unless it is known.
@@ -57,13 +57,13 @@ func (q *Query) checkUnused() error {
 		return nil
 	}
 	for _, name := range q.options.unused {
-		intended := nearMiss(name, slices.Concat(knownParameters, []string{"parameters"})...)
+		intended := nearMiss(name, slices.Concat(knownParameters, []string{"parameters", "classification"})...)
 		if slices.Contains(topSynonyms, strings.ToLower(name)) {
 			intended = parameterTop
 		}
 		switch {
 		case intended == "" || q.options.top.Count == 0 && (intended == parameterBy || intended == parameterScore):
-		case name == intended && name != "parameters":
+		case name == intended && name != "parameters" && name != "classification":
 			return Errorf(codeBadRequest, `%q is not read here; put it in "parameters"`, name)
 		case name != intended:
 			return Errorf(codeBadRequest, "%q is unknown; did you mean %q?", name, intended)

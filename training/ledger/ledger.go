@@ -1,9 +1,9 @@
 // Package ledger measures goodput by dividing a training job's wall time into productive time and kinds of overhead. It
 // does no I/O. Start with Ledger.
 //
-// The worker with replica 0 records new versions (Publish), assignments (Assign) and other activity. Each training step
-// is compared with its neighbors: their median duration counts as productive, and any excess is attributed to the cause
-// known at that time. Recoveries therefore need no explicit timing, and every moment belongs to exactly one category.
+// The worker with replica 0 records new versions (Publish), assignments (Assign) and other activity. A training step
+// during a recovery is compared with its neighbors: their median duration counts as productive, and the excess as recovery.
+// The time that undisturbed steps lose is measured by package profile; see Correct.
 package ledger
 
 import (
@@ -27,7 +27,7 @@ const (
 	Repeated
 	// Waiting is excess step time without a failure or a checkpoint.
 	Waiting
-	// Checkpoint is excess step time while a checkpoint was being written.
+	// Checkpoint is time in which a checkpoint held up the worker.
 	Checkpoint
 	// Recovery is excess step time after a process was lost.
 	Recovery
@@ -49,6 +49,8 @@ const (
 	// maxCauses bounds the number of causes. The most expensive ones are kept.
 	maxCauses = 64
 	format    = 1
+	// slowSteps is the reason for excess time without a known cause.
+	slowSteps = "steps took much longer than usual"
 )
 
 // Ledger accounts for the wall time up to some version. The zero value describes a job that has not started. The field
@@ -80,6 +82,8 @@ type Interval struct {
 	Versions, Again uint64
 	// Work is useful time spent outside training steps.
 	Work time.Duration
+	// Saving is time spent on checkpoints.
+	Saving time.Duration `json:",omitempty"`
 	// Part and Reason explain any excess time. Part is Productive if no cause is known.
 	Part   Category
 	Reason string
@@ -150,12 +154,8 @@ func activeTasks(a *weirv1.Assignment) (tasks []string) {
 	return tasks
 }
 
-// NoteCheckpoint records that a checkpoint is being written.
-func (l *Ledger) NoteCheckpoint() {
-	if l.Next.Part == Productive {
-		l.Next.Part, l.Next.Reason = Checkpoint, "a checkpoint was written"
-	}
-}
+// Save records time in which a checkpoint held up the worker.
+func (l *Ledger) Save(elapsed time.Duration) { l.Next.Saving += max(elapsed, 0) }
 
 // Work records useful time outside training steps, such as an evaluation.
 func (l *Ledger) Work(elapsed time.Duration) { l.Next.Work += max(elapsed, 0) }
@@ -187,12 +187,13 @@ func (l *Ledger) Publish(version uint64, now time.Time) {
 
 // extend merges i into a short open interval of the same category, and reports whether it found one.
 func (l *Ledger) extend(i Interval) bool {
-	if i.Part != Productive && i.Part != Checkpoint {
+	if i.Part != Productive {
 		return false
 	}
 	for index := range l.Open {
 		if o := &l.Open[index]; o.Part == i.Part && o.Took-o.Work < minInterval {
 			o.Took, o.Work, o.Versions, o.Again = o.Took+i.Took, o.Work+i.Work, o.Versions+i.Versions, o.Again+i.Again
+			o.Saving += i.Saving
 			return true
 		}
 	}
@@ -212,7 +213,7 @@ func (l *Ledger) closeOldest() {
 
 // timePerVersion returns the time per version.
 func (i *Interval) timePerVersion() time.Duration {
-	return max(i.Took-i.Work, 0) / time.Duration(i.Versions)
+	return max(i.Took-i.Work-i.Saving, 0) / time.Duration(i.Versions)
 }
 
 // typicalTimePerVersion returns the median pace around the oldest open interval. It uses only undisturbed intervals, if
@@ -236,7 +237,11 @@ func (l *Ledger) typicalTimePerVersion() time.Duration {
 // classify divides an interval into productive, repeated and lost time.
 func (l *Ledger) classify(i Interval, typical time.Duration) {
 	work := min(i.Work, i.Took)
-	steps := i.Took - work
+	saving := min(i.Saving, i.Took-work)
+	steps := i.Took - work - saving
+	if l.Parts[Checkpoint] += saving; saving > 0 {
+		l.addCause(Interval{Part: Checkpoint, Reason: "a checkpoint was written"}, saving)
+	}
 	useful := steps
 	if i.Part != Productive || typical*slowFactor < i.timePerVersion() {
 		if expected := float64(typical) * float64(i.Versions); expected < float64(steps) {
@@ -248,7 +253,7 @@ func (l *Ledger) classify(i Interval, typical time.Duration) {
 	l.Parts[Productive] += work + useful - repeated
 	if lost := steps - useful; lost > 0 {
 		if i.Part == Productive {
-			i.Part, i.Reason = Waiting, "steps took much longer than usual"
+			i.Part, i.Reason = Waiting, slowSteps
 		}
 		l.Parts[i.Part] += lost
 		l.addCause(i, lost)
@@ -325,7 +330,7 @@ func Decode(content []byte) (*Ledger, error) {
 func (l *Ledger) validate() error {
 	invalid := len(l.Open) > window || len(l.Paces) > window || l.Version > l.Furthest
 	for _, i := range append(slices.Clone(l.Open), l.Next) {
-		invalid = invalid || i.Part >= NumParts || i.Took < 0 || i.Work < 0 || i.Again > i.Versions
+		invalid = invalid || i.Part >= NumParts || i.Took < 0 || i.Work < 0 || i.Saving < 0 || i.Again > i.Versions
 	}
 	for i := range l.Open {
 		invalid = invalid || l.Open[i].Versions == 0

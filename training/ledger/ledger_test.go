@@ -74,10 +74,7 @@ func TestShortStepsAreMerged(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	run := startJob()
 	run.step(time.Millisecond)
-	for version := range 20_000 {
-		if version/100%3 == 0 {
-			run.NoteCheckpoint()
-		}
+	for range 20_000 {
 		run.step(time.Duration(random.ExpFloat64() * float64(time.Millisecond)))
 	}
 	if r := run.Report(); r.Ettr < 0.98 {
@@ -162,11 +159,23 @@ func TestCheckpointsSlowStepsDown(t *testing.T) {
 	run := startJob()
 	run.steps(20)
 	for range 4 {
-		run.NoteCheckpoint()
+		run.Save(20 * time.Millisecond)
 		run.step(stepTime + 20*time.Millisecond)
 	}
 	run.steps(10)
 	run.checkParts(t, 34*stepTime, 0, 0, 80*time.Millisecond, 0)
+}
+
+func TestMeasuredWaitingReplacesTheGuess(t *testing.T) {
+	run := startJob()
+	run.steps(45)
+	run.step(6 * stepTime)
+	run.steps(49)
+	r := run.Report()
+	Correct(r, 0.8, "worker 3 on n2 is slow")
+	if Explain(r, nil); r.Summary != "20.0% of 10 s was productive; 8 s spent on waiting (worker 3 on n2 is slow)" {
+		t.Error(r.Summary)
+	}
 }
 
 func TestEvaluationIsProductive(t *testing.T) {
@@ -224,7 +233,7 @@ func TestPartsAddUpToTheWallTime(t *testing.T) {
 			case 1:
 				run.Assign(assignment(run.Lineage+1, run.Version-min(run.Version, random.Uint64N(10)), "worker/0/1"))
 			case 2:
-				run.NoteCheckpoint()
+				run.Save(time.Duration(random.IntN(int(time.Second))))
 			case 3:
 				run.Work(time.Duration(random.IntN(int(time.Second))))
 			case 4:

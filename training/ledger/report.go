@@ -27,6 +27,26 @@ func (l *Ledger) Report() *weirv1.Ledger {
 	return r
 }
 
+// Correct replaces the time that a report guesses from slow steps with the measured fraction that the workers have waited,
+// if that is more. The measurement also covers recoveries, which the report has accounted for already.
+func Correct(r *weirv1.Ledger, waiting float64, reason string) {
+	total := r.ProductiveSeconds + r.RepeatedSeconds + r.WaitingSeconds + r.CheckpointSeconds + r.RecoverySeconds
+	guessed, at := 0.0, slices.IndexFunc(r.Causes, func(c *weirv1.LedgerCause) bool { return c.Text == slowSteps })
+	if at >= 0 {
+		guessed = r.Causes[at].Seconds
+	}
+	measured := min(waiting*(total-r.WaitingSeconds+guessed)-r.RecoverySeconds, r.ProductiveSeconds+guessed)
+	if measured <= guessed {
+		return
+	}
+	if at >= 0 {
+		r.Causes = slices.Delete(r.Causes, at, at+1)
+	}
+	r.Causes = append(r.Causes, &weirv1.LedgerCause{Part: Waiting.String(), Text: reason, Seconds: measured, Times: 1})
+	r.ProductiveSeconds, r.WaitingSeconds = r.ProductiveSeconds+guessed-measured, r.WaitingSeconds-guessed+measured
+	r.Ettr = r.ProductiveSeconds / total
+}
+
 // Explain replaces the causes that the worker observed with the run's events about lost and unresponsive processes,
 // which are more precise, and sets the summary.
 func Explain(r *weirv1.Ledger, events []*weirv1.Event) {

@@ -81,7 +81,7 @@ func (r *rewriter) localize(path string) (string, error) {
 	inPlace := !slices.ContainsFunc(files, func(file *weirv1.InputFile) bool { return !r.inPlace(file) })
 	local, err := path, error(nil)
 	switch {
-	case inPlace && r.mayReadInPlace(context.Background(), path, files): // Listing a local directory ignores the context.
+	case r.mayReadInPlace(context.Background(), path, files, inPlace): // Listing a local directory ignores the context.
 	case len(files) == 1 && files[0].GetPath() == path:
 		local, err = r.fetch(files[0])
 	default:

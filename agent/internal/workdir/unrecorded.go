@@ -10,12 +10,12 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// mayReadInPlace reports whether a command may get the path of a directory or glob whose recorded files are unchanged.
-// A cached command must see exactly what its cache key covers. It gets a copy if data files have been added, and is not
+// mayReadInPlace reports whether a command may get the path of a directory or glob. isUnchanged is set if its recorded
+// files are. A cached command must see exactly what its cache key covers. It gets a copy if data files have been added, and is not
 // cached if there are other files, which are never recorded. A command without a key may see more, with a note.
-func (r *rewriter) mayReadInPlace(ctx context.Context, path string, files []*weirv1.InputFile) bool {
+func (r *rewriter) mayReadInPlace(ctx context.Context, path string, files []*weirv1.InputFile, isUnchanged bool) bool {
 	if len(files) == 0 || len(files) == 1 && files[0].GetPath() == path {
-		return true
+		return isUnchanged
 	}
 	recorded := make(map[string]bool, len(files))
 	for _, file := range files {
@@ -25,17 +25,17 @@ func (r *rewriter) mayReadInPlace(ctx context.Context, path string, files []*wei
 	listing, _ := source.ListAll(ctx, path) // What cannot be listed, the command cannot see either.
 	added, isCached := slices.DeleteFunc(listing.Paths, isExpected), r.spec.GetSoftwareCheck().GetCacheable()
 	switch {
-	case len(added) > 0 && isCached:
+	case len(added) > 0 && (isCached || !isUnchanged):
 		r.notes = append(r.notes, fmt.Sprintf("%s has %s from after the submission, which this step did not see", path, humanize.Amount(len(added), "file")))
 		return false
 	case len(added) > 0:
 		r.notes = append(r.notes, fmt.Sprintf("%s has %s from after the submission, which this step saw, but built-in and cached steps do not",
 			path, humanize.Amount(len(added), "file")))
-	case isCached:
+	case isCached && isUnchanged:
 		visible, _ := source.New(nil, nil).FindSoFar(ctx, path)
 		if others := slices.DeleteFunc(visible, isExpected); len(others) > 0 {
 			r.unverified = others[0] + " is not part of the table in its directory, so changes to it would go unnoticed; pass it as a separate input"
 		}
 	}
-	return true
+	return isUnchanged
 }

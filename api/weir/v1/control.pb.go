@@ -5351,7 +5351,7 @@ var File_weir_v1_control_proto protoreflect.FileDescriptor
 
 const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/usage.proto\x1a\x14weir/v1/stream.proto\"&\n" +
+	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/usage.proto\x1a\x14weir/v1/stream.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xf2\a\n" +
@@ -5778,7 +5778,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x16SCHEDULE_ACTION_RESUME\x10\x02\x12\x1b\n" +
 	"\x17SCHEDULE_ACTION_TRIGGER\x10\x03\x12\x1a\n" +
 	"\x16SCHEDULE_ACTION_REMOVE\x10\x04\x12\x1d\n" +
-	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\xbfC\n" +
+	"\x19SCHEDULE_ACTION_TAKE_OVER\x10\x052\x86D\n" +
 	"\aControl\x12B\n" +
 	"\tSubmitRun\x12\x19.weir.v1.SubmitRunRequest\x1a\x1a.weir.v1.SubmitRunResponse\x12B\n" +
 	"\tFindNeeds\x12\x19.weir.v1.FindNeedsRequest\x1a\x1a.weir.v1.FindNeedsResponse\x129\n" +
@@ -5792,7 +5792,9 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\bRetryRun\x12\x18.weir.v1.RetryRunRequest\x1a\x19.weir.v1.RetryRunResponse\x12N\n" +
 	"\rListApprovals\x12\x1d.weir.v1.ListApprovalsRequest\x1a\x1e.weir.v1.ListApprovalsResponse\x12Q\n" +
 	"\x0eDecideApproval\x12\x1e.weir.v1.DecideApprovalRequest\x1a\x1f.weir.v1.DecideApprovalResponse\x12?\n" +
-	"\bScaleRun\x12\x18.weir.v1.ScaleRunRequest\x1a\x19.weir.v1.ScaleRunResponse\x12K\n" +
+	"\bScaleRun\x12\x18.weir.v1.ScaleRunRequest\x1a\x19.weir.v1.ScaleRunResponse\x12E\n" +
+	"\n" +
+	"GetProfile\x12\x1a.weir.v1.GetProfileRequest\x1a\x1b.weir.v1.GetProfileResponse\x12K\n" +
 	"\fListSegments\x12\x1c.weir.v1.ListSegmentsRequest\x1a\x1d.weir.v1.ListSegmentsResponse\x12B\n" +
 	"\tEndStream\x12\x19.weir.v1.EndStreamRequest\x1a\x1a.weir.v1.EndStreamResponse\x12E\n" +
 	"\n" +
@@ -6048,167 +6050,169 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*ReadFilterRequest)(nil),            // 117: weir.v1.ReadFilterRequest
 	(*ListApprovalsRequest)(nil),         // 118: weir.v1.ListApprovalsRequest
 	(*DecideApprovalRequest)(nil),        // 119: weir.v1.DecideApprovalRequest
-	(*ListSegmentsRequest)(nil),          // 120: weir.v1.ListSegmentsRequest
-	(*EndStreamRequest)(nil),             // 121: weir.v1.EndStreamRequest
-	(*PlanFaultsRequest)(nil),            // 122: weir.v1.PlanFaultsRequest
-	(*ShowTimesRequest)(nil),             // 123: weir.v1.ShowTimesRequest
-	(*GetRunUsageRequest)(nil),           // 124: weir.v1.GetRunUsageRequest
-	(*GetNodeUsageRequest)(nil),          // 125: weir.v1.GetNodeUsageRequest
-	(*GetQueueUsageRequest)(nil),         // 126: weir.v1.GetQueueUsageRequest
-	(*ListDeploymentAlertsRequest)(nil),  // 127: weir.v1.ListDeploymentAlertsRequest
-	(*DismissAlertsRequest)(nil),         // 128: weir.v1.DismissAlertsRequest
-	(*SubmitJobRequest)(nil),             // 129: weir.v1.SubmitJobRequest
-	(*ListJobsRequest)(nil),              // 130: weir.v1.ListJobsRequest
-	(*ChangeJobsRequest)(nil),            // 131: weir.v1.ChangeJobsRequest
-	(*WatchJobRequest)(nil),              // 132: weir.v1.WatchJobRequest
-	(*ExplainRunRequest)(nil),            // 133: weir.v1.ExplainRunRequest
-	(*ReadLogLinesRequest)(nil),          // 134: weir.v1.ReadLogLinesRequest
-	(*SearchLogRequest)(nil),             // 135: weir.v1.SearchLogRequest
-	(*PreviewTableRequest)(nil),          // 136: weir.v1.PreviewTableRequest
-	(*ReadStepRequest)(nil),              // 137: weir.v1.ReadStepRequest
-	(*ListPointsRequest)(nil),            // 138: weir.v1.ListPointsRequest
-	(*ListLoopItemsRequest)(nil),         // 139: weir.v1.ListLoopItemsRequest
-	(*ReadEventsRequest)(nil),            // 140: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),            // 141: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),           // 142: weir.v1.CompareRunsRequest
-	(*GetReportRequest)(nil),             // 143: weir.v1.GetReportRequest
-	(*ListLoadRequest)(nil),              // 144: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),           // 145: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),         // 146: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),               // 147: weir.v1.PredictRequest
-	(*CallEndpointRequest)(nil),          // 148: weir.v1.CallEndpointRequest
-	(*ListQueueRequest)(nil),             // 149: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),            // 150: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),      // 151: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),           // 152: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),             // 153: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),           // 154: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),            // 155: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),       // 156: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),             // 157: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),        // 158: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),           // 159: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),            // 160: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),       // 161: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),    // 162: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),          // 163: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),             // 164: weir.v1.ShareNameRequest
-	(*StartBackfillRequest)(nil),         // 165: weir.v1.StartBackfillRequest
-	(*CancelBackfillRequest)(nil),        // 166: weir.v1.CancelBackfillRequest
-	(*ListIntervalsRequest)(nil),         // 167: weir.v1.ListIntervalsRequest
-	(*CheckWorkflowRequest)(nil),         // 168: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),           // 169: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),       // 170: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),             // 171: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),         // 172: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),          // 173: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),           // 174: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),              // 175: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),             // 176: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),           // 177: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 178: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),           // 179: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),             // 180: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),            // 181: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),          // 182: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),                // 183: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),          // 184: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),         // 185: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),          // 186: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),             // 187: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),                 // 188: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),             // 189: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),           // 190: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),          // 191: weir.v1.RemoveSecretRequest
-	(*PutDestinationRequest)(nil),        // 192: weir.v1.PutDestinationRequest
-	(*ListDestinationsRequest)(nil),      // 193: weir.v1.ListDestinationsRequest
-	(*RemoveDestinationRequest)(nil),     // 194: weir.v1.RemoveDestinationRequest
-	(*TestDestinationRequest)(nil),       // 195: weir.v1.TestDestinationRequest
-	(*ListNotificationsRequest)(nil),     // 196: weir.v1.ListNotificationsRequest
-	(*BackUpRequest)(nil),                // 197: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),            // 198: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),          // 199: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),           // 200: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),        // 201: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),       // 202: weir.v1.DecideApprovalResponse
-	(*ListSegmentsResponse)(nil),         // 203: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),            // 204: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),           // 205: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),            // 206: weir.v1.ShowTimesResponse
-	(*GetRunUsageResponse)(nil),          // 207: weir.v1.GetRunUsageResponse
-	(*GetNodeUsageResponse)(nil),         // 208: weir.v1.GetNodeUsageResponse
-	(*GetQueueUsageResponse)(nil),        // 209: weir.v1.GetQueueUsageResponse
-	(*ListDeploymentAlertsResponse)(nil), // 210: weir.v1.ListDeploymentAlertsResponse
-	(*DismissAlertsResponse)(nil),        // 211: weir.v1.DismissAlertsResponse
-	(*SubmitJobResponse)(nil),            // 212: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),             // 213: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),           // 214: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),             // 215: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),           // 216: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),         // 217: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),            // 218: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),         // 219: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),             // 220: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),           // 221: weir.v1.ListPointsResponse
-	(*ListLoopItemsResponse)(nil),        // 222: weir.v1.ListLoopItemsResponse
-	(*ReadEventsResponse)(nil),           // 223: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),           // 224: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),          // 225: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),            // 226: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),             // 227: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),          // 228: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),        // 229: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),              // 230: weir.v1.PredictResponse
-	(*CallEndpointResponse)(nil),         // 231: weir.v1.CallEndpointResponse
-	(*ListQueueResponse)(nil),            // 232: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),           // 233: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),     // 234: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),          // 235: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),            // 236: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 237: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),           // 238: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),      // 239: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),            // 240: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),       // 241: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),          // 242: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),           // 243: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),      // 244: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil),   // 245: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),         // 246: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),            // 247: weir.v1.ShareNameResponse
-	(*StartBackfillResponse)(nil),        // 248: weir.v1.StartBackfillResponse
-	(*CancelBackfillResponse)(nil),       // 249: weir.v1.CancelBackfillResponse
-	(*ListIntervalsResponse)(nil),        // 250: weir.v1.ListIntervalsResponse
-	(*CheckWorkflowResponse)(nil),        // 251: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),          // 252: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),      // 253: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),            // 254: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),        // 255: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),         // 256: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),          // 257: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),             // 258: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),            // 259: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),          // 260: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 261: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),          // 262: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),            // 263: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),           // 264: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),         // 265: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),               // 266: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),         // 267: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),        // 268: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),         // 269: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),            // 270: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),                // 271: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),            // 272: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),          // 273: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),         // 274: weir.v1.RemoveSecretResponse
-	(*PutDestinationResponse)(nil),       // 275: weir.v1.PutDestinationResponse
-	(*ListDestinationsResponse)(nil),     // 276: weir.v1.ListDestinationsResponse
-	(*RemoveDestinationResponse)(nil),    // 277: weir.v1.RemoveDestinationResponse
-	(*TestDestinationResponse)(nil),      // 278: weir.v1.TestDestinationResponse
-	(*ListNotificationsResponse)(nil),    // 279: weir.v1.ListNotificationsResponse
-	(*BackUpResponse)(nil),               // 280: weir.v1.BackUpResponse
+	(*GetProfileRequest)(nil),            // 120: weir.v1.GetProfileRequest
+	(*ListSegmentsRequest)(nil),          // 121: weir.v1.ListSegmentsRequest
+	(*EndStreamRequest)(nil),             // 122: weir.v1.EndStreamRequest
+	(*PlanFaultsRequest)(nil),            // 123: weir.v1.PlanFaultsRequest
+	(*ShowTimesRequest)(nil),             // 124: weir.v1.ShowTimesRequest
+	(*GetRunUsageRequest)(nil),           // 125: weir.v1.GetRunUsageRequest
+	(*GetNodeUsageRequest)(nil),          // 126: weir.v1.GetNodeUsageRequest
+	(*GetQueueUsageRequest)(nil),         // 127: weir.v1.GetQueueUsageRequest
+	(*ListDeploymentAlertsRequest)(nil),  // 128: weir.v1.ListDeploymentAlertsRequest
+	(*DismissAlertsRequest)(nil),         // 129: weir.v1.DismissAlertsRequest
+	(*SubmitJobRequest)(nil),             // 130: weir.v1.SubmitJobRequest
+	(*ListJobsRequest)(nil),              // 131: weir.v1.ListJobsRequest
+	(*ChangeJobsRequest)(nil),            // 132: weir.v1.ChangeJobsRequest
+	(*WatchJobRequest)(nil),              // 133: weir.v1.WatchJobRequest
+	(*ExplainRunRequest)(nil),            // 134: weir.v1.ExplainRunRequest
+	(*ReadLogLinesRequest)(nil),          // 135: weir.v1.ReadLogLinesRequest
+	(*SearchLogRequest)(nil),             // 136: weir.v1.SearchLogRequest
+	(*PreviewTableRequest)(nil),          // 137: weir.v1.PreviewTableRequest
+	(*ReadStepRequest)(nil),              // 138: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),            // 139: weir.v1.ListPointsRequest
+	(*ListLoopItemsRequest)(nil),         // 140: weir.v1.ListLoopItemsRequest
+	(*ReadEventsRequest)(nil),            // 141: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),            // 142: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),           // 143: weir.v1.CompareRunsRequest
+	(*GetReportRequest)(nil),             // 144: weir.v1.GetReportRequest
+	(*ListLoadRequest)(nil),              // 145: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),           // 146: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),         // 147: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),               // 148: weir.v1.PredictRequest
+	(*CallEndpointRequest)(nil),          // 149: weir.v1.CallEndpointRequest
+	(*ListQueueRequest)(nil),             // 150: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),            // 151: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),      // 152: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),           // 153: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),             // 154: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),           // 155: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),            // 156: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),       // 157: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),             // 158: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),        // 159: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),           // 160: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),            // 161: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),       // 162: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),    // 163: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),          // 164: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),             // 165: weir.v1.ShareNameRequest
+	(*StartBackfillRequest)(nil),         // 166: weir.v1.StartBackfillRequest
+	(*CancelBackfillRequest)(nil),        // 167: weir.v1.CancelBackfillRequest
+	(*ListIntervalsRequest)(nil),         // 168: weir.v1.ListIntervalsRequest
+	(*CheckWorkflowRequest)(nil),         // 169: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),           // 170: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),       // 171: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),             // 172: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),         // 173: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),          // 174: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),           // 175: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),              // 176: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),             // 177: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),           // 178: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 179: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),           // 180: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),             // 181: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),            // 182: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),          // 183: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),                // 184: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),          // 185: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),         // 186: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),          // 187: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),             // 188: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),                 // 189: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),             // 190: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),           // 191: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),          // 192: weir.v1.RemoveSecretRequest
+	(*PutDestinationRequest)(nil),        // 193: weir.v1.PutDestinationRequest
+	(*ListDestinationsRequest)(nil),      // 194: weir.v1.ListDestinationsRequest
+	(*RemoveDestinationRequest)(nil),     // 195: weir.v1.RemoveDestinationRequest
+	(*TestDestinationRequest)(nil),       // 196: weir.v1.TestDestinationRequest
+	(*ListNotificationsRequest)(nil),     // 197: weir.v1.ListNotificationsRequest
+	(*BackUpRequest)(nil),                // 198: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),            // 199: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),          // 200: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),           // 201: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),        // 202: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),       // 203: weir.v1.DecideApprovalResponse
+	(*GetProfileResponse)(nil),           // 204: weir.v1.GetProfileResponse
+	(*ListSegmentsResponse)(nil),         // 205: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),            // 206: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),           // 207: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),            // 208: weir.v1.ShowTimesResponse
+	(*GetRunUsageResponse)(nil),          // 209: weir.v1.GetRunUsageResponse
+	(*GetNodeUsageResponse)(nil),         // 210: weir.v1.GetNodeUsageResponse
+	(*GetQueueUsageResponse)(nil),        // 211: weir.v1.GetQueueUsageResponse
+	(*ListDeploymentAlertsResponse)(nil), // 212: weir.v1.ListDeploymentAlertsResponse
+	(*DismissAlertsResponse)(nil),        // 213: weir.v1.DismissAlertsResponse
+	(*SubmitJobResponse)(nil),            // 214: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),             // 215: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),           // 216: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),             // 217: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),           // 218: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),         // 219: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),            // 220: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),         // 221: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),             // 222: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),           // 223: weir.v1.ListPointsResponse
+	(*ListLoopItemsResponse)(nil),        // 224: weir.v1.ListLoopItemsResponse
+	(*ReadEventsResponse)(nil),           // 225: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),           // 226: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),          // 227: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),            // 228: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),             // 229: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),          // 230: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),        // 231: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),              // 232: weir.v1.PredictResponse
+	(*CallEndpointResponse)(nil),         // 233: weir.v1.CallEndpointResponse
+	(*ListQueueResponse)(nil),            // 234: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),           // 235: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),     // 236: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),          // 237: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),            // 238: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 239: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),           // 240: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),      // 241: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),            // 242: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),       // 243: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),          // 244: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),           // 245: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),      // 246: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil),   // 247: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),         // 248: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),            // 249: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),        // 250: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),       // 251: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),        // 252: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),        // 253: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),          // 254: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),      // 255: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),            // 256: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),        // 257: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),         // 258: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),          // 259: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),             // 260: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),            // 261: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),          // 262: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 263: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),          // 264: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),            // 265: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),           // 266: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),         // 267: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),               // 268: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),         // 269: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),        // 270: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),         // 271: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),            // 272: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),                // 273: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),            // 274: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),          // 275: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),         // 276: weir.v1.RemoveSecretResponse
+	(*PutDestinationResponse)(nil),       // 277: weir.v1.PutDestinationResponse
+	(*ListDestinationsResponse)(nil),     // 278: weir.v1.ListDestinationsResponse
+	(*RemoveDestinationResponse)(nil),    // 279: weir.v1.RemoveDestinationResponse
+	(*TestDestinationResponse)(nil),      // 280: weir.v1.TestDestinationResponse
+	(*ListNotificationsResponse)(nil),    // 281: weir.v1.ListNotificationsResponse
+	(*BackUpResponse)(nil),               // 282: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	79,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -6308,228 +6312,230 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	118, // 94: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
 	119, // 95: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
 	15,  // 96: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
-	120, // 97: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
-	121, // 98: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
-	122, // 99: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
-	17,  // 100: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
-	123, // 101: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
-	124, // 102: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
-	125, // 103: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
-	126, // 104: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
-	127, // 105: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
-	128, // 106: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
-	129, // 107: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
-	130, // 108: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
-	131, // 109: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	132, // 110: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
-	19,  // 111: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
-	133, // 112: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
-	134, // 113: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
-	135, // 114: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
-	22,  // 115: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	136, // 116: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
-	137, // 117: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
-	138, // 118: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	139, // 119: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
-	140, // 120: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	141, // 121: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	142, // 122: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	24,  // 123: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	26,  // 124: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	143, // 125: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
-	29,  // 126: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	31,  // 127: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	33,  // 128: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	35,  // 129: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	37,  // 130: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	144, // 131: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	145, // 132: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	146, // 133: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	147, // 134: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	148, // 135: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
-	149, // 136: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	150, // 137: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	151, // 138: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	152, // 139: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	40,  // 140: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	153, // 141: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	154, // 142: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	155, // 143: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	156, // 144: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	157, // 145: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	158, // 146: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 147: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	159, // 148: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 149: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 150: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	160, // 151: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	161, // 152: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	162, // 153: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	163, // 154: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 155: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 156: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 157: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 158: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	164, // 159: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	60,  // 160: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	62,  // 161: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	64,  // 162: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	165, // 163: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
-	166, // 164: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
-	167, // 165: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
-	168, // 166: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	169, // 167: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	170, // 168: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	66,  // 169: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	68,  // 170: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	71,  // 171: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	73,  // 172: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	77,  // 173: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	171, // 174: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	172, // 175: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	173, // 176: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	174, // 177: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	175, // 178: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	176, // 179: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	177, // 180: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	178, // 181: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	179, // 182: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	180, // 183: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	181, // 184: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	182, // 185: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	183, // 186: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	184, // 187: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	185, // 188: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	186, // 189: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	187, // 190: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	188, // 191: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	189, // 192: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	190, // 193: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	191, // 194: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	192, // 195: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
-	193, // 196: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
-	194, // 197: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
-	195, // 198: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
-	196, // 199: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
-	197, // 200: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 201: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	198, // 202: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 203: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 204: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	199, // 205: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	200, // 206: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 207: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 208: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 209: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	201, // 210: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	202, // 211: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	16,  // 212: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	203, // 213: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	204, // 214: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	205, // 215: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 216: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	206, // 217: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	207, // 218: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
-	208, // 219: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
-	209, // 220: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
-	210, // 221: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
-	211, // 222: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
-	212, // 223: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	213, // 224: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	214, // 225: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	215, // 226: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 227: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	216, // 228: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	217, // 229: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	218, // 230: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 231: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	219, // 232: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	220, // 233: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	221, // 234: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	222, // 235: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
-	223, // 236: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	224, // 237: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	225, // 238: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 239: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 240: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	226, // 241: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	30,  // 242: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 243: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 244: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 245: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 246: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	227, // 247: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	228, // 248: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	229, // 249: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	230, // 250: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	231, // 251: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
-	232, // 252: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	233, // 253: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	234, // 254: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	235, // 255: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	41,  // 256: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	236, // 257: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	237, // 258: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	238, // 259: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	239, // 260: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	240, // 261: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	241, // 262: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 263: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	242, // 264: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 265: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 266: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	243, // 267: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	244, // 268: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	245, // 269: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	246, // 270: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 271: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 272: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 273: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 274: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	247, // 275: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	61,  // 276: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	63,  // 277: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	65,  // 278: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	248, // 279: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
-	249, // 280: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
-	250, // 281: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
-	251, // 282: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	252, // 283: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	253, // 284: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	67,  // 285: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	70,  // 286: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	72,  // 287: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	74,  // 288: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	78,  // 289: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	254, // 290: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	255, // 291: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	256, // 292: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	257, // 293: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	258, // 294: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	259, // 295: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	260, // 296: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	261, // 297: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	262, // 298: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	263, // 299: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	264, // 300: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	265, // 301: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	266, // 302: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	267, // 303: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	268, // 304: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	269, // 305: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	270, // 306: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	271, // 307: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	272, // 308: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	273, // 309: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	274, // 310: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	275, // 311: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
-	276, // 312: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
-	277, // 313: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
-	278, // 314: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
-	279, // 315: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
-	280, // 316: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	201, // [201:317] is the sub-list for method output_type
-	85,  // [85:201] is the sub-list for method input_type
+	120, // 97: weir.v1.Control.GetProfile:input_type -> weir.v1.GetProfileRequest
+	121, // 98: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
+	122, // 99: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
+	123, // 100: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
+	17,  // 101: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
+	124, // 102: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
+	125, // 103: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
+	126, // 104: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
+	127, // 105: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
+	128, // 106: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
+	129, // 107: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
+	130, // 108: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
+	131, // 109: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
+	132, // 110: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
+	133, // 111: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
+	19,  // 112: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
+	134, // 113: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
+	135, // 114: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
+	136, // 115: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
+	22,  // 116: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
+	137, // 117: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
+	138, // 118: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	139, // 119: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	140, // 120: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
+	141, // 121: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	142, // 122: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	143, // 123: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	24,  // 124: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	26,  // 125: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	144, // 126: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
+	29,  // 127: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	31,  // 128: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	33,  // 129: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	35,  // 130: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	37,  // 131: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	145, // 132: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	146, // 133: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	147, // 134: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	148, // 135: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	149, // 136: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
+	150, // 137: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	151, // 138: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	152, // 139: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	153, // 140: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	40,  // 141: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	154, // 142: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	155, // 143: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	156, // 144: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	157, // 145: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	158, // 146: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	159, // 147: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	42,  // 148: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	160, // 149: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	44,  // 150: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	46,  // 151: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	161, // 152: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	162, // 153: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	163, // 154: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	164, // 155: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	48,  // 156: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	50,  // 157: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	52,  // 158: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	54,  // 159: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	165, // 160: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	60,  // 161: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	62,  // 162: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	64,  // 163: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	166, // 164: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
+	167, // 165: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
+	168, // 166: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
+	169, // 167: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	170, // 168: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	171, // 169: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	66,  // 170: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	68,  // 171: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	71,  // 172: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	73,  // 173: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	77,  // 174: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	172, // 175: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	173, // 176: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	174, // 177: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	175, // 178: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	176, // 179: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	177, // 180: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	178, // 181: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	179, // 182: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	180, // 183: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	181, // 184: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	182, // 185: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	183, // 186: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	184, // 187: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	185, // 188: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	186, // 189: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	187, // 190: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	188, // 191: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	189, // 192: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	190, // 193: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	191, // 194: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	192, // 195: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	193, // 196: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
+	194, // 197: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
+	195, // 198: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
+	196, // 199: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
+	197, // 200: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
+	198, // 201: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	4,   // 202: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	199, // 203: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	6,   // 204: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	8,   // 205: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	200, // 206: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	201, // 207: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	10,  // 208: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	12,  // 209: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	14,  // 210: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	202, // 211: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	203, // 212: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	16,  // 213: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	204, // 214: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
+	205, // 215: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	206, // 216: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	207, // 217: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	18,  // 218: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	208, // 219: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	209, // 220: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
+	210, // 221: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
+	211, // 222: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
+	212, // 223: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
+	213, // 224: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
+	214, // 225: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	215, // 226: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	216, // 227: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	217, // 228: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	21,  // 229: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	218, // 230: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	219, // 231: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	220, // 232: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	23,  // 233: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	221, // 234: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	222, // 235: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	223, // 236: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	224, // 237: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
+	225, // 238: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	226, // 239: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	227, // 240: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	25,  // 241: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	27,  // 242: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	228, // 243: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	30,  // 244: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	32,  // 245: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	34,  // 246: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	36,  // 247: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	38,  // 248: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	229, // 249: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	230, // 250: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	231, // 251: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	232, // 252: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	233, // 253: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
+	234, // 254: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	235, // 255: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	236, // 256: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	237, // 257: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	41,  // 258: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	238, // 259: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	239, // 260: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	240, // 261: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	241, // 262: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	242, // 263: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	243, // 264: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	43,  // 265: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	244, // 266: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	45,  // 267: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	47,  // 268: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	245, // 269: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	246, // 270: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	247, // 271: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	248, // 272: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	49,  // 273: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	51,  // 274: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	53,  // 275: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	55,  // 276: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	249, // 277: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	61,  // 278: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	63,  // 279: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	65,  // 280: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	250, // 281: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	251, // 282: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	252, // 283: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	253, // 284: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	254, // 285: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	255, // 286: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	67,  // 287: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	70,  // 288: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	72,  // 289: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	74,  // 290: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	78,  // 291: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	256, // 292: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	257, // 293: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	258, // 294: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	259, // 295: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	260, // 296: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	261, // 297: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	262, // 298: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	263, // 299: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	264, // 300: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	265, // 301: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	266, // 302: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	267, // 303: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	268, // 304: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	269, // 305: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	270, // 306: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	271, // 307: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	272, // 308: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	273, // 309: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	274, // 310: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	275, // 311: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	276, // 312: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	277, // 313: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
+	278, // 314: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
+	279, // 315: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
+	280, // 316: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
+	281, // 317: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
+	282, // 318: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	202, // [202:319] is the sub-list for method output_type
+	85,  // [85:202] is the sub-list for method input_type
 	85,  // [85:85] is the sub-list for extension type_name
 	85,  // [85:85] is the sub-list for extension extendee
 	0,   // [0:85] is the sub-list for field type_name
@@ -6569,6 +6575,7 @@ func file_weir_v1_control_proto_init() {
 	file_weir_v1_proposal_proto_init()
 	file_weir_v1_queue_proto_init()
 	file_weir_v1_report_proto_init()
+	file_weir_v1_timing_proto_init()
 	file_weir_v1_run_proto_init()
 	file_weir_v1_schedules_proto_init()
 	file_weir_v1_scope_proto_init()

@@ -33,6 +33,7 @@ const (
 	Control_ListApprovals_FullMethodName        = "/weir.v1.Control/ListApprovals"
 	Control_DecideApproval_FullMethodName       = "/weir.v1.Control/DecideApproval"
 	Control_ScaleRun_FullMethodName             = "/weir.v1.Control/ScaleRun"
+	Control_GetProfile_FullMethodName           = "/weir.v1.Control/GetProfile"
 	Control_ListSegments_FullMethodName         = "/weir.v1.Control/ListSegments"
 	Control_EndStream_FullMethodName            = "/weir.v1.Control/EndStream"
 	Control_PlanFaults_FullMethodName           = "/weir.v1.Control/PlanFaults"
@@ -169,6 +170,8 @@ type ControlClient interface {
 	DecideApproval(ctx context.Context, in *DecideApprovalRequest, opts ...grpc.CallOption) (*DecideApprovalResponse, error)
 	// Changes the number of processes of a running training job. The result is unaffected.
 	ScaleRun(ctx context.Context, in *ScaleRunRequest, opts ...grpc.CallOption) (*ScaleRunResponse, error)
+	// GetProfile returns how the processes of a training job spend their time, and what slows it most.
+	GetProfile(ctx context.Context, in *GetProfileRequest, opts ...grpc.CallOption) (*GetProfileResponse, error)
 	// ListSegments returns the files that a streaming training job reads, in order.
 	ListSegments(ctx context.Context, in *ListSegmentsRequest, opts ...grpc.CallOption) (*ListSegmentsResponse, error)
 	// EndStream makes a streaming training job finish with the files that exist now.
@@ -493,6 +496,16 @@ func (c *controlClient) ScaleRun(ctx context.Context, in *ScaleRunRequest, opts 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ScaleRunResponse)
 	err := c.cc.Invoke(ctx, Control_ScaleRun_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *controlClient) GetProfile(ctx context.Context, in *GetProfileRequest, opts ...grpc.CallOption) (*GetProfileResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetProfileResponse)
+	err := c.cc.Invoke(ctx, Control_GetProfile_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1632,6 +1645,8 @@ type ControlServer interface {
 	DecideApproval(context.Context, *DecideApprovalRequest) (*DecideApprovalResponse, error)
 	// Changes the number of processes of a running training job. The result is unaffected.
 	ScaleRun(context.Context, *ScaleRunRequest) (*ScaleRunResponse, error)
+	// GetProfile returns how the processes of a training job spend their time, and what slows it most.
+	GetProfile(context.Context, *GetProfileRequest) (*GetProfileResponse, error)
 	// ListSegments returns the files that a streaming training job reads, in order.
 	ListSegments(context.Context, *ListSegmentsRequest) (*ListSegmentsResponse, error)
 	// EndStream makes a streaming training job finish with the files that exist now.
@@ -1868,6 +1883,9 @@ func (UnimplementedControlServer) DecideApproval(context.Context, *DecideApprova
 }
 func (UnimplementedControlServer) ScaleRun(context.Context, *ScaleRunRequest) (*ScaleRunResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ScaleRun not implemented")
+}
+func (UnimplementedControlServer) GetProfile(context.Context, *GetProfileRequest) (*GetProfileResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetProfile not implemented")
 }
 func (UnimplementedControlServer) ListSegments(context.Context, *ListSegmentsRequest) (*ListSegmentsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListSegments not implemented")
@@ -2407,6 +2425,24 @@ func _Control_ScaleRun_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ControlServer).ScaleRun(ctx, req.(*ScaleRunRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Control_GetProfile_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetProfileRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ControlServer).GetProfile(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Control_GetProfile_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ControlServer).GetProfile(ctx, req.(*GetProfileRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -4284,6 +4320,10 @@ var Control_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ScaleRun",
 			Handler:    _Control_ScaleRun_Handler,
+		},
+		{
+			MethodName: "GetProfile",
+			Handler:    _Control_GetProfile_Handler,
 		},
 		{
 			MethodName: "ListSegments",

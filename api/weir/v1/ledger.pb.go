@@ -27,14 +27,13 @@ const (
 // measured by the worker with replica 0. The categories do not overlap. Time between attempts is excluded.
 type Ledger struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Time spent on new training steps, up to their typical duration, and on validation.
+	// Time spent on computing and exchanging new training steps, and on validation.
 	ProductiveSeconds float64 `protobuf:"fixed64,1,opt,name=productive_seconds,json=productiveSeconds,proto3" json:"productive_seconds,omitempty"`
 	// Time spent repeating training steps after a rollback to a checkpoint.
 	RepeatedSeconds float64 `protobuf:"fixed64,2,opt,name=repeated_seconds,json=repeatedSeconds,proto3" json:"repeated_seconds,omitempty"`
-	// Time by which training steps exceeded their typical duration without a failure: startup for the first step, and
-	// stragglers for the others.
+	// Time lost without a failure: to startup, stragglers, pauses and loading data.
 	WaitingSeconds float64 `protobuf:"fixed64,3,opt,name=waiting_seconds,json=waitingSeconds,proto3" json:"waiting_seconds,omitempty"`
-	// Time spent writing checkpoints.
+	// Time in which checkpoints held up the training steps.
 	CheckpointSeconds float64 `protobuf:"fixed64,4,opt,name=checkpoint_seconds,json=checkpointSeconds,proto3" json:"checkpoint_seconds,omitempty"`
 	// Time spent recovering from lost processes.
 	RecoverySeconds float64 `protobuf:"fixed64,5,opt,name=recovery_seconds,json=recoverySeconds,proto3" json:"recovery_seconds,omitempty"`

@@ -338,22 +338,25 @@ const (
 	EventKind_EVENT_KIND_STALLED EventKind = 620
 	// An elastic command changes its number of processes.
 	EventKind_EVENT_KIND_RESIZED EventKind = 621
+	// A process of a training job is steadily slow, or no longer.
+	EventKind_EVENT_KIND_STRAGGLER EventKind = 1000
 )
 
 // Enum value maps for EventKind.
 var (
 	EventKind_name = map[int32]string{
-		0:   "EVENT_KIND_UNSPECIFIED",
-		1:   "EVENT_KIND_RUN",
-		2:   "EVENT_KIND_STEP",
-		3:   "EVENT_KIND_TASK_STARTED",
-		4:   "EVENT_KIND_TASK_LOST",
-		5:   "EVENT_KIND_ASSIGNED",
-		6:   "EVENT_KIND_CHECKPOINT",
-		170: "EVENT_KIND_TASK_LATE",
-		200: "EVENT_KIND_PREEMPTED",
-		620: "EVENT_KIND_STALLED",
-		621: "EVENT_KIND_RESIZED",
+		0:    "EVENT_KIND_UNSPECIFIED",
+		1:    "EVENT_KIND_RUN",
+		2:    "EVENT_KIND_STEP",
+		3:    "EVENT_KIND_TASK_STARTED",
+		4:    "EVENT_KIND_TASK_LOST",
+		5:    "EVENT_KIND_ASSIGNED",
+		6:    "EVENT_KIND_CHECKPOINT",
+		170:  "EVENT_KIND_TASK_LATE",
+		200:  "EVENT_KIND_PREEMPTED",
+		620:  "EVENT_KIND_STALLED",
+		621:  "EVENT_KIND_RESIZED",
+		1000: "EVENT_KIND_STRAGGLER",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":  0,
@@ -367,6 +370,7 @@ var (
 		"EVENT_KIND_PREEMPTED":    200,
 		"EVENT_KIND_STALLED":      620,
 		"EVENT_KIND_RESIZED":      621,
+		"EVENT_KIND_STRAGGLER":    1000,
 	}
 )
 
@@ -735,7 +739,9 @@ type Task struct {
 	// Set while the process of a command is idle. Since log format 6, as is the next field.
 	Idle *Idle `protobuf:"bytes,620,opt,name=idle,proto3" json:"idle,omitempty"`
 	// The number of the open StackRequest; 0 for none.
-	StackRequest  uint64 `protobuf:"varint,621,opt,name=stack_request,json=stackRequest,proto3" json:"stack_request,omitempty"`
+	StackRequest uint64 `protobuf:"varint,621,opt,name=stack_request,json=stackRequest,proto3" json:"stack_request,omitempty"`
+	// Set while a process of a training job is steadily slow. Since log format 7.
+	Straggler     *Straggler `protobuf:"bytes,1000,opt,name=straggler,proto3" json:"straggler,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -994,6 +1000,13 @@ func (x *Task) GetStackRequest() uint64 {
 	return 0
 }
 
+func (x *Task) GetStraggler() *Straggler {
+	if x != nil {
+		return x.Straggler
+	}
+	return nil
+}
+
 // Failure identifies what made a run fail.
 type Failure struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1250,6 +1263,8 @@ type Step struct {
 	SkippedApproval bool `protobuf:"varint,1000,opt,name=skipped_approval,json=skippedApproval,proto3" json:"skipped_approval,omitempty"`
 	// The rounds of a command gang up to this one may have been used before a restore. Since log format 7.
 	SkippedRounds uint32 `protobuf:"varint,1001,opt,name=skipped_rounds,json=skippedRounds,proto3" json:"skipped_rounds,omitempty"`
+	// What slows a training job that loses more than a fifth of its time. Set only in responses about a single run.
+	Verdict *Verdict `protobuf:"bytes,1002,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	// The step's Python environment; unset for the node's own interpreter. Since log format 6.
 	Python *PythonEnvironment `protobuf:"bytes,530,opt,name=python,proto3" json:"python,omitempty"`
 	// The container image of the step's processes; empty for the node's default. Since log format 6.
@@ -1649,6 +1664,13 @@ func (x *Step) GetSkippedRounds() uint32 {
 		return x.SkippedRounds
 	}
 	return 0
+}
+
+func (x *Step) GetVerdict() *Verdict {
+	if x != nil {
+		return x.Verdict
+	}
+	return nil
 }
 
 func (x *Step) GetPython() *PythonEnvironment {
@@ -5708,7 +5730,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x14weir/v1/timing.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -5738,7 +5760,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"node_fault\x18\xf2\x02 \x01(\bR\tnodeFault\x12\x1b\n" +
 	"\brejected\x18\xf3\x02 \x01(\bR\brejected\x12/\n" +
-	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\"\x97\t\n" +
+	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\"\xca\t\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
@@ -5777,7 +5799,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"rejectedBy\x12\x1b\n" +
 	"\brequeues\x18\xf3\x02 \x01(\rR\brequeues\x12\"\n" +
 	"\x04idle\x18\xec\x04 \x01(\v2\r.weir.v1.IdleR\x04idle\x12$\n" +
-	"\rstack_request\x18\xed\x04 \x01(\x04R\fstackRequest\x1a:\n" +
+	"\rstack_request\x18\xed\x04 \x01(\x04R\fstackRequest\x121\n" +
+	"\tstraggler\x18\xe8\a \x01(\v2\x12.weir.v1.StragglerR\tstraggler\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"t\n" +
@@ -5791,7 +5814,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
 	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x13\n" +
 	"\x04most\x18\xc8\x01 \x01(\rR\x04most\x12\"\n" +
-	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xb2\x11\n" +
+	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xdf\x11\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -5853,7 +5876,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\bapproval\x18\xa2\a \x01(\v2\x11.weir.v1.ApprovalR\bapproval\x12&\n" +
 	"\x0eneeds_approval\x18\xa3\a \x01(\bR\rneedsApproval\x12*\n" +
 	"\x10skipped_approval\x18\xe8\a \x01(\bR\x0fskippedApproval\x12&\n" +
-	"\x0eskipped_rounds\x18\xe9\a \x01(\rR\rskippedRounds\x123\n" +
+	"\x0eskipped_rounds\x18\xe9\a \x01(\rR\rskippedRounds\x12+\n" +
+	"\averdict\x18\xea\a \x01(\v2\x10.weir.v1.VerdictR\averdict\x123\n" +
 	"\x06python\x18\x92\x04 \x01(\v2\x1a.weir.v1.PythonEnvironmentR\x06python\x12\x15\n" +
 	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x12\x1a\n" +
 	"\bstall_ms\x18\xec\x04 \x01(\x04R\astallMs\x12\x15\n" +
@@ -6351,7 +6375,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x14PRIORITY_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fPRIORITY_LOW\x10\x01\x12\x13\n" +
 	"\x0fPRIORITY_NORMAL\x10\x02\x12\x11\n" +
-	"\rPRIORITY_HIGH\x10\x03*\xa3\x02\n" +
+	"\rPRIORITY_HIGH\x10\x03*\xbe\x02\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eEVENT_KIND_RUN\x10\x01\x12\x13\n" +
@@ -6363,7 +6387,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x14EVENT_KIND_TASK_LATE\x10\xaa\x01\x12\x19\n" +
 	"\x14EVENT_KIND_PREEMPTED\x10\xc8\x01\x12\x17\n" +
 	"\x12EVENT_KIND_STALLED\x10\xec\x04\x12\x17\n" +
-	"\x12EVENT_KIND_RESIZED\x10\xed\x04B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x12EVENT_KIND_RESIZED\x10\xed\x04\x12\x19\n" +
+	"\x14EVENT_KIND_STRAGGLER\x10\xe8\aB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_run_proto_rawDescOnce sync.Once
@@ -6440,33 +6465,35 @@ var file_weir_v1_run_proto_goTypes = []any{
 	nil,                           // 57: weir.v1.RunSummary.MetricsEntry
 	(*timestamppb.Timestamp)(nil), // 58: google.protobuf.Timestamp
 	(*Idle)(nil),                  // 59: weir.v1.Idle
-	(*SecretUse)(nil),             // 60: weir.v1.SecretUse
-	(*Where)(nil),                 // 61: weir.v1.Where
-	(*CommandGang)(nil),           // 62: weir.v1.CommandGang
-	(*Ledger)(nil),                // 63: weir.v1.Ledger
-	(*JobSpec)(nil),               // 64: weir.v1.JobSpec
-	(*Yield)(nil),                 // 65: weir.v1.Yield
-	(*Software)(nil),              // 66: weir.v1.Software
-	(*CachedResult)(nil),          // 67: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 68: weir.v1.CommandProgress
-	(*Approval)(nil),              // 69: weir.v1.Approval
-	(*PythonEnvironment)(nil),     // 70: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 71: weir.v1.Stream
-	(*LoopPages)(nil),             // 72: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 73: weir.v1.FailureLimit
-	(*Search)(nil),                // 74: weir.v1.Search
-	(*SegmentLosses)(nil),         // 75: weir.v1.SegmentLosses
-	(*LogicalTime)(nil),           // 76: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 77: weir.v1.Subscription
-	(*Logged)(nil),                // 78: weir.v1.Logged
-	(*JobControl)(nil),            // 79: weir.v1.JobControl
-	(*Trial)(nil),                 // 80: weir.v1.Trial
-	(*ServedVersion)(nil),         // 81: weir.v1.ServedVersion
-	(*Layout)(nil),                // 82: weir.v1.Layout
-	(*Measures)(nil),              // 83: weir.v1.Measures
-	(*LabelWindow)(nil),           // 84: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 85: weir.v1.DeploymentCondition
-	(*RemovedRun)(nil),            // 86: weir.v1.RemovedRun
+	(*Straggler)(nil),             // 60: weir.v1.Straggler
+	(*SecretUse)(nil),             // 61: weir.v1.SecretUse
+	(*Where)(nil),                 // 62: weir.v1.Where
+	(*CommandGang)(nil),           // 63: weir.v1.CommandGang
+	(*Ledger)(nil),                // 64: weir.v1.Ledger
+	(*JobSpec)(nil),               // 65: weir.v1.JobSpec
+	(*Yield)(nil),                 // 66: weir.v1.Yield
+	(*Software)(nil),              // 67: weir.v1.Software
+	(*CachedResult)(nil),          // 68: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 69: weir.v1.CommandProgress
+	(*Approval)(nil),              // 70: weir.v1.Approval
+	(*Verdict)(nil),               // 71: weir.v1.Verdict
+	(*PythonEnvironment)(nil),     // 72: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 73: weir.v1.Stream
+	(*LoopPages)(nil),             // 74: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 75: weir.v1.FailureLimit
+	(*Search)(nil),                // 76: weir.v1.Search
+	(*SegmentLosses)(nil),         // 77: weir.v1.SegmentLosses
+	(*LogicalTime)(nil),           // 78: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 79: weir.v1.Subscription
+	(*Logged)(nil),                // 80: weir.v1.Logged
+	(*JobControl)(nil),            // 81: weir.v1.JobControl
+	(*Trial)(nil),                 // 82: weir.v1.Trial
+	(*ServedVersion)(nil),         // 83: weir.v1.ServedVersion
+	(*Layout)(nil),                // 84: weir.v1.Layout
+	(*Measures)(nil),              // 85: weir.v1.Measures
+	(*LabelWindow)(nil),           // 86: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 87: weir.v1.DeploymentCondition
+	(*RemovedRun)(nil),            // 88: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6480,139 +6507,141 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	43,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
 	58,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
 	59,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	9,   // 11: weir.v1.Failure.task:type_name -> weir.v1.Task
-	3,   // 12: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
-	7,   // 13: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	11,  // 14: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
-	1,   // 15: weir.v1.Step.state:type_name -> weir.v1.StepState
-	9,   // 16: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	44,  // 17: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
-	16,  // 18: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	58,  // 19: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	58,  // 20: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 21: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
-	19,  // 22: weir.v1.Step.faults:type_name -> weir.v1.Fault
-	18,  // 23: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	58,  // 24: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
-	13,  // 25: weir.v1.Step.children:type_name -> weir.v1.Children
-	60,  // 26: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	61,  // 27: weir.v1.Step.where:type_name -> weir.v1.Where
-	62,  // 28: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	63,  // 29: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	64,  // 30: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	65,  // 31: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	66,  // 32: weir.v1.Step.software:type_name -> weir.v1.Software
-	67,  // 33: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	68,  // 34: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	69,  // 35: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	70,  // 36: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	71,  // 37: weir.v1.Step.stream:type_name -> weir.v1.Stream
-	14,  // 38: weir.v1.Children.list:type_name -> weir.v1.Child
-	72,  // 39: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	73,  // 40: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	74,  // 41: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 42: weir.v1.Child.state:type_name -> weir.v1.RunState
-	45,  // 43: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 44: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	15,  // 45: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	15,  // 46: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	18,  // 47: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	17,  // 48: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	58,  // 49: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 50: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 51: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 52: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	58,  // 53: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	75,  // 54: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 55: weir.v1.Fault.role:type_name -> weir.v1.Role
-	58,  // 56: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 57: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 58: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 59: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	21,  // 60: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	23,  // 61: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	46,  // 62: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	21,  // 63: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 64: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 65: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 66: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	20,  // 67: weir.v1.Run.events:type_name -> weir.v1.Event
-	58,  // 68: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 69: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 70: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	47,  // 71: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	48,  // 72: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	49,  // 73: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	50,  // 74: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	51,  // 75: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	26,  // 76: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	58,  // 77: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	76,  // 78: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	58,  // 79: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	23,  // 80: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 81: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	77,  // 82: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	78,  // 83: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 84: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	79,  // 85: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 86: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 87: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 88: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 89: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 90: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	63,  // 91: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 92: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 93: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 94: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 95: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 96: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 97: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 98: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	80,  // 99: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	81,  // 100: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 101: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 102: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	82,  // 103: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	61,  // 104: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	83,  // 105: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	84,  // 106: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	77,  // 107: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	85,  // 108: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	58,  // 109: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	81,  // 110: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 111: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 112: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 113: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 114: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 115: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 116: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 117: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 118: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 119: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 120: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 121: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 122: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 123: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 124: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 125: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 126: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 127: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 128: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	86,  // 129: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 130: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 131: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 132: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 133: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 134: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 135: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 136: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	76,  // 137: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 138: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	139, // [139:139] is the sub-list for method output_type
-	139, // [139:139] is the sub-list for method input_type
-	139, // [139:139] is the sub-list for extension type_name
-	139, // [139:139] is the sub-list for extension extendee
-	0,   // [0:139] is the sub-list for field type_name
+	60,  // 11: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	9,   // 12: weir.v1.Failure.task:type_name -> weir.v1.Task
+	3,   // 13: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
+	7,   // 14: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
+	11,  // 15: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
+	1,   // 16: weir.v1.Step.state:type_name -> weir.v1.StepState
+	9,   // 17: weir.v1.Step.tasks:type_name -> weir.v1.Task
+	44,  // 18: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	16,  // 19: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
+	58,  // 20: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	58,  // 21: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 22: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	19,  // 23: weir.v1.Step.faults:type_name -> weir.v1.Fault
+	18,  // 24: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
+	58,  // 25: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	13,  // 26: weir.v1.Step.children:type_name -> weir.v1.Children
+	61,  // 27: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	62,  // 28: weir.v1.Step.where:type_name -> weir.v1.Where
+	63,  // 29: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	64,  // 30: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	65,  // 31: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	66,  // 32: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	67,  // 33: weir.v1.Step.software:type_name -> weir.v1.Software
+	68,  // 34: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	69,  // 35: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	70,  // 36: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	71,  // 37: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	72,  // 38: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	73,  // 39: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	14,  // 40: weir.v1.Children.list:type_name -> weir.v1.Child
+	74,  // 41: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	75,  // 42: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	76,  // 43: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 44: weir.v1.Child.state:type_name -> weir.v1.RunState
+	45,  // 45: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 46: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	15,  // 47: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	15,  // 48: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	18,  // 49: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	17,  // 50: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	58,  // 51: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 52: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	6,   // 53: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	6,   // 54: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	58,  // 55: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	77,  // 56: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 57: weir.v1.Fault.role:type_name -> weir.v1.Role
+	58,  // 58: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 59: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 60: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 61: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	21,  // 62: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	23,  // 63: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	46,  // 64: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	21,  // 65: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 66: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 67: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 68: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	20,  // 69: weir.v1.Run.events:type_name -> weir.v1.Event
+	58,  // 70: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 71: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 72: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	47,  // 73: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	48,  // 74: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	49,  // 75: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	50,  // 76: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	51,  // 77: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	26,  // 78: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	58,  // 79: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	78,  // 80: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	58,  // 81: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	23,  // 82: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 83: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	79,  // 84: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	80,  // 85: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 86: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	81,  // 87: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 88: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	58,  // 89: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 90: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	52,  // 91: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 92: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	64,  // 93: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	58,  // 94: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 95: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 96: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	58,  // 97: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	58,  // 98: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 99: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 100: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	82,  // 101: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	83,  // 102: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 103: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 104: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	84,  // 105: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	62,  // 106: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	85,  // 107: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	86,  // 108: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	79,  // 109: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	87,  // 110: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	58,  // 111: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	83,  // 112: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 113: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 114: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	62,  // 115: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 116: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 117: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 118: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 119: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 120: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 121: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 122: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 123: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 124: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 125: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 126: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 127: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 128: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 129: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 130: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	88,  // 131: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 132: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 133: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 134: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 135: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 136: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 137: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 138: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	78,  // 139: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 140: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	141, // [141:141] is the sub-list for method output_type
+	141, // [141:141] is the sub-list for method input_type
+	141, // [141:141] is the sub-list for extension type_name
+	141, // [141:141] is the sub-list for extension extendee
+	0,   // [0:141] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -6626,6 +6655,7 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_labels_proto_init()
 	file_weir_v1_ledger_proto_init()
 	file_weir_v1_logged_proto_init()
+	file_weir_v1_timing_proto_init()
 	file_weir_v1_looppages_proto_init()
 	file_weir_v1_logicaltime_proto_init()
 	file_weir_v1_notify_proto_init()

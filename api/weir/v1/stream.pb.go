@@ -274,7 +274,9 @@ type SegmentLoss struct {
 	Version uint64  `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	Loss    float64 `protobuf:"fixed64,4,opt,name=loss,proto3" json:"loss,omitempty"`
 	// For a spike: the median loss of the preceding segments.
-	Usual         float64 `protobuf:"fixed64,5,opt,name=usual,proto3" json:"usual,omitempty"`
+	Usual float64 `protobuf:"fixed64,5,opt,name=usual,proto3" json:"usual,omitempty"`
+	// The number of training steps that loss is the mean of.
+	Steps         uint32 `protobuf:"varint,6,opt,name=steps,proto3" json:"steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -340,6 +342,13 @@ func (x *SegmentLoss) GetLoss() float64 {
 func (x *SegmentLoss) GetUsual() float64 {
 	if x != nil {
 		return x.Usual
+	}
+	return 0
+}
+
+func (x *SegmentLoss) GetSteps() uint32 {
+	if x != nil {
+		return x.Steps
 	}
 	return 0
 }
@@ -1153,13 +1162,14 @@ const file_weir_v1_stream_proto_rawDesc = "" +
 	"\x04last\x18\x02 \x01(\x06R\x04last\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x06R\bsequence\x12\x10\n" +
 	"\x03sum\x18\x04 \x01(\x06R\x03sum\x12\x18\n" +
-	"\avariety\x18\x05 \x01(\rR\avariety\"\x99\x01\n" +
+	"\avariety\x18\x05 \x01(\rR\avariety\"\xaf\x01\n" +
 	"\vSegmentLoss\x12#\n" +
 	"\rfirst_segment\x18\x01 \x01(\x04R\ffirstSegment\x12!\n" +
 	"\flast_segment\x18\x02 \x01(\x04R\vlastSegment\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x12\n" +
 	"\x04loss\x18\x04 \x01(\x01R\x04loss\x12\x14\n" +
-	"\x05usual\x18\x05 \x01(\x01R\x05usual\"d\n" +
+	"\x05usual\x18\x05 \x01(\x01R\x05usual\x12\x14\n" +
+	"\x05steps\x18\x06 \x01(\rR\x05steps\"d\n" +
 	"\rSegmentLosses\x12,\n" +
 	"\x06losses\x18\x01 \x03(\v2\x14.weir.v1.SegmentLossR\x06losses\x12%\n" +
 	"\x0escored_version\x18\x02 \x01(\x04R\rscoredVersion\"\x8f\x04\n" +

@@ -962,7 +962,9 @@ type TaskSpec struct {
 	// one of the secrets.
 	MlflowCertificates string `protobuf:"bytes,611,opt,name=mlflow_certificates,json=mlflowCertificates,proto3" json:"mlflow_certificates,omitempty"`
 	// Set for gangs, and for other commands that set "stall". Since log format 6.
-	StallCheck    *StallCheck `protobuf:"bytes,620,opt,name=stall_check,json=stallCheck,proto3" json:"stall_check,omitempty"`
+	StallCheck *StallCheck `protobuf:"bytes,620,opt,name=stall_check,json=stallCheck,proto3" json:"stall_check,omitempty"`
+	// Every coordinator accepts TaskReport.timing. Since log format 7.
+	ReportsTiming bool `protobuf:"varint,1000,opt,name=reports_timing,json=reportsTiming,proto3" json:"reports_timing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1291,6 +1293,13 @@ func (x *TaskSpec) GetStallCheck() *StallCheck {
 	return nil
 }
 
+func (x *TaskSpec) GetReportsTiming() bool {
+	if x != nil {
+		return x.ReportsTiming
+	}
+	return false
+}
+
 // TaskFolder describes the work directory of a command.
 type TaskFolder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1360,6 +1369,7 @@ type TaskReport struct {
 	//	*TaskReport_Yielded
 	//	*TaskReport_AppendSegments
 	//	*TaskReport_ListSource
+	//	*TaskReport_Timing
 	Report isTaskReport_Report `protobuf_oneof:"report"`
 	// With list_source: SourceFiles.cursor of the previous response, or empty for the first page. If it is unset, the
 	// response has all files.
@@ -1547,6 +1557,15 @@ func (x *TaskReport) GetListSource() string {
 	return ""
 }
 
+func (x *TaskReport) GetTiming() *TimingReport {
+	if x != nil {
+		if x, ok := x.Report.(*TaskReport_Timing); ok {
+			return x.Timing
+		}
+	}
+	return nil
+}
+
 func (x *TaskReport) GetSourceCursor() string {
 	if x != nil && x.SourceCursor != nil {
 		return *x.SourceCursor
@@ -1621,6 +1640,11 @@ type TaskReport_ListSource struct {
 	ListSource string `protobuf:"bytes,811,opt,name=list_source,json=listSource,proto3,oneof"`
 }
 
+type TaskReport_Timing struct {
+	// Only if TaskSpec.reports_timing is set.
+	Timing *TimingReport `protobuf:"bytes,1001,opt,name=timing,proto3,oneof"`
+}
+
 func (*TaskReport_Hello) isTaskReport_Report() {}
 
 func (*TaskReport_Progress) isTaskReport_Report() {}
@@ -1650,6 +1674,8 @@ func (*TaskReport_Yielded) isTaskReport_Report() {}
 func (*TaskReport_AppendSegments) isTaskReport_Report() {}
 
 func (*TaskReport_ListSource) isTaskReport_Report() {}
+
+func (*TaskReport_Timing) isTaskReport_Report() {}
 
 // CopyReport is a primary's report about a copy of its partition.
 type CopyReport struct {
@@ -2738,7 +2764,7 @@ var File_weir_v1_task_proto protoreflect.FileDescriptor
 
 const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\x83\x05\n" +
+	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\x83\x05\n" +
 	"\n" +
 	"NodeReport\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.NodeHelloH\x00R\x05hello\x12-\n" +
@@ -2803,7 +2829,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05fault\x18\xed\x04 \x01(\v2\x15.weir.v1.CommandFaultR\x05fault\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xdf\f\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\x87\r\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -2852,13 +2878,14 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x120\n" +
 	"\x13mlflow_certificates\x18\xe3\x04 \x01(\tR\x12mlflowCertificates\x125\n" +
 	"\vstall_check\x18\xec\x04 \x01(\v2\x13.weir.v1.StallCheckR\n" +
-	"stallCheck\x1a>\n" +
+	"stallCheck\x12&\n" +
+	"\x0ereports_timing\x18\xe8\a \x01(\bR\rreportsTiming\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
 	"\n" +
 	"TaskFolder\x12$\n" +
-	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\xa8\x06\n" +
+	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\xda\x06\n" +
 	"\n" +
 	"TaskReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
@@ -2880,7 +2907,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\ayielded\x18\xc8\x01 \x01(\x04H\x00R\ayielded\x12A\n" +
 	"\x0fappend_segments\x18\xaa\x06 \x01(\v2\x15.weir.v1.StreamAppendH\x00R\x0eappendSegments\x12\"\n" +
 	"\vlist_source\x18\xab\x06 \x01(\tH\x00R\n" +
-	"listSource\x12)\n" +
+	"listSource\x120\n" +
+	"\x06timing\x18\xe9\a \x01(\v2\x15.weir.v1.TimingReportH\x00R\x06timing\x12)\n" +
 	"\rsource_cursor\x18\xe8\a \x01(\tH\x01R\fsourceCursor\x88\x01\x01B\b\n" +
 	"\x06reportB\x10\n" +
 	"\x0e_source_cursor\"\xc8\x01\n" +
@@ -3050,15 +3078,16 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*StallCheck)(nil),            // 57: weir.v1.StallCheck
 	(*Progress)(nil),              // 58: weir.v1.Progress
 	(*StreamAppend)(nil),          // 59: weir.v1.StreamAppend
-	(*Fence)(nil),                 // 60: weir.v1.Fence
-	(*SegmentLosses)(nil),         // 61: weir.v1.SegmentLosses
-	(*HeldStatus)(nil),            // 62: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 63: weir.v1.Assignment
-	(*Deployment)(nil),            // 64: weir.v1.Deployment
-	(*HeldModels)(nil),            // 65: weir.v1.HeldModels
-	(*Yield)(nil),                 // 66: weir.v1.Yield
-	(*Stream)(nil),                // 67: weir.v1.Stream
-	(*SourceFiles)(nil),           // 68: weir.v1.SourceFiles
+	(*TimingReport)(nil),          // 60: weir.v1.TimingReport
+	(*Fence)(nil),                 // 61: weir.v1.Fence
+	(*SegmentLosses)(nil),         // 62: weir.v1.SegmentLosses
+	(*HeldStatus)(nil),            // 63: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 64: weir.v1.Assignment
+	(*Deployment)(nil),            // 65: weir.v1.Deployment
+	(*HeldModels)(nil),            // 66: weir.v1.HeldModels
+	(*Yield)(nil),                 // 67: weir.v1.Yield
+	(*Stream)(nil),                // 68: weir.v1.Stream
+	(*SourceFiles)(nil),           // 69: weir.v1.SourceFiles
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3121,30 +3150,31 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	19, // 57: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
 	12, // 58: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
 	59, // 59: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
-	60, // 60: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	61, // 61: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
-	26, // 62: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	60, // 63: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	60, // 64: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	62, // 65: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 66: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	63, // 67: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	38, // 68: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	64, // 69: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	23, // 70: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	65, // 71: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	66, // 72: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	67, // 73: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	68, // 74: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	0,  // 75: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	11, // 76: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	7,  // 77: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	22, // 78: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	77, // [77:79] is the sub-list for method output_type
-	75, // [75:77] is the sub-list for method input_type
-	75, // [75:75] is the sub-list for extension type_name
-	75, // [75:75] is the sub-list for extension extendee
-	0,  // [0:75] is the sub-list for field type_name
+	60, // 60: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
+	61, // 61: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	62, // 62: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	26, // 63: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	61, // 64: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	61, // 65: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	63, // 66: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 67: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	64, // 68: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	38, // 69: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	65, // 70: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	23, // 71: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	66, // 72: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	67, // 73: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	68, // 74: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	69, // 75: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	0,  // 76: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	11, // 77: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	7,  // 78: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	22, // 79: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	78, // [78:80] is the sub-list for method output_type
+	76, // [76:78] is the sub-list for method input_type
+	76, // [76:76] is the sub-list for extension type_name
+	76, // [76:76] is the sub-list for extension extendee
+	0,  // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
@@ -3158,6 +3188,7 @@ func file_weir_v1_task_proto_init() {
 	file_weir_v1_join_proto_init()
 	file_weir_v1_gangs_proto_init()
 	file_weir_v1_preempt_proto_init()
+	file_weir_v1_timing_proto_init()
 	file_weir_v1_run_proto_init()
 	file_weir_v1_scope_proto_init()
 	file_weir_v1_secrets_proto_init()
@@ -3195,6 +3226,7 @@ func file_weir_v1_task_proto_init() {
 		(*TaskReport_Yielded)(nil),
 		(*TaskReport_AppendSegments)(nil),
 		(*TaskReport_ListSource)(nil),
+		(*TaskReport_Timing)(nil),
 	}
 	file_weir_v1_task_proto_msgTypes[18].OneofWrappers = []any{}
 	file_weir_v1_task_proto_msgTypes[22].OneofWrappers = []any{

@@ -109,6 +109,7 @@ var rules = map[string]Rule{
 	weirv1.Control_PreviewTable_FullMethodName:     readRule,
 	weirv1.Control_ReadFile_FullMethodName:         readRule,
 	weirv1.Control_ReadStep_FullMethodName:         userRule(rbac.Submitter, scopeOwnerTeam, false), // Viewers cannot read code and inputs.
+	weirv1.Control_GetProfile_FullMethodName:       readRule,
 	weirv1.Control_ListSegments_FullMethodName:     readRule,
 	weirv1.Control_ListLoopItems_FullMethodName:    readRule,
 	weirv1.Control_ListPoints_FullMethodName:       readRule,

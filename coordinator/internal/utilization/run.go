@@ -36,6 +36,10 @@ func OfRun(ctx context.Context, store blob.Store, run *weirv1.Run, step string, 
 		return nil, err
 	}
 	response := &weirv1.GetRunUsageResponse{Total: uint32(len(processes)), Processes: make([]*weirv1.ProcessUsage, min(len(processes), limit))}
+	steps := make(map[string]*weirv1.Step, len(run.Steps))
+	for _, s := range run.Steps {
+		steps[s.Name] = s
+	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxConcurrentReads)
 	for i := range response.Processes {
@@ -46,7 +50,7 @@ func OfRun(ctx context.Context, store blob.Store, run *weirv1.Run, step string, 
 					return fmt.Errorf("read the usage of task %s: %w", p.id, err)
 				}
 			}
-			response.Processes[i] = p.describe(record)
+			response.Processes[i] = p.describe(record, steps[p.id.Step])
 			return nil
 		})
 	}
@@ -94,13 +98,17 @@ func listProcesses(ctx context.Context, store blob.Store, run *weirv1.Run, step 
 }
 
 // describe combines the process's record, which may be empty, with its exit.
-func (p *runProcess) describe(record *weirv1.TaskUsageRecord) *weirv1.ProcessUsage {
+func (p *runProcess) describe(record *weirv1.TaskUsageRecord, step *weirv1.Step) *weirv1.ProcessUsage {
 	u := &weirv1.ProcessUsage{
 		TaskId: p.id.String(), Step: p.id.Step, Attempt: p.id.Attempt, Name: fmt.Sprintf("%s %d", state.RoleName(p.id.Role), p.id.Index),
 		Node: cmp.Or(p.task.GetNode(), record.Node), Reserved: cmp.Or(p.task.GetResources(), record.Reserved), Seconds: record.Seconds,
 	}
-	if p.id.Incarnation > 1 {
-		u.Name += fmt.Sprintf(", restart %d", p.id.Incarnation-1)
+	incarnation := p.id.Incarnation
+	if skipped := max(step.GetSkippedIncarnations(), step.GetSkippedRounds()); skipped > 0 && incarnation > skipped {
+		u.Name, incarnation = u.Name+", after the restore", incarnation-skipped
+	}
+	if incarnation > 1 {
+		u.Name += fmt.Sprintf(", restart %d", incarnation-1)
 	}
 	usage.AddTaskCurves(u, record.Series)
 	// Either source can be the larger: the record may lack the last seconds, and the exit lacks the tasks of srun.

@@ -31,6 +31,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/serve/tracing"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
@@ -141,6 +142,9 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 	}
 	return runInSession(ctx, session, func(ctx context.Context, session *control.Session) error {
 		go reportStoreErrors(ctx, store, session) // exits when ctx is canceled
+		if role != "serve" {
+			go timing.WatchPauses(ctx) // likewise
+		}
 		switch role {
 		case "worker":
 			tables, err := openCache(logger)

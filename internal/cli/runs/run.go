@@ -38,7 +38,7 @@ func NewRunCommand() *cobra.Command {
 		newRunListCommand(), newRunCompareCommand(), newRunShowCommand(), newRunReportCommand(), newRunWatchCommand(), newRunLogsCommand(), newRunMetricsCommand(), newRunTensorBoardCommand(), newRunFetchCommand(), newRunDebugCommand(), newRunTagCommand(), newRunNoteCommand(), newRunRemoveCommand(),
 		newRunApprovalsCommand(), newRunApproveCommand(), newRunRejectCommand(),
 		newRunCancelCommand(), newRunRetryCommand(), newRunReproduceCommand(), newRunScaleCommand(),
-		newRunItemsCommand(), newRunSegmentsCommand(), newRunEndCommand())
+		newRunItemsCommand(), newRunProfileCommand(), newRunSegmentsCommand(), newRunEndCommand())
 }
 
 func newRunWatchCommand() *cobra.Command {

@@ -92,6 +92,9 @@ func printGoodput(w io.Writer, run *weirv1.Run) {
 		if text := step.GetLedger().GetSummary(); text != "" {
 			fmt.Fprintf(w, "\n%s: %s\n", step.GetName(), text)
 		}
+		if v := step.GetVerdict(); v != nil {
+			fmt.Fprintf(w, "  %s\n  details  weir run profile %d --step %s\n", v.GetText(), run.GetNumber(), step.GetName())
+		}
 	}
 }
 

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import hashlib
 import random
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
 import numpy as np
 import torch
 from torch.utils.data import DataLoader, IterableDataset
+
+from weir.gang import Gang
 
 
 def derive_seed(*parts: object) -> int:
@@ -61,7 +64,8 @@ def _identity(batch: Any) -> Any:
 class Batches:
     """The result of `opt.batches`: an iterable of (step, batch) whose length is the number of steps in all epochs."""
 
-    def __init__(self, loader: DataLoader, epochs: int, seed: int, rank: int, size: int, steps: Callable[[int], Iterator[int]]) -> None:
+    def __init__(self, loader: DataLoader, epochs: int, seed: int, gang: Gang, steps: Callable[[int], Iterator[int]]) -> None:
+        self._gang, rank, size = gang, gang.rank, gang.size
         if not isinstance(loader, DataLoader) or isinstance(loader.dataset, IterableDataset):
             raise TypeError(
                 "opt.batches: expected a DataLoader over a map-style dataset; otherwise use opt.steps(n, seed=0) and select data by step"
@@ -97,9 +101,11 @@ class Batches:
         batches: Iterator[Any] = iter(())
         expected = None
         for step in self._steps(len(self)):
+            start = time.monotonic()
             if step != expected:
                 batches = self._load(step)
             batch, expected = next(batches), step + 1
+            self._gang.loading = time.monotonic() - start
             seed_all(derive_seed(self._seed, step, self._rank))  # Loading a batch also seeds, so this must come after it.
             yield step, batch
 

@@ -23,6 +23,7 @@ func (w *World) Views(api weirv1.ControlClient) map[string]string {
 	add("overview")(api.GetOverview(ctx, &weirv1.GetOverviewRequest{}))
 	add("curves")(api.ListCurves(ctx, &weirv1.ListCurvesRequest{Runs: []string{"last"}}))
 	add("checkpoints")(api.ListCheckpoints(ctx, &weirv1.ListCheckpointsRequest{Run: "last"}))
+	add("profile")(api.GetProfile(ctx, &weirv1.GetProfileRequest{Run: "last"}))
 	add("segments")(api.ListSegments(ctx, &weirv1.ListSegmentsRequest{Run: "last"}))
 	add("items")(api.ListLoopItems(ctx, &weirv1.ListLoopItemsRequest{Run: "last", Step: "loop", Limit: 5}))
 	add("approvals")(api.ListApprovals(ctx, &weirv1.ListApprovalsRequest{}))

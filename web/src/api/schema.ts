@@ -1303,6 +1303,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/api/v1/runs/{run}/profile": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns how the processes of a training job spend their time, and what slows it most. */
+        get: operations["getProfileRUN"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/api/v1/runs/{run}/report": {
         parameters: {
             query?: never;
@@ -2764,7 +2781,7 @@ export interface components {
             fence?: components["schemas"]["Fence"];
             index?: number;
             /** @enum {string} */
-            kind?: "unspecified" | "run" | "step" | "task_started" | "task_lost" | "assigned" | "checkpoint" | "task_late" | "preempted" | "stalled" | "resized";
+            kind?: "unspecified" | "run" | "step" | "task_started" | "task_lost" | "assigned" | "checkpoint" | "task_late" | "preempted" | "stalled" | "resized" | "straggler";
             /** @description Human-readable description. */
             message?: string;
             pid?: number;
@@ -3061,6 +3078,23 @@ export interface components {
             total_failed?: number;
             total_finished?: number;
             total_running?: number;
+        };
+        GetProfileResponse: {
+            period_seconds?: number;
+            /** @description The workers, then the servers. */
+            processes?: components["schemas"]["ProcessProfile"][];
+            /** @description Set while the job runs. The verdict and the processes then describe about the last 15 seconds, and otherwise all. */
+            recent?: boolean;
+            /**
+             * Format: date-time
+             * @description The start of the first period in ProcessProfile.busy, and the length of each.
+             */
+            start?: string;
+            step?: string;
+            /** @description Some training steps of all processes, as JSON in the Chrome trace format. */
+            trace?: string;
+            /** @description Unset if no process has reported yet. */
+            verdict?: components["schemas"]["Verdict"];
         };
         /** @description GetQueueUsageResponse has one value per interval in each list; NaN if it was not measured. Everything except free covers only the caller's teams. */
         GetQueueUsageResponse: {
@@ -3597,11 +3631,11 @@ export interface components {
         Ledger: {
             /** @description Causes of lost time, largest first. If there are many, the smallest are omitted. */
             causes?: components["schemas"]["LedgerCause"][];
-            /** @description Time spent writing checkpoints. */
+            /** @description Time in which checkpoints held up the training steps. */
             checkpoint_seconds?: number | string;
             /** @description Effective training time ratio (goodput): productive time divided by total time. */
             ettr?: number | string;
-            /** @description Time spent on new training steps, up to their typical duration, and on validation. */
+            /** @description Time spent on computing and exchanging new training steps, and on validation. */
             productive_seconds?: number | string;
             /** @description Time spent recovering from lost processes. */
             recovery_seconds?: number | string;
@@ -3609,7 +3643,7 @@ export interface components {
             repeated_seconds?: number | string;
             /** @description Human-readable summary. */
             summary?: string;
-            /** @description Time by which training steps exceeded their typical duration without a failure: startup for the first step, and stragglers for the others. */
+            /** @description Time lost without a failure: to startup, stragglers, pauses and loading data. */
             waiting_seconds?: number | string;
         };
         /** @description LedgerCause is a cause of lost time. */
@@ -4366,6 +4400,27 @@ export interface components {
             records?: components["schemas"]["PreviewRecord"][];
             /** @description Number of columns in the table. */
             total_columns?: number;
+        };
+        /** @description ProcessProfile is how a worker or parameter server spent its time. */
+        ProcessProfile: {
+            /** @description By period, the fraction of the time in which it did not wait for others; -1 if it reported nothing. */
+            busy?: (number | string)[];
+            /** @description The fraction of the time by which its messages of a step followed the first of its role. */
+            lag?: number | string;
+            /** @description Such as "worker 3" or "server 0". */
+            name?: string;
+            node?: string;
+            received_bytes?: number;
+            /** @description By phase: "compute", "data", "send", "wait_servers", "wait_workers", "update", "replicate", "checkpoint", "validate", "paused", "start" and "other". Phases without time are omitted. */
+            seconds?: {
+                [key: string]: number | string;
+            };
+            sent_bytes?: number;
+            steps?: number;
+            /** @description The process's own time for one gradient or partition update, divided by that of the fastest process of its role, and by the least that it has needed itself; 0 if unknown. */
+            versus_fastest?: number | string;
+            /** @description NaN, Infinity and -Infinity are strings. */
+            versus_own_best?: number | string;
         };
         /** @description ProcessUsage is the CPU and memory usage of one process of a step, including its descendants. */
         ProcessUsage: {
@@ -5177,6 +5232,8 @@ export interface components {
             last_segment?: number;
             /** @description NaN, Infinity and -Infinity are strings. */
             loss?: number | string;
+            /** @description The number of training steps that loss is the mean of. */
+            steps?: number;
             /** @description For a spike: the median loss of the preceding segments. */
             usual?: number | string;
             /** @description The last version that does not depend on them. */
@@ -5546,6 +5603,8 @@ export interface components {
             tasks?: components["schemas"]["Task"][];
             /** @description Time limit per attempt; 0 means no limit. */
             timeout_ms?: number;
+            /** @description What slows a training job that loses more than a fifth of its time. Set only in responses about a single run. */
+            verdict?: components["schemas"]["Verdict"];
             /** @description Condition on the outputs of other steps; empty means always. */
             when?: string;
             /** @description Node selector for the step's processes. */
@@ -5617,6 +5676,13 @@ export interface components {
             /** @description Why the store is not writable; empty if it is. */
             problem?: string;
             total_bytes?: number;
+        };
+        /** @description Straggler marks a process of a training job that is steadily slower than the others of its role. */
+        Straggler: {
+            /** @description The worker moves as soon as another node has idle capacity. */
+            moves?: boolean;
+            /** @description The most replicas that a worker gets; unset if it keeps its share. */
+            replica_limit?: number;
         };
         /** @description Stream is the ordered list of files that a training job reads. */
         Stream: {
@@ -5793,6 +5859,8 @@ export interface components {
             started_at?: string;
             /** @enum {string} */
             state?: "unspecified" | "placed" | "running" | "ended" | "lost";
+            /** @description Set while a process of a training job is steadily slow. Since log format 7. */
+            straggler?: components["schemas"]["Straggler"];
         };
         /** @description TaskGroup requests processes of one role. */
         TaskGroup: {
@@ -5925,6 +5993,20 @@ export interface components {
         };
         UndrainNodeResponse: {
             node?: components["schemas"]["Node"];
+        };
+        /** @description Verdict names what slows a training job most. */
+        Verdict: {
+            /** @description "none", "slow_worker", "slow_server", "slow_link", "uneven_replicas", "overload", "data", "checkpoints", "validation", "servers", "network", "jitter" or "short_steps". */
+            cause?: string;
+            /** @description The fraction of the workers' time in which they did not compute at their usual speed. */
+            lost?: number | string;
+            node?: string;
+            /** @description The process that is at fault, such as "worker 3", and its node; empty if there is none. */
+            process?: string;
+            /** @description The mean duration of a training step. */
+            step_seconds?: number | string;
+            /** @description One sentence with the evidence and the remedy. */
+            text?: string;
         };
         /** @description VersionFigures holds the statistics of one version over the last minute, as reported to the current leader. */
         VersionFigures: {
@@ -9019,6 +9101,42 @@ export interface operations {
                 };
                 content: {
                     "application/json": components["schemas"]["SetPriorityResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    getProfileRUN: {
+        parameters: {
+            query?: {
+                /** @description May be empty if the run has one training job. */
+                step?: string;
+                /** @description Also return a trace. */
+                trace?: boolean;
+            };
+            header?: never;
+            path: {
+                run: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Success. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["GetProfileResponse"];
                 };
             };
             /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */

@@ -202,6 +202,9 @@ func WithArticle(kind Kind) string {
 	if kind == Any {
 		return "an output of a command"
 	}
+	if kind == "" { // Its declaration has an error.
+		return "a value of a known type"
+	}
 	if strings.ContainsRune("aeiou", rune(kind[0])) {
 		return "an " + string(kind)
 	}

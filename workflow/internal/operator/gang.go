@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -19,6 +20,7 @@ var gangSettings = []Setting{
 	{Name: "workers", Default: 2, Early: true, Type: Type{Kind: Elastic, Range: Between(1, MaxGang)}, Doc: "Number of worker processes; it cannot exceed 'replicas'. It affects throughput, not the result. A range such as 2..8 enables elastic training: the job starts with the minimum, grows into idle capacity, and shrinks when other work needs that capacity."},
 	{Name: "servers", Default: 2, Early: true, Type: Type{Kind: Integer, Range: Between(1, MaxGang)}, Doc: "Number of parameter servers; it cannot exceed 'partitions'. It affects throughput, not the result."},
 	{Name: "copies", Type: Type{Kind: Integer, Range: Between(1, 16)}, Doc: "Number of copies of each partition, each on a different parameter server. As long as one copy survives, no progress is lost when a server or node fails. It affects server memory and throughput, not the result. Default: 2 if the servers are on several nodes, otherwise 1."},
+	{Name: "rebalance", Since: edition.Rebalancing, Type: Type{Kind: Boolean}, Doc: "Whether replicas move off a worker that is steadily slow, and the worker moves to a node with idle capacity. It affects throughput, not the result. Default: true."},
 	{Name: "checkpoint_every", Default: DefaultCheckpointEvery, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Training steps between checkpoints. A checkpoint is also written at least once a minute and after the last step. A checkpoint is skipped if the previous one is still being written. With the default of 100, a job that keeps two copies of each partition also limits checkpointing to 1% of its time."},
 	// One to roll back to, and two in case it is damaged, because storage failures are correlated.
 	{Name: "checkpoint_keep", Default: 3, Type: Type{Kind: Integer, Range: Between(1, 1000)}, Doc: "Number of recent checkpoints to keep. Older ones are deleted."},

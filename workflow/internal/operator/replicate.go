@@ -27,6 +27,7 @@ type ReplicateConfig struct {
 	Workers         int     `json:"workers,omitempty"`
 	Servers         int     `json:"servers,omitempty"`
 	Copies          int     `json:"copies,omitempty"`
+	Rebalance       *bool   `json:"rebalance,omitempty"`
 	CheckpointEvery int     `json:"checkpoint_every,omitempty"`
 	CheckpointKeep  int     `json:"checkpoint_keep,omitempty"`
 	ClipNorm        float64 `json:"clip_norm,omitempty"`
@@ -77,7 +78,7 @@ var _ = register(Operator{
 		Setting{Name: "environment", Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}}, Doc: "Environment variables, in addition to PATH, HOME, LANG and TZ."},
 		Setting{Name: "files", Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Files and directories that the script outputs, such as {network: net.onnx}. They are taken from replica 0. An export step can register such a file as a model."},
 		Setting{Name: "code", Type: Type{Kind: Text}, Doc: "Directory to copy into the script's work directory, relative to the workflow file. It works like the 'code' setting of the command operator. Default: the workflow's directory."},
-		gangSetting("replicas"), gangSetting("partitions"), gangSetting("workers"), gangSetting("servers"), gangSetting("copies"),
+		gangSetting("replicas"), gangSetting("partitions"), gangSetting("workers"), gangSetting("servers"), gangSetting("copies"), gangSetting("rebalance"),
 		gangSetting("checkpoint_every"), gangSetting("checkpoint_keep"), gangSetting("clip_norm"), gangSetting("non_finite"),
 	),
 	Outputs: []Output{

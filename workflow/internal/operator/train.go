@@ -37,6 +37,7 @@ var _ = register(Operator{
 		gangSetting("workers"),
 		gangSetting("servers"),
 		gangSetting("copies"),
+		gangSetting("rebalance"),
 		Setting{Name: "batch", Default: 32, Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "Batch size per replica: the number of records that one replica processes in one training step."},
 		Setting{Name: "epochs", Default: 10, Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "Number of passes over the training set."},
 		Setting{Name: "order", Default: "shuffled", Type: OneOf("shuffled", "file"), Doc: "Order of the records in an epoch: reshuffled for every epoch, or file order."},

@@ -135,7 +135,7 @@ func refusal(caller auth.Call, a *weirv1.StepApproval, decision weirv1.Decision)
 	case caller.HasClusterSecret:
 		return "self-approval is forbidden, and the cluster secret does not identify a user; approve with a personal token from 'weir token create'"
 	case slices.Contains(a.Approval.ExcludedUsers, caller.User):
-		return fmt.Sprintf("self-approval is forbidden, and %s submitted or changed the run; ask another user with the role %s", caller.User, role)
+		return fmt.Sprintf("self-approval is forbidden, and %s submitted, triggered or changed the run; ask another user with the role %s", caller.User, role)
 	}
 	return ""
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/profiler"
 	"github.com/weir-ml/weir/coordinator/internal/progress"
 	"github.com/weir-ml/weir/coordinator/internal/relay"
 	"github.com/weir-ml/weir/coordinator/internal/retention"
@@ -50,6 +51,7 @@ type Handler struct {
 type Service struct {
 	finder     *lookup.Finder
 	progress   *progress.Tracker
+	profiler   *profiler.Profiler
 	feed       *changefeed.Feed
 	tracker    *tracking.Tracker
 	retention  *retention.Manager
@@ -63,13 +65,13 @@ type Service struct {
 
 // New returns the service for a term.
 func New(
-	finder *lookup.Finder, jobProgress *progress.Tracker, feed *changefeed.Feed, tracker *tracking.Tracker,
+	finder *lookup.Finder, jobProgress *progress.Tracker, profiles *profiler.Profiler, feed *changefeed.Feed, tracker *tracking.Tracker,
 	retentionManager *retention.Manager, faults *relay.FaultInjector, logs *runlog.Logs, dismissals *dismissal.Store,
 	statusOf func(context.Context, error) error,
 ) *Service {
 	return &Service{
 		finder: finder, progress: jobProgress, feed: feed, tracker: tracker, retention: retentionManager, faults: faults, logs: logs,
-		dismissals: dismissals, statusOf: statusOf,
+		profiler: profiles, dismissals: dismissals, statusOf: statusOf,
 	}
 }
 
@@ -250,6 +252,9 @@ func (c *call) addTimeBreakdowns(ctx context.Context, run *weirv1.Run, reports [
 			}
 		}
 		if step.Ledger != nil {
+			if err := c.addProfile(ctx, run, step); err != nil && ctx.Err() == nil {
+				c.Logger().Warn("cannot read the profile of a training job", "run", run.GetNumber(), "step", step.GetName(), "error", err)
+			}
 			ledger.Explain(step.Ledger, run.GetEvents())
 		}
 	}

@@ -238,8 +238,8 @@ func frozenInputs(w *workflow.Workflow, files []*weirv1.InputFile) (warnings []s
 			continue
 		}
 		if selected := source.Select(name, files); len(selected) > 0 && selected[0].Path != name {
-			warnings = append(warnings, fmt.Sprintf("input %s: every run gets the %s that %s has now; to read files that are added later, "+
-				"give the input the type 'string', or register a dataset", input.Name, humanize.Amount(len(selected), "file"), name))
+			warnings = append(warnings, fmt.Sprintf("input %s: the schedule records the %s that %s has now; for files that are added later, "+
+				"register a dataset, or pass the path as a string to a command that is not cached", input.Name, humanize.Amount(len(selected), "file"), name))
 		}
 	}
 	return warnings

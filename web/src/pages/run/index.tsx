@@ -21,6 +21,7 @@ import './run.css'
 const Graph = lazy(() => import('./graph'))
 const Evaluation = lazy(() => import('./evaluation'))
 const Resources = lazy(() => import('./resources'))
+const Profile = lazy(() => import('./profile'))
 const Metrics = lazy(() => import('./metrics').then((module) => ({ default: module.Metrics })))
 
 export default function RunPage() {
@@ -61,6 +62,9 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
   const [tab, setTab] = useParameter('tab', logged ? 'metrics' : 'log')
   const [step, setStep] = useParameter('step')
   const evaluations = (run.steps ?? []).filter((item) => item.operator === 'evaluate' && (!step || item.name === step))
+  const jobs = (run.steps ?? []).filter(
+    (item) => ['train', 'replicate'].includes(item.operator ?? '') && item.started_at && !item.reused_from && !item.children,
+  )
   const [dialog, setDialog] = useState<'change' | 'labels'>()
   const { actions, problem } = useActions({
     run,
@@ -125,6 +129,21 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
                     body: (active: boolean) => (
                       <Suspense fallback={<Skeleton />}>
                         <Resources run={run} step={step} active={active} />
+                      </Suspense>
+                    ),
+                  },
+                ]),
+            ...(jobs.length === 0
+              ? []
+              : [
+                  {
+                    key: 'profile',
+                    name: 'Profile',
+                    body: (active: boolean) => (
+                      <Suspense fallback={<Skeleton />}>
+                        {(jobs.some((job) => job.name === step) ? jobs.filter((job) => job.name === step) : jobs).map((job) => (
+                          <Profile key={job.name} run={number} step={job} active={active} />
+                        ))}
                       </Suspense>
                     ),
                   },

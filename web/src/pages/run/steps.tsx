@@ -1,4 +1,5 @@
 // A Gantt chart of a run's steps, which shows their order, duration and result on one time axis.
+
 import { useEffect, useState } from 'react'
 import { Link } from 'wouter'
 import { formatDuration, formatNumber, MiddleEllipsis, StateMark, stateLabel } from '../../ui'
@@ -71,6 +72,12 @@ export function Steps({ run, times, fetchedAt, selected, onSelect }: StepsProps)
         .map((step) => (
           <p key={step.name} className="faint">
             {step.name}: {step.ledger?.summary}
+            {step.verdict && (
+              <>
+                {'. '}
+                <Link href={`/runs/${run.number}?tab=profile`}>Why is it slow?</Link>
+              </>
+            )}
           </p>
         ))}
     </section>

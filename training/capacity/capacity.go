@@ -1,0 +1,98 @@
+// Package capacity predicts the step time, network load, server memory and goodput of a synchronous training job on
+// several machines. It does no I/O. docs/operations/capacity.md has the constants' sources and the model's errors.
+package capacity
+
+import "math"
+
+// Measured constants.
+const (
+	// LinkEfficiency is the fraction of its nominal rate that the busiest link achieves during an exchange.
+	LinkEfficiency = 0.72
+	// overlap is the fraction of the computation that transfers can hide behind: the backward pass.
+	overlap = 2.0 / 3
+	// updateRate is the bytes of gradients that one core of a server adds per second.
+	updateRate = 4e9
+	// frameSeconds is the CPU time for one frame, and connectionBytes the memory of a server for one connection.
+	frameSeconds    = 20e-6
+	connectionBytes = 400 << 10
+	// checkpointRate is the bytes of state that one core compresses and stores per second.
+	checkpointRate = 200e6
+	// recoverySeconds is the pause after a machine is lost, from I10.
+	recoverySeconds = 2
+)
+
+// Job describes a job with a dense model.
+type Job struct {
+	// Nodes is the number of machines with workers. Servers run one to a machine, on those first.
+	Nodes, Servers int
+	// Dedicated is set if the servers have machines of their own.
+	Dedicated bool
+	Copies    int
+	// ModelBytes is the size of the parameters, and LinkRate the nominal bytes per second of a link in each direction.
+	ModelBytes, LinkRate float64
+	// ComputeSeconds is the time in which a machine computes its gradients for one step.
+	ComputeSeconds float64
+}
+
+// LinkBytes returns the bytes that the busiest link carries in one direction per step.
+func (j Job) LinkBytes() float64 {
+	n, share := float64(j.Nodes), j.ModelBytes/float64(j.Servers)
+	backups := float64(min(j.Copies, j.Servers)-1) * share
+	if j.Dedicated {
+		return max(j.ModelBytes, n*share+backups)
+	}
+	return (n-1)*share + j.ModelBytes - share + backups // A machine serves its share to the others, and pushes the rest.
+}
+
+// NetworkSeconds returns the time of an exchange over the busiest link.
+func (j Job) NetworkSeconds() float64 { return j.LinkBytes() / (LinkEfficiency * j.LinkRate) }
+
+// ServerSeconds returns the CPU time of one server per step. It has two partitions, and gets a push and a pull for each.
+func (j Job) ServerSeconds() float64 {
+	return float64(j.Nodes) * (j.ModelBytes/float64(j.Servers)/updateRate + 2*4*frameSeconds)
+}
+
+// StepSeconds returns the duration of a training step.
+func (j Job) StepSeconds() float64 {
+	return (1-overlap)*j.ComputeSeconds + max(overlap*j.ComputeSeconds, j.NetworkSeconds(), j.ServerSeconds())
+}
+
+// Bottleneck returns "computation", "network" or "servers".
+func (j Job) Bottleneck() string {
+	switch max(overlap*j.ComputeSeconds, j.NetworkSeconds(), j.ServerSeconds()) {
+	case j.NetworkSeconds():
+		return "network"
+	case j.ServerSeconds():
+		return "servers"
+	}
+	return "computation"
+}
+
+// ServerBytes returns the memory of one server: the state of its copies, the gradients that it admits (C7), and its
+// connections.
+func (j Job) ServerBytes() float64 {
+	share := j.ModelBytes / float64(j.Servers)
+	return share*(8*float64(j.Copies)+math.Ceil(math.Log2(float64(j.Nodes)))+4) + float64(j.Nodes)*connectionBytes
+}
+
+// CheckpointSeconds returns the time in which the servers write the parameters and two slots of optimizer state to a blob
+// store that accepts storeRate bytes per second in all.
+func (j Job) CheckpointSeconds(storeRate float64) float64 {
+	return 3 * j.ModelBytes / min(float64(j.Servers)*min(checkpointRate, j.LinkRate), storeRate)
+}
+
+// Goodput returns the fraction of the time that failures leave, if each machine fails every mtbf seconds. With one copy,
+// a lost server also repeats half of the checkpoint interval, and restores a checkpoint.
+func (j Job) Goodput(mtbf, checkpointInterval, storeRate float64) float64 {
+	lost := float64(j.Nodes) * (recoverySeconds + j.StepSeconds())
+	if j.Copies < 2 {
+		lost += float64(j.Servers) * (checkpointInterval/2 + j.CheckpointSeconds(storeRate))
+	}
+	return max(1-lost/mtbf, 0)
+}
+
+// WithStepSeconds returns the job with the link rate at which the network explains a measured step time.
+func (j Job) WithStepSeconds(seconds float64) Job {
+	j.LinkRate = j.LinkBytes() / LinkEfficiency / (seconds - (1-overlap)*j.ComputeSeconds)
+	return j
+}

@@ -1,0 +1,155 @@
+package profile
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/timing"
+)
+
+const (
+	// steadyWindows is the number of consecutive windows that must call for a change (TM6).
+	steadyWindows = 3
+	// A straggler has recovered below recoveredFactor times the median pace.
+	recoveredFactor = 1.2
+	// minGain is the fraction of a step that moving replicas must be predicted to save.
+	minGain = 0.1
+	// A worker keeps its limit for at least firstHold, and twice as long after each relapse, up to maxHold.
+	firstHold, maxHold = 30 * time.Second, time.Hour
+	// moveInterval keeps a slot that is slow wherever it runs from moving constantly.
+	moveInterval = 10 * time.Minute
+)
+
+// Member is a process in the current assignment.
+type Member struct {
+	Slot
+	TaskID, Node string
+	// Replicas is the number that a worker computes.
+	Replicas  int
+	Straggler *weirv1.Straggler
+}
+
+// Relief decides which processes are stragglers, and how many replicas they keep. The zero value has seen no window.
+type Relief struct{ slots map[Slot]*history }
+
+type history struct {
+	// streak counts the consecutive windows in which the process seemed slow, or recovered if it is negative.
+	streak             int
+	hold               time.Duration
+	changedAt, movedAt time.Time
+	// limitedPace is its pace in the first window after the last change; 0 before that.
+	limitedPace float64
+}
+
+// count extends the streak in the given direction, and reports whether it is long enough.
+func (h *history) count(direction int) bool {
+	if h.streak*direction <= 0 {
+		h.streak = 0
+	}
+	h.streak += direction
+	return h.streak*direction >= steadyWindows
+}
+
+// Decide is called with each window. It returns the changes to commit.
+func (r *Relief) Decide(a *Analysis, members []Member, now time.Time) (changes []*weirv1.StragglerChange) {
+	if r.slots == nil {
+		r.slots = make(map[Slot]*history)
+	}
+	type place struct {
+		Slot
+		node string
+	}
+	samples, findings, reporting := make(map[place]*sample), make(map[*sample]finding), 0
+	for _, s := range a.all {
+		samples[place{s.process.slot(), s.process.Node}] = s
+	}
+	for _, f := range a.stragglers() {
+		findings[f.culprit] = f
+	}
+	for _, m := range members {
+		if m.Replicas > 0 {
+			reporting++
+		}
+	}
+	canRebalance := !a.job.KeepsReplicas && !a.job.IsModelParallel && reporting == len(a.workers) // Workers of earlier releases report nothing.
+	for _, m := range members {
+		s := samples[place{m.Slot, m.Node}]
+		if s == nil || s.seconds == 0 {
+			continue
+		}
+		if r.slots[m.Slot] == nil {
+			r.slots[m.Slot] = &history{hold: firstHold / 2}
+		}
+		h, f := r.slots[m.Slot], findings[s]
+		h.limitedPace = cmp.Or(h.limitedPace, s.pace)
+		next := &weirv1.Straggler{Moves: m.Straggler.GetMoves()}
+		if f.cause == CauseSlowWorker && canRebalance {
+			next.ReplicaLimit = a.bestLimit(s, m.Replicas)
+		}
+		switch {
+		case f.culprit != nil && (m.Straggler == nil || next.ReplicaLimit != nil):
+			if !h.count(1) {
+				continue
+			}
+			if m.Straggler == nil {
+				h.hold = min(2*h.hold, maxHold)
+			}
+			if next.ReplicaLimit != nil && now.Sub(h.movedAt) >= moveInterval {
+				next.Moves, h.movedAt = true, now
+			}
+			changes = append(changes, &weirv1.StragglerChange{TaskId: m.TaskID, Straggler: next, Reason: f.problem})
+		case f.culprit == nil && m.Straggler != nil && a.seemsRecovered(s, m, h):
+			if !h.count(-1) || now.Sub(h.changedAt) < h.hold {
+				continue
+			}
+			reason := s.name() + " is no longer slow"
+			if !m.IsServer && m.Replicas == 0 {
+				reason = fmt.Sprintf("%s is tried again after %v", s.name(), h.hold)
+			}
+			changes = append(changes, &weirv1.StragglerChange{TaskId: m.TaskID, Reason: reason})
+		default:
+			h.streak = 0
+			continue
+		}
+		h.streak, h.changedAt, h.limitedPace = 0, now, 0
+	}
+	return changes
+}
+
+// seemsRecovered reports whether a straggler that no longer delays the job has lost its mark. A worker without replicas can
+// show only its pauses. One with few needs longer for each if it computes them in parallel, so its own past counts too.
+func (a *Analysis) seemsRecovered(s *sample, m Member, h *history) bool {
+	if m.Straggler.ReplicaLimit == nil {
+		return true
+	}
+	return s.share(timing.Paused) < Notable/2 && (s.pace < recoveredFactor*median(a.workers, paceOf) || slowFactor*s.pace < h.limitedPace)
+}
+
+// bestLimit returns the number of replicas with which a slow worker delays a step least, or nil if it should keep all.
+func (a *Analysis) bestLimit(s *sample, replicas int) *uint32 {
+	usual, helpers, others := median(a.workers, paceOf), 0.0, 0.0
+	for _, w := range a.workers {
+		if w.pace < slowFactor*usual {
+			helpers, others = helpers+1, others+w.unitsPerStep()
+		}
+	}
+	duration := func(limit int) float64 {
+		return max(float64(limit)*s.pace, math.Ceil((others+float64(replicas-limit))/helpers)*usual)
+	}
+	best := replicas
+	for limit := replicas - 1; limit >= 0; limit-- {
+		if duration(limit) < duration(best) {
+			best = limit
+		}
+	}
+	if s.share(timing.Paused) > s.own/2 && duration(0) < duration(replicas) { // A pause delays the step however few replicas it has.
+		best = 0
+	}
+	if duration(replicas)-duration(best) < minGain*a.stepSeconds() {
+		return nil
+	}
+	return new(uint32(best))
+}

@@ -1,0 +1,297 @@
+package profile
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/training/capacity"
+)
+
+// The values of Verdict.cause.
+const (
+	CauseNone           = "none"
+	CauseSlowWorker     = "slow_worker"
+	CauseSlowServer     = "slow_server"
+	CauseSlowLink       = "slow_link"
+	CauseUnevenReplicas = "uneven_replicas"
+	CauseOverload       = "overload"
+	CauseData           = "data"
+	CauseCheckpoints    = "checkpoints"
+	CauseValidation     = "validation"
+	CauseServers        = "servers"
+	CauseNetwork        = "network"
+	CauseJitter         = "jitter"
+	CauseShortSteps     = "short_steps"
+)
+
+const (
+	// Notable is the fraction of the time from which a loss is reported.
+	Notable = 0.2
+	// A process is slow if it needs slowFactor times as long for a unit as the median of its role.
+	slowFactor = 1.5
+	// Servers that write checkpoints for more than busyWriting of their time compete with training.
+	busyWriting = 0.3
+)
+
+// finding is a cause of lost time.
+type finding struct {
+	cause string
+	// cost estimates the fraction of the time that is due to it.
+	cost    float64
+	culprit *sample // nil if no single process is at fault
+	// The sentence of a verdict is "problem; remedy".
+	problem, remedy string
+}
+
+func percent(fraction float64) string { return fmt.Sprintf("%.0f%%", 100*fraction) }
+
+func worst(findings ...finding) finding {
+	return slices.MaxFunc(append(findings, finding{}), func(a, b finding) int { return cmp.Compare(a.cost, b.cost) })
+}
+
+// diagnose returns the main cause of lost time, and the fraction that is lost in all (TM4).
+func (a *Analysis) diagnose() (f finding, lost float64) {
+	lost = 1 - mean(a.workers, timing.Compute)
+	// These causes also make the workers wait for each other and for the servers, so they come first.
+	f = worst(slices.Concat(a.stragglers(), []finding{a.unevenReplicas(), a.overload(), a.data(), a.checkpoints(), a.validation()})...)
+	switch {
+	case f.cost >= Notable:
+	case lost > Notable:
+		f = worst(f, a.busyServers(), a.exchange(), a.jitter())
+	default:
+		f = finding{cause: CauseNone, problem: "Workers compute " + percent(1-lost) + " of the time", remedy: "to go faster, raise 'workers' or 'resources.cpu'"}
+	}
+	return f, min(max(lost, f.cost), 1)
+}
+
+// Verdict names the main cause of lost time. It returns nil if no worker has reported a training step.
+func (a *Analysis) Verdict() *weirv1.Verdict {
+	if len(a.workers) == 0 {
+		return nil
+	}
+	f, lost := a.diagnose()
+	v := &weirv1.Verdict{Cause: f.cause, Text: strings.ToUpper(f.problem[:1]) + f.problem[1:] + "; " + f.remedy + ".", Lost: lost, StepSeconds: a.stepSeconds()}
+	if f.culprit != nil {
+		v.Process, v.Node = f.culprit.process.slot().String(), f.culprit.process.Node
+	}
+	return v
+}
+
+// Waiting returns the fraction of the time that the workers have lost beyond a normal exchange, and the main reason.
+func (a *Analysis) Waiting() (waiting float64, reason string) {
+	if len(a.workers) == 0 {
+		return 0, ""
+	}
+	waiting, reason = mean(a.workers, timing.WaitWorkers, timing.Paused), "workers waited for each other"
+	if !a.job.IsStream {
+		waiting += mean(a.workers, timing.Data)
+	}
+	waiting = max(waiting-a.validation().cost, 0)
+	switch f, _ := a.diagnose(); {
+	case f.culprit != nil, f.cause == CauseOverload, f.cause == CauseData && !a.job.IsStream:
+		waiting, reason = max(waiting, f.cost), f.problem
+	}
+	return waiting, reason
+}
+
+// stragglers returns a finding for each slow process and each slow link.
+func (a *Analysis) stragglers() (found []finding) {
+	for _, role := range [][]*sample{a.workers, a.servers} {
+		own, pace := median(role, ownOf), median(role, paceOf)
+		for _, s := range role {
+			f := finding{cause: CauseSlowWorker, culprit: s, cost: (s.own - own) * s.seconds / max(a.Seconds(), s.seconds), remedy: s.drainAdvice()}
+			if s.pace < slowFactor*pace || f.cost < Notable {
+				continue
+			}
+			if f.problem = s.name() + " " + s.symptom(pace); s.process.Server {
+				f.cause = CauseSlowServer
+			} else if a.job.KeepsReplicas {
+				f.remedy = "remove 'rebalance: false', or " + f.remedy
+			}
+			found = append(found, f)
+		}
+	}
+	if len(found) > 0 {
+		return found
+	}
+	return a.slowLink()
+}
+
+func (s *sample) drainAdvice() string {
+	return fmt.Sprintf("check the node and run 'weir node drain %s' if it is faulty", s.process.Node)
+}
+
+// slowLink finds the node whose pushes and responses are late for no reason of its processes. Some lag is normal, because
+// connections share a link, and the backward pass finishes one partition after another. With two nodes, there is only one
+// path to measure.
+func (a *Analysis) slowLink() []finding {
+	lags, culprits, usual := make(map[string]float64), make(map[string]*sample), 0.0 // by node
+	for _, role := range [][]*sample{a.workers, a.servers} {
+		own, upperMedian := median(role, ownOf), -median(role, func(s *sample) float64 { return -s.lag })
+		usual += upperMedian
+		worstOn := make(map[string]float64)
+		for _, s := range role {
+			node, excess := s.process.Node, s.lag-upperMedian-max(s.own-own, 0)-s.share(timing.Validate, timing.Checkpoint)
+			if worstOn[node] = max(worstOn[node], excess); s.NetworkBytes > 0 && (culprits[node] == nil || s.lag > culprits[node].lag) {
+				culprits[node] = s
+			}
+		}
+		for node, excess := range worstOn {
+			lags[node] += excess
+		}
+	}
+	for _, node := range slices.Sorted(maps.Keys(culprits)) {
+		if s := culprits[node]; len(lags) > 2 && lags[node] >= max(Notable, usual) {
+			problem := fmt.Sprintf("the link of node %s is slow, so the others wait for it %s of the time", node, percent(min(lags[node], 1)))
+			return []finding{{cause: CauseSlowLink, cost: lags[node], culprit: s, problem: problem, remedy: s.drainAdvice()}}
+		}
+	}
+	return nil
+}
+
+// symptom describes a slow process, given the usual pace of its role.
+func (s *sample) symptom(usual float64) string {
+	activity := "to compute a gradient"
+	switch {
+	case s.share(timing.Paused) > s.own/2:
+		return "is paused or short of CPU " + percent(s.share(timing.Paused)) + " of the time"
+	case s.process.Server:
+		activity = "to update a partition"
+	case s.share(timing.Data) > s.own/2:
+		activity = "for a gradient, mostly to load data"
+	}
+	return fmt.Sprintf("takes %.1f times as long as the others %s", ratio(s.pace, usual), activity)
+}
+
+func (a *Analysis) unevenReplicas() finding {
+	least, most, slots := math.Inf(1), 0.0, make(map[uint32]bool)
+	for _, w := range a.workers {
+		least, most, slots[w.process.Index] = min(least, w.unitsPerStep()), max(most, w.unitsPerStep()), true
+	}
+	if a.job.Replicas%len(slots) == 0 || most != least+1 {
+		return finding{}
+	}
+	return finding{
+		cause: CauseUnevenReplicas, cost: min(mean(a.workers, timing.WaitWorkers), 1-float64(a.job.Replicas)/(most*float64(len(slots)))),
+		problem: fmt.Sprintf("some workers compute %.0f replicas and the others %.0f", most, least),
+		remedy:  fmt.Sprintf("set 'workers' to a divisor of the %d replicas", a.job.Replicas),
+	}
+}
+
+func (a *Analysis) overload() finding {
+	f := finding{cause: CauseOverload, remedy: "raise 'resources.cpu' so that fewer processes share a node, or stop other work on the nodes"}
+	if paused := median(a.workers, func(s *sample) float64 { return s.share(timing.Paused) }); paused >= Notable/2 {
+		f.cost, f.problem = mean(a.workers, timing.Paused, timing.WaitWorkers), "most workers are paused or short of CPU "+percent(paused)+" of the time"
+	} else if slowdown := median(a.workers, func(s *sample) float64 { return s.slowdown }); slowdown >= 2 && !a.job.HasTrees && !a.job.IsStream {
+		f.cost = mean(a.workers, timing.Compute) * (1 - 1/slowdown)
+		f.problem = fmt.Sprintf("most workers take %.1f times as long for a gradient as they did earlier", slowdown)
+	}
+	return f
+}
+
+func (a *Analysis) data() finding {
+	f := finding{cause: CauseData, cost: mean(a.workers, timing.Data)}
+	f.problem = "workers wait for data " + percent(f.cost) + " of the time"
+	switch {
+	case a.job.IsStream:
+		f.remedy = "the stream has caught up with its source, so fewer 'workers' would do"
+	case a.job.IsScript:
+		f.remedy = "raise 'num_workers' in the script's DataLoader, or prepare the data in an earlier step"
+	default:
+		f.remedy = "raise 'resources.memory' so that the dataset stays in memory, or raise 'workers'"
+	}
+	return f
+}
+
+func (a *Analysis) checkpoints() finding {
+	// A server's other phases hide a write in the background, so compare it with the time that they leave.
+	writing := ratio(mean(a.servers, timing.Checkpoint), mean(a.servers, timing.Checkpoint, timing.WaitWorkers))
+	f := finding{
+		cause: CauseCheckpoints, cost: mean(a.workers, timing.Checkpoint), remedy: fmt.Sprintf("raise 'checkpoint_every' from %d", a.job.CheckpointEvery),
+		problem: "servers write checkpoints " + percent(writing) + " of the time",
+	}
+	if writing > busyWriting {
+		f.cost += writing * (1 - mean(a.workers, timing.Compute))
+	}
+	return f
+}
+
+func (a *Analysis) validation() finding {
+	f := finding{cause: CauseValidation, remedy: "raise 'validate_every', or use fewer validation records"}
+	for _, w := range a.workers {
+		f.cost = max(f.cost, w.share(timing.Validate))
+	}
+	f.problem = "validation takes " + percent(f.cost) + " of the time"
+	return f
+}
+
+// updateShare returns the fraction of the time in which workers wait for the servers' computation.
+func (a *Analysis) updateShare() float64 {
+	return min(mean(a.servers, timing.Update, timing.Replicate), mean(a.workers, timing.WaitServers, timing.Send))
+}
+
+func (a *Analysis) busyServers() finding {
+	return finding{
+		cause: CauseServers, cost: a.updateShare(), remedy: a.moreServers(2 * len(a.servers)),
+		problem: "servers add and apply gradients " + percent(mean(a.servers, timing.Update, timing.Replicate)) + " of the time",
+	}
+}
+
+func (a *Analysis) moreServers(n int) string {
+	if n > a.job.Partitions {
+		return fmt.Sprintf("raise 'servers' and 'partitions' to %d", n)
+	}
+	return fmt.Sprintf("raise 'servers' to %d", n)
+}
+
+// exchange explains the time of the exchange that the servers' computation leaves.
+func (a *Analysis) exchange() finding {
+	f := finding{cause: CauseShortSteps, cost: mean(a.workers, timing.WaitServers, timing.Send, timing.Other) - a.updateShare()}
+	job, isRemote := a.capacityJob()
+	if !isRemote {
+		f.problem = fmt.Sprintf("exchanging gradients and parameters takes %s of each step of %s", percent(f.cost), humanize.Seconds(a.stepSeconds()))
+		f.remedy = "raise 'batch', which changes the result, or try fewer 'workers'"
+		return f
+	}
+	f.cause, f.problem = CauseNetwork, fmt.Sprintf("the network takes %s of the time, with %s per step on the busiest link", percent(f.cost), humanize.Bytes(uint64(job.LinkBytes())))
+	f.remedy = "use faster links, or raise 'batch' or set a 'codec', which change the result"
+	spread := job
+	spread.Servers = max(job.Nodes, job.Servers)
+	if speedup := job.StepSeconds() / spread.StepSeconds(); speedup > 1+Notable {
+		f.cause, f.problem = CauseServers, fmt.Sprintf("traffic to and from %s takes %s of the time", humanize.Amount(job.Servers, "server node"), percent(f.cost))
+		f.remedy = fmt.Sprintf("%s, one for each node, for about %.1f times the speed", a.moreServers(job.Nodes), speedup)
+	}
+	return f
+}
+
+// capacityJob returns the job for the capacity model, with the link rate that explains its step time. isRemote is false if
+// it uses no network.
+func (a *Analysis) capacityJob() (job capacity.Job, isRemote bool) {
+	workerNodes, serverNodes := make(map[string]bool), make(map[string]bool)
+	for _, w := range a.workers {
+		workerNodes[w.process.Node], isRemote = true, isRemote || w.NetworkBytes > 0
+	}
+	job = capacity.Job{Dedicated: true, Copies: max(a.job.Copies, 1), LinkRate: 1, ComputeSeconds: mean(a.workers, timing.Compute) * a.stepSeconds()}
+	for _, s := range a.servers {
+		serverNodes[s.process.Node], job.Dedicated = true, job.Dedicated && !workerNodes[s.process.Node]
+	}
+	job.Nodes, job.Servers = len(workerNodes), max(len(serverNodes), 1)
+	job.ModelBytes = median(a.workers, func(s *sample) float64 { return ratio(float64(s.ReceivedBytes), float64(s.Steps)) })
+	job = job.WithStepSeconds(a.stepSeconds())
+	return job, isRemote && job.LinkBytes() > 0
+}
+
+func (a *Analysis) jitter() finding {
+	cost := mean(a.workers, timing.WaitWorkers)
+	return finding{
+		cause: CauseJitter, cost: cost, problem: "workers wait for each other " + percent(cost) + " of the time, although none is steadily slow",
+		remedy: "if they share CPUs, lower 'workers' or raise 'resources.cpu', and otherwise set 'speculate_after'",
+	}
+}

@@ -1,0 +1,122 @@
+// How the processes of a training job spend their time: a stacked bar for each, beside a heat map over time.
+import { type Schemas, useGet } from '../../api'
+import { Empty, formatBytes, formatDuration, Notice, QueryView } from '../../ui'
+import './profile.css'
+
+type Process = Schemas['ProcessProfile']
+
+/** phases has the label and the color of each phase, in the order of a bar: work first, waiting last. */
+const phases = [
+  ['compute', 'Compute', 'var(--series-1)'],
+  ['update', 'Add and update', 'var(--series-7)'],
+  ['replicate', 'Replicate', 'var(--series-4)'],
+  ['data', 'Wait for data', 'var(--series-5)'],
+  ['validate', 'Validate', 'var(--series-6)'],
+  ['checkpoint', 'Checkpoint', 'var(--series-2)'],
+  ['paused', 'Paused', 'var(--failed)'],
+  ['send', 'Send and receive', 'var(--series-3)'],
+  ['other', 'Other', 'var(--faint)'],
+  ['wait_servers', 'Wait for servers', 'var(--bar)'],
+  ['wait_workers', 'Wait for workers', 'var(--raised)'],
+] as const
+
+/** Rows are thin above this number of processes. */
+const manyProcesses = 24
+
+const percent = (fraction: number) => `${Math.round(100 * fraction)}%`
+
+/** sharesOf returns the fraction of each phase that a process has spent time in. */
+function sharesOf(process: Process) {
+  const seconds = (key: string) => Number(process.seconds?.[key] ?? 0)
+  const total = phases.reduce((sum, [key]) => sum + seconds(key), 0)
+  return phases.map(([key, label, color]) => ({ key, label, color, share: seconds(key) / total })).filter(({ share }) => share >= 0.005)
+}
+
+function Row({ process, isCulprit, periodMs }: { process: Process; isCulprit: boolean; periodMs: number }) {
+  const shares = sharesOf(process)
+  const busy = (process.busy ?? []).map(Number)
+  const traffic = `sent ${formatBytes(process.sent_bytes ?? 0)}, received ${formatBytes(process.received_bytes ?? 0)}`
+  return (
+    <tr className={isCulprit ? 'profile-culprit' : undefined}>
+      <th scope="row" title={`${process.name} on ${process.node}: ${traffic}`}>
+        {process.name} <span className="faint">{process.node}</span>
+      </th>
+      <td>
+        <div
+          className="profile-bar"
+          role="img"
+          aria-label={shares.map(({ label, share }) => `${label} ${percent(share)}`).join(', ') || 'Idle'}
+        >
+          {shares.map(({ key, label, color, share }) => (
+            <span key={key} title={`${label}: ${percent(share)}`} style={{ flexGrow: share, background: color }} />
+          ))}
+        </div>
+      </td>
+      <td>
+        <svg viewBox={`0 0 ${busy.length || 1} 1`} preserveAspectRatio="none" role="img" aria-label={`Busy time of ${process.name}`}>
+          {busy.map(
+            (share, period) =>
+              share >= 0 && (
+                // biome-ignore lint/suspicious/noArrayIndexKey: a period is identified by its position
+                <rect key={period} x={period} width={1} height={1} fillOpacity={0.05 + 0.95 * share}>
+                  <title>{`${process.name}, after ${formatDuration(period * periodMs)}: ${percent(share)} busy`}</title>
+                </rect>
+              ),
+          )}
+        </svg>
+      </td>
+    </tr>
+  )
+}
+
+/** Profile shows the verdict of a training step, and the timing of its processes. */
+export default function Profile({ run, step, active }: { run: string; step: Schemas['Step']; active: boolean }) {
+  const query = useGet('/runs/{run}/profile', { run, step: step.name ?? '' }, { enabled: active, pollMs: step.ended_at ? undefined : 3000 })
+  return (
+    <QueryView query={query}>
+      {({ verdict, processes = [], recent, period_seconds: period = 0 }) => {
+        if (!verdict) return <Empty>{step.name} has reported no training step.</Empty>
+        const shown = new Set(processes.flatMap((process) => sharesOf(process).map(({ key }) => key)))
+        const length = formatDuration(1000 * period * (processes[0]?.busy?.length ?? 0))
+        return (
+          <section className="profile" aria-label={`Profile of ${step.name}`}>
+            <h2>{step.name}</h2>
+            {verdict.cause === 'none' ? <p>{verdict.text}</p> : <Notice>{verdict.text}</Notice>}
+            <p className="faint">
+              A step takes {formatDuration(1000 * Number(verdict.step_seconds))}, of which {percent(Number(verdict.lost))} is lost. For a
+              trace, run <code>{`weir run profile ${run} --step ${step.name} --trace steps.json`}</code>.
+            </p>
+            <ul className="profile-legend" aria-label="Phases">
+              {phases
+                .filter(([key]) => shown.has(key))
+                .map(([key, label, color]) => (
+                  <li key={key}>
+                    <span style={{ background: color }} /> {label}
+                  </li>
+                ))}
+            </ul>
+            <table className={processes.length > manyProcesses ? 'profile-dense' : undefined} aria-label="Time by process">
+              <thead>
+                <tr>
+                  <th scope="col">Process</th>
+                  <th scope="col">{recent ? 'Last 15 seconds' : 'Whole job'}</th>
+                  <th scope="col">Over {length}; stronger is busier</th>
+                </tr>
+              </thead>
+              <tbody>
+                {processes.map((process) => (
+                  <Row
+                    key={`${process.name} ${process.node}`}
+                    process={process}
+                    isCulprit={process.name === verdict.process && process.node === verdict.node}
+                    periodMs={1000 * period}
+                  />
+                ))}
+              </tbody>
+            </table>
+          </section>
+        )
+      }}
+    </QueryView>
+  )
+}
