@@ -103,6 +103,7 @@ func (c *cluster) decode(t *testing.T, value any, arguments ...string) {
 // is wrong, and each record is trained on once or reported.
 func TestClosedLoopAccountsForEveryRecord(t *testing.T) {
 	soak.Only(t)
+	t.Parallel()
 	const requests, conflictEvery = 1200, 25
 	c := startDev(t, weirBinary(t), filepath.Join(t.TempDir(), "cluster"), []string{"--nodes", "2"})
 	t.Cleanup(func() { c.close(t) })

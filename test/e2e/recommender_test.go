@@ -12,6 +12,7 @@ import (
 // minutes.
 func TestRecommenderLearnsOnlineDespiteKills(t *testing.T) {
 	soak.Only(t)
+	t.Parallel()
 	script := absPath(t, "..", "..", "examples", "recommender", "run.py")
 	r := runWithin(t, 10*time.Minute, "python3", os.Environ(), script, "--weir", weirBinary(t), "--kill")
 	if r.code != 0 {

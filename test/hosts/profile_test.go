@@ -246,6 +246,7 @@ func TestProfileNamesEachBottleneck(t *testing.T) {
 
 func TestPythonProfileNamesSlowData(t *testing.T) {
 	soak.Only(t)
+	t.Parallel()
 	interpreter, c := python.With(t, "torch"), newProfiledCluster(t, 1, "6")
 	c.laptop.write("loader.py", loaderScript)
 	start := func(loaders int) {
@@ -267,6 +268,7 @@ func (c *profiledCluster) awaitRelief(worker int) {
 // Replicas leave a slow worker and a paused one, and the result stays the same. The test logs the throughput.
 func TestStragglersAreRelieved(t *testing.T) {
 	soak.Only(t)
+	t.Parallel() // Its processes mostly sleep, as do those of TestPythonProfileNamesSlowData.
 	c, settings := newProfiledCluster(t, 1, "10"), []string{"replicas=64", "workers=8", "epochs=7"}
 	finish := func() string {
 		c.laptop.mustRun("run", "watch")

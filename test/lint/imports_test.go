@@ -22,7 +22,7 @@ var areas = []area{
 	{"base", `api/... python web examples internal/apijson internal/datetime/... internal/drift internal/edition
 		internal/evaluation internal/formula internal/glob internal/humanize internal/kernel/... internal/linkfail
 		internal/notify internal/overload internal/requestid internal/loops internal/runview internal/shell internal/sparse
-		internal/test/... internal/topk internal/wait internal/wording`, ""},
+		internal/test/... internal/timing internal/topk internal/wait internal/wording`, ""},
 	// Storage, the operating system, the network and security.
 	{"platform", `internal/blob/... internal/control internal/exitcode internal/fault/... internal/host/... internal/login
 		internal/plugin internal/security/... internal/series/... internal/telemetry internal/transport/...`, ""},

@@ -15,7 +15,7 @@ var pure = []string{
 	"coordinator/state", "coordinator/schedule", "coordinator/schedule/trace",
 	"coordinator/runs/filter", "coordinator/runs/summary", "coordinator/runs/tensorboard",
 	"coordinator/internal/driftsummary", "coordinator/internal/intervals", "internal/evaluation",
-	"training", "training/codec", "training/ledger", "training/optim", "training/server", "training/shard",
+	"training", "training/codec", "training/ledger", "training/capacity", "training/profile", "training/optim", "training/server", "training/shard",
 	"training/treelog", "training/worker", "internal/relay",
 	"workflow", "workflow/proposal", "model",
 	"serve/measure", "serve/protocol", "serve/queue", "serve/route", "serve/traffic",

@@ -4,19 +4,20 @@ package capacity
 
 import "math"
 
-// Measured constants.
+// Measured constants, except for overlap.
 const (
 	// LinkEfficiency is the fraction of its nominal rate that the busiest link achieves during an exchange.
 	LinkEfficiency = 0.72
 	// overlap is the fraction of the computation that transfers can hide behind: the backward pass.
 	overlap = 2.0 / 3
-	// updateRate is the bytes of gradients that one core of a server adds per second.
-	updateRate = 4e9
-	// frameSeconds is the CPU time for one frame, and connectionBytes the memory of a server for one connection.
-	frameSeconds    = 20e-6
+	// transferRate is the bytes that one core of a server receives, applies and returns per second over TLS, and
+	// requestSeconds its time for a push or a pull of any size.
+	transferRate   = 0.9e9
+	requestSeconds = 37e-6
+	// connectionBytes is the memory of a server for one worker.
 	connectionBytes = 400 << 10
 	// checkpointRate is the bytes of state that one core compresses and stores per second.
-	checkpointRate = 200e6
+	checkpointRate = 170e6
 	// recoverySeconds is the pause after a machine is lost, from I10.
 	recoverySeconds = 2
 )
@@ -28,6 +29,8 @@ type Job struct {
 	// Dedicated is set if the servers have machines of their own.
 	Dedicated bool
 	Copies    int
+	// ServerCores is the number of cores of each server; 0 means 1.
+	ServerCores int
 	// ModelBytes is the size of the parameters, and LinkRate the nominal bytes per second of a link in each direction.
 	ModelBytes, LinkRate float64
 	// ComputeSeconds is the time in which a machine computes its gradients for one step.
@@ -47,9 +50,9 @@ func (j Job) LinkBytes() float64 {
 // NetworkSeconds returns the time of an exchange over the busiest link.
 func (j Job) NetworkSeconds() float64 { return j.LinkBytes() / (LinkEfficiency * j.LinkRate) }
 
-// ServerSeconds returns the CPU time of one server per step. It has two partitions, and gets a push and a pull for each.
+// ServerSeconds returns the time in which a server handles a step: a push and a pull per node for each of two partitions.
 func (j Job) ServerSeconds() float64 {
-	return float64(j.Nodes) * (j.ModelBytes/float64(j.Servers)/updateRate + 2*4*frameSeconds)
+	return float64(j.Nodes) * (2*j.ModelBytes/float64(j.Servers)/transferRate + 4*requestSeconds) / float64(max(j.ServerCores, 1))
 }
 
 // StepSeconds returns the duration of a training step.

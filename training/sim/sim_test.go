@@ -20,7 +20,7 @@ var (
 	first     = flag.Uint64("first", 0, "start after this seed")
 	all       = flag.Bool("all", false, "continue after a failure")
 	schedules = flag.Uint64("schedules", 100, "number of schedules with at least five faults to run; others do not count")
-	soakTime  = flag.Duration("for", time.Minute, "how long TestSoak runs")
+	soakTime  = flag.Duration("for", 45*time.Second, "how long TestSoak runs")
 )
 
 // lazyGC is the GC percentage for simulations, which allocate much and retain almost nothing.

@@ -137,9 +137,10 @@ func newBenchNetworkCommand() *cobra.Command {
   network/2-hosts/module    the same with the model as a PyTorch module
   network/egress            bytes per step that leave a host with four workers, and with one
 
-The time of a training step has three baselines, each in its own row: the least time that the
-links allow at their nominal rate (/limit) and at their measured TCP goodput (/tcp), and
-PyTorch's DistributedDataParallel on such links (/ddp). A larger --seconds measures more steps.
+The time of a training step has four baselines, each in its own row: the least time that the
+links allow at their nominal rate (/limit) and at their measured TCP goodput (/tcp), the
+capacity model's prediction (/model), and PyTorch's DistributedDataParallel on such links (/ddp).
+A larger --seconds measures more steps.
 
 The command needs Linux, root, and the programs ip and tc. It does not change this machine's
 network, and leaves no processes or files even if it is killed. The module and DDP rows are

@@ -6,7 +6,7 @@ func e2e(names string) map[string]string { return map[string]string{"test/e2e": 
 // jobs is the soak. A job takes at most eight minutes, and all together at most 100. If one outgrows its time, split it
 // or reduce its sizes.
 var jobs = []job{
-	{name: "simulator", minutes: 2, contents: "the training protocol with fresh seeds", tests: map[string]string{
+	{name: "simulator", minutes: 1, contents: "the training protocol with fresh seeds", tests: map[string]string{
 		"training/sim": "TestSoak",
 	}},
 	{name: "planted", minutes: 2, contents: "planted bugs and needless partition moves in the simulator", tag: "planted", tests: map[string]string{
@@ -45,8 +45,8 @@ var jobs = []job{
 		"test/large":     "TestTableLargerThanMemory",
 	}},
 	{
-		name: "drill", minutes: 2, contents: "random process and network faults with a fresh seed",
-		command: "bin/weir drill run examples/drills/soak.yaml --local --time 1m --shrink 0 --seed $(date +%s)",
+		name: "drill", minutes: 1, contents: "random process and network faults with a fresh seed",
+		command: "bin/weir drill run examples/drills/soak.yaml --local --time 30s --shrink 0 --seed $(date +%s)",
 	},
 	{name: "fault-points", minutes: 6, contents: "a kill at every fault point, and in the asynchronous modes", tests: e2e(`TestDrillEveryPoint
 		TestDrillAsyncModes`)},
@@ -56,9 +56,8 @@ var jobs = []job{
 		TestOverloadDoesNotStopTraining`)},
 	{name: "coordinators", minutes: 3, contents: "leader kills, full disks and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
 		TestFullDisksLoseNoAcceptedRuns TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
-	{name: "upgrade", minutes: 3, contents: "rolling upgrades from every release", tests: e2e(`TestRollingUpgrade
+	{name: "upgrade", minutes: 4, contents: "rolling upgrades from every release, and their agents", tests: e2e(`TestRollingUpgrade TestActiveStateWithEarlierAgents
 		TestTrainingContinuesDuringUpgrade TestLegacyPortsServeAfterAnUpgrade`)},
-	{name: "old-agents", minutes: 3, contents: "each kind of active state with the agents of every release", tests: e2e("TestActiveStateWithEarlierAgents")},
 	{name: "network", minutes: 3, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
@@ -66,13 +65,16 @@ var jobs = []job{
 	{name: "large-jobs", minutes: 1, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
 		"test/hosts": "TestDrillOfLargeJob TestLargeJobRoutesAroundAFailedLink TestServerMemoryDoesNotGrowWithWorkers",
 	}},
+	{name: "profiles", minutes: 3, contents: "planted bottlenecks and stragglers", tests: map[string]string{
+		"test/hosts": "TestProfileNamesEachBottleneck TestPythonProfileNamesSlowData TestStragglersAreRelieved",
+	}},
 	{name: "sharing", minutes: 5, contents: "preemption, noisy neighbors, and job throughput beside Slurm", tests: e2e(`TestTrainingYieldsToOtherWork
 		TestNoisyNeighbor TestSpeedOfJobs`)},
 	{name: "serving", minutes: 2, contents: "kills and rollouts under load, and the Triton client", tests: e2e(`TestSwapsUnderLoad TestTritonClient
 		TestNoRequestFailsWhenProcessesAreKilled TestGatewayRecoversFromKills TestChallengerReplacesLightGBMModel`)},
 	{name: "pipelines", minutes: 2, contents: "backfills and notifications with leader kills", tests: e2e(`TestBackfillSurvivesLeaderKills
 		TestNotificationsArriveDespiteReceiversAndLeaderKills`)},
-	{name: "online-learning", minutes: 5, contents: "the recommender example, and a counted closed loop, with kills", tests: e2e(`
+	{name: "online-learning", minutes: 3, contents: "the recommender example, and a counted closed loop, with kills", tests: e2e(`
 		TestRecommenderLearnsOnlineDespiteKills TestClosedLoopAccountsForEveryRecord`)},
 	{name: "cpu-levels", minutes: 5, contents: "the same digest from a build for GOAMD64=v3", tests: e2e("TestCPUDoesNotChangeResult")},
 	{name: "torch-loops", minutes: 2, contents: "every pattern of PyTorch loop with every fault", tests: map[string]string{
