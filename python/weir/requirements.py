@@ -6,6 +6,7 @@ That package also documents the format of a lock.
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import re
@@ -18,10 +19,11 @@ import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
+from urllib.parse import unquote
 
-FORMAT = 1
+FORMAT, FORMAT_WITH_WHEELS = 1, 2
 OLDEST_PYTHON = (3, 10)  # that can import weir
-MAX_FILE_BYTES = 8 << 20
+MAX_FILE_BYTES = 8 << 20  # of a requirements file, and of all local wheels together
 
 # The user name of an SSH address, as in git+ssh://git@host, is not a secret. An @ in a query does not end credentials.
 CREDENTIALS = re.compile(r"(?<=://)(?!(?<=ssh://)[\w.-]+@)[^/?#\s\"]+@")
@@ -31,7 +33,9 @@ INCLUDES = ("--requirement", "--constraint")
 # The options of a requirements file that nodes need in order to find the same files.
 INDEX_OPTIONS = ("--index-url", "--extra-index-url", "--find-links", "--no-index", "--no-binary", "--only-binary")
 LOCAL_REQUIREMENT = re.compile(r"(-e|--editable)\b|([\w.\[\],-]+\s*@\s*)?(file:|[./~])")
-LOCAL_IN_PYLOCK = re.compile(r"\bpath *= *(\"[^\"]*\"|'[^']*')")
+WHEEL_REQUIREMENT = re.compile(r"^(?:[\w.\[\],-]+\s*@\s*)?(?!\w+://(?!/))(?:file://)?([^-\s#][^;\n@]*?\.whl)(?=$|[\s;\[])", re.MULTILINE)
+LOCAL_IN_PYLOCK = re.compile(r"\bpath *= *[\"']([^\n]*?)[\"'](?= *[,}\n])")
+UV_SETTINGS = re.compile(r"^\s*(\[+\s*)?tool\.uv\b", re.MULTILINE)
 # Variables that would make uv install other packages than those of the lock, or install them elsewhere.
 OVERRIDING = ("UV_PYTHON", "UV_SYSTEM_PYTHON", "UV_CONSTRAINT", "UV_OVERRIDE", "UV_EXCLUDE", "UV_TORCH_BACKEND", "VIRTUAL_ENV")
 
@@ -55,42 +59,46 @@ def resolve(environment: Mapping[str, Any], directory: Path, programs: Sequence[
     if preinstalled:
         lock["preinstalled"] = preinstalled
     warnings = []
-    # In a separate directory, uv reads no project configuration, which the nodes would not have.
     with tempfile.TemporaryDirectory(prefix="weir-lock-") as temporary:
-        scratch = Path(temporary)
-        path = directory / environment["file"] if environment.get("file") else scratch / "requirements.txt"
-        if not environment.get("file"):
-            base = directory / Path(environment.get("name") or "").parent  # of the workflow file that has the list
-            path.write_text("".join(_absolute(line, base) + "\n" for line in environment.get("requirements") or []), "utf-8")
-        text = _read(path)
+        scratch = Path(temporary).resolve()
+        if environment.get("file"):
+            path = directory / environment["file"]
+            folder = path.parent
+        else:
+            path = scratch / "requirements.txt"
+            folder = directory / Path(environment.get("name") or "").parent  # of the workflow file that has the list
+            path.write_text("".join(_absolute(line, folder) + "\n" for line in environment.get("requirements") or []), "utf-8")
+        text, origin = _read(path), folder  # The paths in a pylock file are relative to its origin.
         (scratch / "excludes.txt").write_text("\n".join(provided), "utf-8")
-        compile_command = ["pip", "compile", str(path), "--universal", "--no-header", "--excludes", "excludes.txt"]
-        compile_command += ["--python", sys.executable, "--python-version", version]
-        if "python" in lock:  # By itself, --universal also covers all later versions, which may need other packages.
-            marker = "python_version == '{}.{}'".format(*version.split("."))
-            (scratch / "pyproject.toml").write_text(f'[tool.uv]\nenvironments = ["{marker}"]\n', "utf-8")
+        command = ["pip", "compile", str(path), "--universal", "--no-header", "--excludes", str(scratch / "excludes.txt")]
+        command += ["--python", sys.executable, "--python-version", version]
         if re.fullmatch(r"pylock(\.[^.]+)?\.toml", path.name):
             if preinstalled:
                 raise RequirementsError(f"{path.name}: 'preinstalled' cannot remove packages from this file; name a requirements file")
             key = "pylock"
         elif path.name == "uv.lock":
-            command = ["export", "--project", str(path.parent), "--frozen", "--no-header", "--no-default-groups", "--no-emit-project"]
+            command = ["export", "--project", str(folder), "--frozen", "--no-header", "--no-default-groups", "--no-emit-project"]
             command += ["--format", "pylock.toml", *(f"--prune={name}" for name in provided)]
             key, text = "pylock", _capture(command, scratch, programs, [])
             warnings += _check_current(path, scratch, programs)
-        elif path.name == "pyproject.toml":  # Only this format records which package comes from which index.
-            key, text = "pylock", _capture([*compile_command, "--format", "pylock.toml"], scratch, programs, [])
         else:
-            options = list(dict.fromkeys(_index_options(path, set())))
+            settings = _uv_settings(folder)
+            options = [] if path.name == "pyproject.toml" else list(dict.fromkeys(_index_options(path, set())))
+            # Only a pylock file records which package comes from which index.
+            if path.name == "pyproject.toml" or any(re.search("index|find-links", found) for found in settings.values()):
+                key, origin, header = "pylock", scratch, ""
+                command += ["--format", "pylock.toml", "--output-file", str(scratch / "pylock.toml")]
+            else:
+                key, header = "requirements", "".join(option + "\n" for option in options)
+                command += ["--generate-hashes", "--no-annotate", "--output-file", str(scratch / "pins.txt")]
+            projects = _projects(folder, settings, scratch, lock.get("python", ""))
             try:
-                pins = _capture([*compile_command, "--generate-hashes", "--no-annotate"], scratch, programs, options)
+                text = header + _compile(command, projects, folder, programs, options)
             except RequirementsError as error:
                 raise error if environment.get("file") else RequirementsError(_blame_list(str(error), path)) from None
-            key, text = "requirements", "".join(option + "\n" for option in options) + pins
-            for line in pins.splitlines():
-                _reject_local(line)
-    if key == "pylock" and (local := LOCAL_IN_PYLOCK.search(text)):
-        raise _local_error(local.group())
+        text, wheels = _take_wheels(text, key, origin)
+    if wheels:
+        lock.update(format=FORMAT_WITH_WHEELS, wheels=wheels)
     lock[key] = CREDENTIALS.sub("", text)
     if any("${" not in found for found in CREDENTIALS.findall(text)):
         warnings.append(
@@ -98,6 +106,71 @@ def resolve(environment: Mapping[str, Any], directory: Path, programs: Sequence[
             "directory; move them to ~/.netrc or UV_INDEX, on this machine and on the nodes"
         )
     return json.dumps(lock, indent=1, sort_keys=True) + "\n", warnings
+
+
+def _uv_settings(folder: Path) -> dict[Path, str]:
+    """Return the files in and above a folder from which uv may take settings, with their text from the settings on."""
+    settings = {}
+    for parent in (folder, *folder.parents):
+        if (path := parent / "uv.toml").is_file():
+            settings[path] = _read(path)
+        if (path := parent / "pyproject.toml").is_file() and (found := UV_SETTINGS.search(_read(path))):
+            settings[path] = found.string[found.start() :]
+    return settings
+
+
+def _projects(folder: Path, settings: Mapping[Path, str], scratch: Path, version: str) -> list[Path]:
+    """Return the directories whose settings uv should try, in order.
+
+    A folder with settings comes first. But there, a lock for all platforms also covers all later versions of Python, which
+    may need other packages, and only a setting prevents that. `scratch` therefore gets a copy of the settings with that one.
+    """
+    if len(settings) > 1 or any(path.name == "uv.toml" or re.search(r"^\s*environments\b", text, re.M) for path, text in settings.items()):
+        return [folder]
+    if version:
+        table = "[tool.uv]\nenvironments = [\"python_version == '{}.{}'\"]\n".format(*version.split("."))
+        copy, count = re.subn(r"(?m)^\s*\[tool\.uv\].*$", table, "".join(settings.values()), count=1)
+        (scratch / "pyproject.toml").write_text(copy if count else table + copy, "utf-8")
+    elif settings:
+        return [folder]
+    return [folder, scratch] if settings else [scratch]
+
+
+def _compile(command: Sequence[str], projects: Sequence[Path], folder: Path, programs: Sequence[str], options: Sequence[str]) -> str:
+    """Return the output of a command with the settings of the first project that lets it succeed, or raise the first error."""
+    errors = []
+    for project in projects:
+        try:
+            _capture([*command, "--project", str(project)], folder, programs, options)
+            return _read(Path(command[-1]))
+        except RequirementsError as error:
+            errors.append(error)
+    raise errors[0]
+
+
+def _take_wheels(text: str, key: str, origin: Path) -> tuple[str, dict[str, str]]:
+    """Return the text of a lock with each local wheel beside it, and those wheels in Base64. Refuse other local packages."""
+    wheels: dict[str, bytes] = {}
+
+    def take(found: re.Match[str]) -> str:
+        path = Path(os.path.normpath(origin / (unquote(found[1]) if "file://" in found[0] else found[1])))
+        if path.suffix != ".whl":
+            raise _local_error(found[0])
+        if not path.is_file():
+            raise RequirementsError(f"{path}: no such wheel; the path is relative to the file that names it")
+        if path.name not in wheels and sum(map(len, wheels.values())) + path.stat().st_size > MAX_FILE_BYTES:
+            raise RequirementsError(
+                f"{path}: local wheels can have {MAX_FILE_BYTES >> 20} MiB in all; put this one in a package index, "
+                "or in a --find-links directory that the nodes have too"
+            )
+        wheels[path.name] = path.read_bytes()
+        return f'path = "{path.name}"' if key == "pylock" else f"./{path.name}"
+
+    if key == "requirements":
+        for line in text.splitlines():
+            _reject_local(line)
+    text = (LOCAL_IN_PYLOCK if key == "pylock" else WHEEL_REQUIREMENT).sub(take, text)
+    return text, {name: base64.b64encode(content).decode() for name, content in wheels.items()}
 
 
 def _check_current(path: Path, scratch: Path, programs: Sequence[str]) -> list[str]:
@@ -164,21 +237,21 @@ def _index_options(path: Path, seen: set[Path]) -> Iterator[str]:
 
 
 def _reject_local(line: str) -> None:
-    if LOCAL_REQUIREMENT.match(line):
+    if LOCAL_REQUIREMENT.match(line) and not WHEEL_REQUIREMENT.match(line):
         raise _local_error(line.rstrip(" \\"))
 
 
 def _local_error(requirement: str) -> RequirementsError:
     return RequirementsError(
         f"{CREDENTIALS.sub('', requirement)}: local and editable packages cannot be locked; put the code beside the workflow file, "
-        "which uploads it, or name a Git URL or a package index"
+        "which uploads it, or name its wheel (uv build --wheel), a Git URL or a package index"
     )
 
 
 def build(lock: Mapping[str, Any], target: Path, programs: Sequence[str] = ()) -> None:
     """Create the virtual environment of a lock in `target`, and print the progress. It must run under the node's interpreter."""
-    if lock.get("format") != FORMAT:
-        raise RequirementsError(f"the lock has format {lock.get('format')}, but this release supports format {FORMAT}; upgrade the node")
+    if lock.get("format") not in (FORMAT, FORMAT_WITH_WHEELS):
+        raise RequirementsError(f"the lock has format {lock.get('format')}, which this release does not support; upgrade the node")
     version, preinstalled = lock.get("python", ""), lock.get("preinstalled", [])
     own = ".".join(map(str, sys.version_info[:3]))
     is_own = not version or f"{own}.".startswith(f"{version}.")
@@ -190,6 +263,8 @@ def build(lock: Mapping[str, Any], target: Path, programs: Sequence[str] = ()) -
     with tempfile.TemporaryDirectory(prefix="weir-lock-") as temporary:
         path = Path(temporary, "pylock.toml" if "pylock" in lock else "requirements.txt")
         path.write_text(text, "utf-8")
+        for name, content in lock.get("wheels", {}).items():
+            path.with_name(Path(name).stem + ".whl").write_bytes(base64.b64decode(content))
         uv = _find_uv(programs)
         try:
             _stream([uv, "venv", "--no-project", "--python", sys.executable if is_own else version, str(target)], path.parent, variables)

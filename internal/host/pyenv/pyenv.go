@@ -5,11 +5,12 @@
 //
 // A lock is a JSON object that is identified by its digest:
 //
-//	format        1
+//	format        1, or 2 with wheels
 //	python        version of the interpreter, such as "3.12"; absent for the node's own
 //	preinstalled  packages that come from the node's interpreter, whose other packages are then visible too
 //	requirements  a requirements file that pins every package, with hashes and with markers for all platforms
 //	pylock        a pylock.toml file (PEP 751), instead of requirements
+//	wheels        local wheels in Base64, by the file names that requirements or pylock use
 package pyenv
 
 import (

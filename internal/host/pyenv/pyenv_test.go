@@ -172,6 +172,63 @@ func TestPythonLockCoversOnlyItsVersion(t *testing.T) {
 	}
 }
 
+// The reference is uv itself, run in the same folder.
+func TestPythonSettingsOfUVApply(t *testing.T) {
+	p := newProject(t)
+	t.Setenv("UV_NO_CONFIG", "0")
+	t.Setenv("XDG_CONFIG_HOME", p.dir)
+	check(t, os.Mkdir(filepath.Join(p.dir, "nested"), 0o755))
+	p.write(t, "nested/requirements.txt", "low\n")
+	const project = "[project]\nname = 'own'\nversion = '1'\ndependencies = ['low']\n[tool.uv]\n"
+	for setting, want := range map[string]string{
+		"constraint-dependencies = ['low<2']":  "1.0",
+		"override-dependencies = ['low==1.0']": "1.0",
+		"resolution = 'lowest'":                "1.0",
+		"constraint-dependencies = ['low>2']":  "",
+		"exclude-newer = '2001-01-01'":         "",
+	} {
+		p.write(t, "pyproject.toml", project+setting)
+		for _, file := range []string{"pyproject.toml", "nested/requirements.txt"} {
+			command := exec.Command(p.cache.Interpreter, "-m", "uv", "pip", "compile", filepath.Base(file), "--index-url", p.index)
+			command.Dir = filepath.Join(p.dir, filepath.Dir(file))
+			if pins, err := command.Output(); (err != nil) != (want == "") || want != "" && !strings.Contains(string(pins), "low=="+want) {
+				t.Fatalf("%s: uv gives %s and error %v", setting, pins, err)
+			}
+			lock, _, err := Resolve(t.Context(), p.cache.Interpreter, p.dir, &weirv1.PythonEnvironment{File: file})
+			if (err != nil) != (want == "") || !strings.Contains(string(lock), want) || strings.Contains(string(lock), "2.0") {
+				t.Errorf("%s in %s: want low %q, got error %v and\n%s", setting, file, want, err, lock)
+			}
+		}
+	}
+
+	// Settings do not make a lock cover later versions of Python, for which these requirements conflict.
+	python.Wheel(t, filepath.Join(p.dir, "high"), "high", "2.0", "low>=2; python_version >= '3.12'")
+	p.write(t, "pyproject.toml", project+"constraint-dependencies = ['low<2']")
+	lock, _ := p.request(t, &weirv1.PythonEnvironment{Requirements: []string{"high==2.0", "low"}, Version: "3.11"}).Fetch()
+	if !strings.Contains(string(lock), "low==1.0") {
+		t.Errorf("want low 1.0:\n%s", lock)
+	}
+}
+
+func TestPythonLocalWheelIsInTheLock(t *testing.T) {
+	p := newProject(t)
+	const wheel = "my wheels/own-7.0-py3-none-any.whl"
+	check(t, os.Mkdir(filepath.Join(p.dir, "my wheels"), 0o755))
+	python.Wheel(t, filepath.Join(p.dir, "my wheels"), "own", "7.0", "low<2")
+	p.write(t, "pyproject.toml", "[project]\nname = 'a'\nversion = '1'\ndependencies = ['own']\n[tool.uv.sources]\nown = {path = '"+wheel+"'}\n")
+	requests := []Request{
+		p.request(t, listOf("./"+wheel)),
+		p.request(t, listOf("own @ file://"+strings.ReplaceAll(filepath.Join(p.dir, wheel), " ", "%20"))),
+		p.request(t, &weirv1.PythonEnvironment{File: "pyproject.toml"}),
+	}
+	check(t, os.Remove(filepath.Join(p.dir, wheel)))
+	for i, r := range requests {
+		if got := p.evaluate(t, r, "import own, low; print(own.VERSION, low.VERSION)"); got != "7.0 1.0" {
+			t.Errorf("request %d: versions %s", i, got)
+		}
+	}
+}
+
 func TestPythonStaleLockIsReported(t *testing.T) {
 	p := newProject(t)
 	const project = "[project]\nname = 'own'\nversion = '1'\nrequires-python = '>=3.10'\ndependencies = ['low==%s']\n"
