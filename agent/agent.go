@@ -87,7 +87,7 @@ type Config struct {
 	// Environment ("NAME=value") is the base environment of tasks. Weir's processes inherit it, since they may need
 	// blob store credentials. Commands get only PATH, HOME, LANG and TZ.
 	Environment []string
-	// PassVariables names further variables of Environment that commands inherit.
+	// PassVariables names further variables of Environment that users' programs inherit. A name may end with "*".
 	PassVariables []string
 	// Directory holds the files of running tasks. Run empties it and kills any processes that a crashed agent's
 	// commands left behind. Default: a temporary directory that Run deletes.

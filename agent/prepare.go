@@ -28,6 +28,7 @@ func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.
 	switch spec.GetRole() {
 	case weirv1.Role_ROLE_WORKER:
 		environment := append(r.platformEnvironment(spec, 0), pyenv.OwnerVariable+"="+ownerOf(spec))
+		environment = append(environment, r.cfg.programVariables()...)
 		if spec.GetFolder() != nil { // The worker unpacks the user's code there.
 			var err error
 			if w.Path, err = os.MkdirTemp(r.cfg.Directory, "worker-"); err != nil {
@@ -101,6 +102,9 @@ func (r *runner) withUser(environment []string, w *workdir.Dir) ([]string, error
 	if err == nil && w.Path != "" {
 		err = os.Chmod(w.Path, 0o711) // the programs traverse it to reach their code
 	}
+	if len(w.User.Groups) > 0 {
+		environment = append(environment, "WEIR_PARENT=") // A forked program would get no groups.
+	}
 	return append(environment, uid.EnvVar+"="+w.User.String(), plugin.PackageVariable+"="+python), err
 }
 
@@ -173,7 +177,7 @@ func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *workdir.Dir) []str
 	environment := []string{"PYTHONUNBUFFERED=1"} // otherwise output is delayed, and lost if the command is killed
 	for _, variable := range r.cfg.Environment {
 		name, _, _ := strings.Cut(variable, "=")
-		if slices.Contains([]string{"PATH", "HOME", "LANG", "TZ"}, name) || slices.Contains(r.cfg.PassVariables, name) {
+		if slices.Contains([]string{"PATH", "HOME", "LANG", "TZ"}, name) || r.cfg.passes(name) {
 			environment = append(environment, variable)
 		}
 	}

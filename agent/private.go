@@ -8,8 +8,12 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/weir-ml/weir/agent/internal/device"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/security/scope"
@@ -121,10 +125,24 @@ func (r *runner) checkRuns() []*weirv1.Examined {
 		text := "runs can read data of this node: " + strings.Join(problems, "; ")
 		findings = append(findings, &weirv1.Examined{Check: "permissions", State: enroll.Warning, Text: text})
 	}
-	for _, warning := range r.cfg.DeviceWarnings {
+	for _, warning := range slices.Concat(r.cfg.DeviceWarnings, r.gpuProblems()) {
 		findings = append(findings, &weirv1.Examined{Check: "gpus", State: enroll.Warning, Text: warning})
 	}
 	return findings
+}
+
+// gpuProblems returns what would keep tasks from using the node's GPUs, if it has any.
+func (r *runner) gpuProblems() []string {
+	var locked unix.Rlimit
+	hasGPUs := slices.ContainsFunc(r.cfg.Devices, func(d Device) bool { return d.Kind == KindGPU })
+	if !hasGPUs || unix.Getrlimit(unix.RLIMIT_MEMLOCK, &locked) != nil {
+		return nil
+	}
+	withheld := slices.DeleteFunc(slices.Clone(r.cfg.Environment), func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return r.cfg.passes(name)
+	})
+	return device.Node{Root: os.DirFS("/"), Withheld: withheld, LockedBytes: locked.Cur, HasUsers: r.users != nil}.Problems()
 }
 
 // privateDirs returns the directories of this node that steps must not read as data.

@@ -91,6 +91,10 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		return
 	}
 	defer releaseUser()
+	if w.User != nil && spec.GetResources().GetGpus() > 0 {
+		w.User = w.User.In(nil) // a copy, because the run's tasks share the user
+		w.User.Groups, _ = device.Groups(os.DirFS("/"))
+	}
 	defer w.Remove()
 	launch, err := r.prepare(ctx, spec, w)
 	var batchJob *job.Job

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -187,5 +188,17 @@ func TestProgramIsFoundWithTheUsersPermissions(t *testing.T) {
 	}).GetStatus()
 	if status.GetState() != weirv1.TaskState_TASK_STATE_ENDED {
 		t.Errorf("the command did not run: %v", status)
+	}
+}
+
+func TestWorkersPassTheGroupsOfDevicesToPrograms(t *testing.T) {
+	if !uid.CanSwitch() {
+		t.Skip("needs root")
+	}
+	t.Setenv(uid.EnvVar, (&uid.User{ID: testIDs.First, Home: "/a:b", Groups: []uint32{44, 110}}).String())
+	command := exec.Command("id", "-G")
+	command.Dir, command.SysProcAttr = "/", uid.FromEnv().Attributes(nil)
+	if output, err := command.Output(); string(output) != fmt.Sprintln(testIDs.First, 44, 110) || uid.FromEnv().Home != "/a:b" {
+		t.Errorf("groups %q, error %v, home %q", output, err, uid.FromEnv().Home)
 	}
 }

@@ -41,6 +41,25 @@ func downloadVariables(node []string, spec *weirv1.TaskSpec, hasOwnUser bool) []
 	})
 }
 
+// passes reports whether PassVariables names a variable.
+func (c *Config) passes(name string) bool {
+	return slices.ContainsFunc(c.PassVariables, func(pattern string) bool {
+		prefix, isPrefix := strings.CutSuffix(pattern, "*")
+		return name == pattern || isPrefix && strings.HasPrefix(name, prefix)
+	})
+}
+
+// programVariables returns the variables through which a worker passes those of PassVariables to its programs. It
+// omits those that select devices, which are set later.
+func (c *Config) programVariables() (variables []string) {
+	for _, variable := range c.Environment {
+		if name, _, _ := strings.Cut(variable, "="); c.passes(name) && !slices.Contains(engineVariables, name) {
+			variables = append(variables, plugin.SecretPrefix+variable)
+		}
+	}
+	return variables
+}
+
 // modelVariables returns the variables through which a worker passes the "environment" of a train step to the model's
 // program. They use the prefix of secrets, so that they cannot reconfigure the worker itself.
 func modelVariables(spec *weirv1.TaskSpec) (variables []string) {

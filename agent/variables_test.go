@@ -9,6 +9,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/plugin"
 )
 
 func TestCommandsInheritTheNodesHubAndCertificates(t *testing.T) {
@@ -38,6 +39,22 @@ func TestCommandsInheritTheNodesHubAndCertificates(t *testing.T) {
 		}
 		if got := strings.Join(found, " "); got != test.want {
 			t.Errorf("%s: got %s, want %s", name, got, test.want)
+		}
+	}
+}
+
+func TestProgramsInheritThePassedVariables(t *testing.T) {
+	r := &runner{cfg: Config{
+		Environment: []string{"NCCL_IB_HCA=mlx5", "FI_PROVIDER=efa", "FI_PROVIDER_PATH=/opt", "KEY=secret"}, PassVariables: []string{"NCCL_*", "FI_PROVIDER"},
+	}}
+	for kind, environment := range map[string][]string{
+		"a command":          r.commandEnvironment(&weirv1.TaskSpec{}, &workdir.Dir{}),
+		"a worker's program": plugin.Environment(append(r.cfg.programVariables(), r.cfg.Environment...), "", ""),
+	} {
+		for name, want := range map[string]string{"NCCL_IB_HCA": "mlx5", "FI_PROVIDER": "efa", "FI_PROVIDER_PATH": "", "KEY": ""} {
+			if got := taskenv.Lookup(environment, name); got != want {
+				t.Errorf("%s has %s=%q, want %q", kind, name, got, want)
+			}
 		}
 	}
 }

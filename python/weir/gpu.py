@@ -4,10 +4,18 @@ from __future__ import annotations
 
 import functools
 import os
+import re
+import warnings
+from collections.abc import Iterable
+from typing import Any
 
 import torch
 
 _VARIABLE = "WEIR_DEVICE"
+_WARNING = r".*(not have a deterministic implementation|non-deterministic algorithm)"
+
+nondeterministic = False
+"""Whether PyTorch has reported an operation for which it has no deterministic algorithm."""
 
 
 def device() -> torch.device:
@@ -65,7 +73,51 @@ def configure() -> None:
     torch.backends.cudnn.allow_tf32 = False
     torch.backends.cuda.matmul.allow_tf32 = False
     if not torch.are_deterministic_algorithms_enabled():
+        # The strict mode would stop a script at an operation that has no deterministic algorithm.
         torch.use_deterministic_algorithms(True, warn_only=True)
+        _watch_warnings()
+        _make_attention_strict()
+
+
+def _watch_warnings() -> None:
+    show = warnings.showwarning
+
+    def watch(message: Warning | str, *arguments: Any, **keywords: Any) -> None:
+        global nondeterministic  # noqa: PLW0603
+        nondeterministic |= bool(re.match(_WARNING, str(message)))
+        show(message, *arguments, **keywords)
+
+    warnings.filterwarnings("default", _WARNING)
+    warnings.showwarning = watch
+
+
+def _make_attention_strict() -> None:
+    """Run the backward pass of fused attention in strict mode, the only one in which it uses its deterministic algorithm."""
+    backward = torch.autograd.backward
+
+    def set_mode(*_: Any, warn_only: bool) -> None:
+        torch._C._set_deterministic_algorithms(True, warn_only=warn_only)
+
+    @functools.wraps(backward)
+    def strict_backward(tensors: Any, *arguments: Any, **keywords: Any) -> None:
+        if torch.is_deterministic_algorithms_warn_only_enabled():  # The script may have chosen another mode.
+            for node in _nodes(tensors if isinstance(tensors, (list, tuple)) else [tensors]):
+                if node.name().startswith(("ScaledDotProductFlash", "ScaledDotProductEfficient")):
+                    node.register_prehook(functools.partial(set_mode, warn_only=False))
+                    node.register_hook(functools.partial(set_mode, warn_only=True))
+        backward(tensors, *arguments, **keywords)
+
+    torch.autograd.backward = strict_backward
+
+
+def _nodes(tensors: Iterable[Any]) -> set[Any]:
+    """Return the nodes of the autograd graph that leads to some tensors."""
+    nodes, pending = set(), [getattr(tensor, "grad_fn", None) for tensor in tensors]
+    while pending:
+        if (node := pending.pop()) is not None and node not in nodes:
+            nodes.add(node)
+            pending += (following for following, _ in node.next_functions)
+    return nodes
 
 
 def numerics(on: torch.device) -> str:

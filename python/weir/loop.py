@@ -421,6 +421,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 self._notes.add(Note.MODULE)
             if self._lost_state.is_due() or expected == self._steps:
                 self._check_lost_state()
+        if gpu.nondeterministic:
+            self._notes.add(Note.NONDETERMINISTIC)
         self._notes.send(vector.flag_distances)
         if self.rank == 0:
             control["writes"] = [*writes, {"first": vector.state_first, "count": state.encode(local_state, vector.state)}]

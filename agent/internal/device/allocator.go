@@ -26,6 +26,8 @@ type Device struct {
 	Kind string `json:"kind"`
 	// ID identifies the device to programs: a GPU's UUID, or an index.
 	ID string `json:"id"`
+	// IsBusIndex is set if ID is an index in the order of the PCI bus, which is not CUDA's default order.
+	IsBusIndex bool `json:"is_bus_index,omitempty"`
 	// Model is the vendor's product name. It may be empty.
 	Model string `json:"model,omitempty"`
 	// AMD is set for a GPU that is selected through ROCm's environment variables.
@@ -231,12 +233,15 @@ func (a Allocation) Environment(environment []string, spec *weirv1.TaskSpec) []s
 			name = GPUVariables[1]
 		}
 		ids[name] = append(ids[name], d.ID)
+		if d.IsBusIndex {
+			ids["CUDA_DEVICE_ORDER"] = []string{"PCI_BUS_ID"}
+		}
 	}
 	hasGPU := ids[GPUVariables[0]] != nil || ids[GPUVariables[1]] != nil
 	environment = slices.DeleteFunc(environment, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
 		_, explicit := spec.GetEnvironment()[name]
-		return slices.Contains(GPUVariables, name) && (hasGPU || !explicit)
+		return slices.Contains(GPUVariables, name) && (hasGPU || !explicit) || name == "CUDA_DEVICE_ORDER" && ids[name] != nil
 	})
 	for _, name := range GPUVariables {
 		if ids[name] == nil && !taskenv.Has(environment, name) {

@@ -128,6 +128,8 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 		if err := opts.devices.apply(&cfg); err != nil {
 			return err
 		}
+	} else if len(opts.devices.passed) > 0 {
+		return exitcode.Usagef("--pass-env: the tasks of an engine run on other machines; use --pod-template or --sbatch-option")
 	}
 	cfg.CPUClass, cfg.Numerics, cfg.Version = kernel.ISA(), kernel.Numerics, cmdline.CurrentVersion().Version
 	cfg.TaskLogLevel, cfg.TaskLogFormat = cmdline.LogLevel(cmd), cmdline.LogFormat(cmd)

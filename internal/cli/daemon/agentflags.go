@@ -54,6 +54,8 @@ type deviceFlags struct {
 	cpus    uint16
 	memory  string
 	gpus    int
+	indexes bool
+	passed  []string
 	devices []string
 	labels  []string
 }
@@ -62,6 +64,9 @@ func (f *deviceFlags) register(flags *pflag.FlagSet) {
 	flags.Uint16Var(&f.cpus, "cpus", 0, "number of CPUs available to tasks (default: all CPUs available to the agent)")
 	flags.StringVar(&f.memory, "memory", "", "memory available to tasks, such as 60GiB (default: all memory available to the agent)")
 	flags.IntVar(&f.gpus, "gpus", -1, "number of GPUs available to tasks; -1 detects them and honors CUDA_VISIBLE_DEVICES; 0 disables GPU scheduling and isolation, so every task sees all GPUs")
+	flags.BoolVar(&f.indexes, "gpu-indexes", false, "name GPUs in CUDA_VISIBLE_DEVICES by index instead of by UUID, for programs that parse it as integers")
+	flags.StringSliceVar(&f.passed, "pass-env", nil,
+		"variables of the agent that commands and training programs inherit, such as LD_LIBRARY_PATH,NCCL_* (every run can read them)")
 	flags.StringArrayVar(&f.devices, "device", nil, "custom device available to tasks, such as an FPGA, as NAME=COUNT (repeatable)")
 	flags.StringArrayVar(&f.labels, "label", nil, "node label as NAME=VALUE, for use in a step's 'where' setting (repeatable); the label 'only=serving' reserves the node for serving")
 }
@@ -86,6 +91,22 @@ func (f *deviceFlags) apply(cfg *agent.Config) error {
 	for _, warning := range cfg.DeviceWarnings {
 		cfg.Logger.Warn("GPU discovery is incomplete", "problem", warning)
 	}
+	if f.indexes {
+		all, _ := agent.FindGPUs(os.DirFS("/"), agent.ListNVIDIA, "", false)
+		if len(warnings) > 0 {
+			return exitcode.Usagef("--gpu-indexes: the indexes are not certain: %s", warnings[0])
+		} else if err := agent.UseGPUIndexes(found, all); err != nil {
+			return exitcode.Usagef("--gpu-indexes: %w; remove the flag", err)
+		}
+	}
+	for _, name := range f.passed {
+		if prefix, isPrefix := strings.CutSuffix(name, "*"); strings.HasPrefix(name, "WEIR_") || isPrefix && strings.HasPrefix("WEIR_", prefix) {
+			return exitcode.Usagef("--pass-env: %q would give runs the agent's own settings and tokens; name other variables", name)
+		} else if prefix == "" || strings.ContainsAny(prefix, "=* ") {
+			return exitcode.Usagef("--pass-env: invalid name %q; set the variable for the agent, and give only its name or a prefix and *", name)
+		}
+	}
+	cfg.PassVariables = f.passed
 	switch {
 	case f.gpus < 0:
 	case f.gpus <= len(found):

@@ -21,7 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/sandbox"
 )
 
-// EnvVar is the environment variable that specifies, as "ID:HOME", the user under which Weir's task processes start
+// EnvVar is the environment variable that specifies, as "ID[,GROUP...]:HOME", the user under which Weir's task processes start
 // programs. If it is unset, programs run as the task's own user.
 const EnvVar = "WEIR_USER"
 
@@ -31,6 +31,8 @@ type User struct {
 	ID uint32
 	// Home is the user's home directory, which is deleted with the run.
 	Home string
+	// Groups are the supplementary groups of the user's processes, which give access to devices.
+	Groups []uint32
 
 	sandbox *sandbox.Sandbox // see In
 }
@@ -40,7 +42,7 @@ func (u *User) In(s *sandbox.Sandbox) *User {
 	if u == nil {
 		return nil
 	}
-	return &User{ID: u.ID, Home: u.Home, sandbox: s}
+	return &User{ID: u.ID, Home: u.Home, Groups: u.Groups, sandbox: s}
 }
 
 // Sandbox returns the sandbox in which the user's programs start, or nil for the host's namespaces.
@@ -53,16 +55,26 @@ func (u *User) Sandbox() *sandbox.Sandbox {
 
 // FromEnv returns the user specified by EnvVar, or nil if there is none.
 func FromEnv() *User {
-	id, home, found := strings.Cut(os.Getenv(EnvVar), ":")
-	number, err := strconv.ParseUint(id, 10, 32)
-	if !found || err != nil || number == 0 {
-		return nil
+	list, home, found := strings.Cut(os.Getenv(EnvVar), ":")
+	var ids []uint32
+	for id := range strings.SplitSeq(list, ",") {
+		number, err := strconv.ParseUint(id, 10, 32)
+		if !found || err != nil || number == 0 {
+			return nil
+		}
+		ids = append(ids, uint32(number))
 	}
-	return &User{ID: uint32(number), Home: home}
+	return &User{ID: ids[0], Home: home, Groups: ids[1:]}
 }
 
 // String formats the user as a value for EnvVar.
-func (u *User) String() string { return fmt.Sprintf("%d:%s", u.ID, u.Home) }
+func (u *User) String() string {
+	text := fmt.Append(nil, u.ID)
+	for _, group := range u.Groups {
+		text = fmt.Append(text, ",", group)
+	}
+	return string(text) + ":" + u.Home
+}
 
 // UID returns u.ID, or 0 if u is nil.
 func (u *User) UID() uint32 {
@@ -75,6 +87,10 @@ func (u *User) UID() uint32 {
 // userVariables are the host's environment variables that do not apply to a run's user.
 var userVariables = []string{"HOME", "USER", "LOGNAME", "TMPDIR", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME", "XDG_RUNTIME_DIR", EnvVar}
 
+// maxTempDirBytes leaves room for the 32 bytes that Python's multiprocessing appends for a socket, whose path may have
+// 107. With a longer one, a DataLoader waits forever for its workers.
+const maxTempDirBytes = 75
+
 // Environment returns a copy of environment with the user-specific variables replaced.
 func (u *User) Environment(environment []string) []string {
 	if u == nil {
@@ -84,8 +100,12 @@ func (u *User) Environment(environment []string) []string {
 		name, _, _ := strings.Cut(variable, "=")
 		return slices.Contains(userVariables, name)
 	})
+	temporary := filepath.Join(u.Home, "tmp")
+	if len(temporary) > maxTempDirBytes {
+		temporary = "/tmp"
+	}
 	// Libraries need a user name, and /etc/passwd has no entry for this id.
-	return append(filtered, "HOME="+u.Home, "USER=weir", "LOGNAME=weir", "TMPDIR="+filepath.Join(u.Home, "tmp"))
+	return append(filtered, "HOME="+u.Home, "USER=weir", "LOGNAME=weir", "TMPDIR="+temporary)
 }
 
 // LookPath returns the first program with this name on the PATH that the user can reach, as the user's shell would.

@@ -26,7 +26,7 @@ func (u *User) Attributes(attributes *syscall.SysProcAttr) *syscall.SysProcAttr 
 	if attributes == nil {
 		attributes = new(syscall.SysProcAttr)
 	}
-	attributes.Credential = &syscall.Credential{Uid: u.ID, Gid: u.ID, Groups: []uint32{}}
+	attributes.Credential = &syscall.Credential{Uid: u.ID, Gid: u.ID, Groups: u.Groups}
 	return attributes
 }
 

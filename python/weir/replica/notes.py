@@ -80,6 +80,10 @@ class Note(enum.Enum):
         "the optimizer's groups contain frozen parameters, which are exchanged in every step in case the loop unfreezes them; "
         "if it does not, pass only the trainable ones, as in AdamW(p for p in net.parameters() if p.requires_grad)"
     )
+    NONDETERMINISTIC = (
+        "the script uses a GPU operation for which PyTorch has no deterministic algorithm, so the result is not bit-for-bit "
+        "reproducible; PyTorch's warning in the log names the operation"
+    )
 
 
 FLAGS = 32  # elements of the parameter vector that are reserved for flags

@@ -40,6 +40,7 @@ class Vector:
         gang.join(shapes, start.numpy(), optimizer, steps, sum(shape.size for shape in shapes[len(trained) :]))
         self.values, self._gradient = gang.values, gang.gradient
         self._views: list[tuple[int, torch.Tensor, torch.Tensor]] = []  # each tensor's offset, values and gradient
+        self._as_read: dict[int, torch.Tensor] = {}  # by offset, a copy of each parameter that is on a device
         first = 0
         for shape in shapes:
             values, gradient = (
@@ -52,8 +53,10 @@ class Vector:
 
     def read(self) -> None:
         """Set all tensors to the values of the current version."""
-        for parameter, (_, values, _) in zip(self._trained, self._views, strict=False):
+        for parameter, (first, values, _) in zip(self._trained, self._views, strict=False):
             parameter.copy_(values)
+            if not parameter.is_cpu:
+                self._as_read[first] = parameter.detach().clone()
         for member, (_, values, _) in zip(self._averages, self._views[len(self._trained) :], strict=True):
             if member.tensor is not None and member.tensor.shape == values.shape:
                 member.tensor.copy_(values)
@@ -83,7 +86,7 @@ class Vector:
         """
         writes, checksum = [], 0
         for parameter, (first, values, _) in zip(self._trained, self._views, strict=False):
-            if _is_copy(parameter, values):
+            if _is_copy(parameter, values) or _is_equal(parameter, self._as_read.get(first)):
                 continue
             current = parameter.detach().cpu()
             expected = values.to(current.dtype)
@@ -93,6 +96,11 @@ class Vector:
                 writes.append({"first": first, "count": values.numel()})
                 checksum = zlib.crc32(values.numpy().tobytes(), checksum)
         return writes, checksum
+
+
+def _is_equal(tensor: torch.Tensor, other: torch.Tensor | None) -> bool:
+    """Compare two tensors on their device, which spares a transfer to the host."""
+    return other is not None and (tensor.device, tensor.dtype) == (other.device, other.dtype) and torch.equal(tensor.detach(), other)
 
 
 def _is_copy(tensor: torch.Tensor, values: torch.Tensor) -> bool:

@@ -47,6 +47,16 @@ def main() -> None:
     with mock.patch.object(gpu, "problem", return_value=""):
         assert "move the model and its inputs with .to(weir.device())" in refusal()
 
+    torch.use_deterministic_algorithms(False)
     gpu.configure()
     assert os.environ["CUBLAS_WORKSPACE_CONFIG"] and torch.are_deterministic_algorithms_enabled()
     assert not (torch.backends.cudnn.allow_tf32 or torch.backends.cuda.matmul.allow_tf32 or torch.backends.cudnn.benchmark)
+
+    # Fused attention is strict, and an operation without a deterministic algorithm is reported, but runs.
+    x, modes = torch.rand(1, 2, 4, 8, requires_grad=True), []
+    attention = nn.functional.scaled_dot_product_attention(x, x, x)
+    attention.grad_fn.register_hook(lambda *_: modes.append(torch.is_deterministic_algorithms_warn_only_enabled()))
+    attention.sum().backward()
+    assert modes == [False] and torch.is_deterministic_algorithms_warn_only_enabled() and not gpu.nondeterministic
+    torch.zeros(2).put_(torch.tensor([0]), torch.ones(1))
+    assert gpu.nondeterministic
