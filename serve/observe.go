@@ -17,6 +17,8 @@ type observation struct {
 	classes []int32
 	// numbers has the unrounded predictions of an imported regression model.
 	numbers []float64
+	// scores has each record's probability of the second class, if an imported model has two.
+	scores []float32
 }
 
 // columns returns the signature that describes an observation's records.
@@ -65,6 +67,8 @@ func observe(j *job) (o observation) {
 	}
 	if o.classes = classes; classes == nil {
 		o.numbers = values
+	} else if j.query.ID() != "" && len(l.protocol.Signature().Classes) == 2 && len(values) == 2*len(classes) {
+		o.scores = column(values, 1, 2)
 	}
 	if l.importedTable != nil {
 		o.records, o.values = l.importedTable.Records(j.query.Tensors), make([]float32, len(values))
@@ -75,13 +79,21 @@ func observe(j *job) (o observation) {
 	return o
 }
 
+// column returns one column of a table that is stored row by row.
+func column[T float32 | float64](table []T, index, width int) (values []float32) {
+	for i := index; i < len(table); i += width {
+		values = append(values, float32(table[i]))
+	}
+	return values
+}
+
 var binaryClasses = []string{"0", "1"}
 
 // served returns what later feedback on a job is compared with.
 func served(j *job, o *observation) feedback.Served {
 	s := feedback.Served{
 		Deployment: j.model.name, Version: j.model.version, ID: j.query.ID(), Shadow: j.request.Shadow, Records: j.query.Records.Count,
-		Classes: j.model.protocol.Signature().Classes, Numbers: o.numbers,
+		Classes: j.model.protocol.Signature().Classes, Numbers: o.numbers, Scores: o.scores,
 	}
 	switch {
 	case j.model.isImported():
@@ -95,12 +107,14 @@ func served(j *job, o *observation) feedback.Served {
 			if tasks[0].Number {
 				s.Numbers = append(s.Numbers, float64(o.values[i]))
 			} else {
-				s.Classes = binaryClasses
+				s.Classes, s.Scores = binaryClasses, append(s.Scores, o.values[i])
 				s.Labels = append(s.Labels, binaryClasses[model.Class([]float32{0.5, o.values[i]})])
 			}
 		}
 	case len(s.Classes) > 0:
-		s.Labels = j.model.protocol.Labels(o.values)
+		if s.Labels = j.model.protocol.Labels(o.values); len(s.Classes) == 2 {
+			s.Scores = column(o.values, 1, 2)
+		}
 	default:
 		for _, x := range o.values {
 			s.Numbers = append(s.Numbers, float64(x))

@@ -118,6 +118,20 @@ func TestStepsRunOnlyIfTheirApprovalsWereGranted(t *testing.T) {
 	}
 }
 
+func TestApprovalMessageHasFourDigits(t *testing.T) {
+	step := &weirv1.Step{NeedsApproval: true, Config: `{"message": "0.123456: ${inputs.a}, ${inputs.b}, ${inputs.c}, ${inputs.d}"}`}
+	values := map[string]string{"a": "0.5483511669188738", "b": "249000.4", "c": "123456789", "d": `"1.23456"`}
+	for format, want := range map[uint32]string{
+		flowFormat:     "0.123456: 0.5484, 249000, 123456789, 1.23456",
+		flowFormat - 1: "0.123456: 0.5483511669188738, 249000.4, 123456789, 1.23456",
+	} {
+		got, err := resolveConfig(&weirv1.Run{LogFormat: format}, step, func(path []string) (string, error) { return values[path[1]], nil })
+		if err != nil || got != `{"message":"`+want+`"}` {
+			t.Errorf("format %d: got %s and error %v, want %s", format, got, err, want)
+		}
+	}
+}
+
 func TestRetryOfToleratedFailuresRenewsApprovals(t *testing.T) {
 	steps := func(state weirv1.StepState, rows ...*weirv1.Child) []*weirv1.Step {
 		return []*weirv1.Step{

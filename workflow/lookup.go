@@ -4,7 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -123,11 +125,29 @@ func resolveConfig(run *weirv1.Run, step *weirv1.Step, read func(path []string) 
 	if err != nil {
 		return "", fmt.Errorf("settings are not JSON: %w", err)
 	}
+	if step.NeedsApproval && hasFlowRule(run) { // Its only numbers are in the message, which people read.
+		read = rounding(read)
+	}
 	resolved, err := expression.ExpandAll(config, decodingLookup(read))
 	if err != nil {
 		return "", err
 	}
 	return checkResolved(run, step.Operator, resolved)
+}
+
+// rounding returns a function that reads fractions with four significant digits, but keeps all digits before the point.
+func rounding(read func(path []string) (string, error)) func(path []string) (string, error) {
+	return func(path []string) (string, error) {
+		encoded, err := read(path)
+		x, notNumber := strconv.ParseFloat(encoded, 64)
+		if err != nil || notNumber != nil || !strings.Contains(encoded, ".") {
+			return encoded, err
+		}
+		if math.Abs(x) >= 1000 {
+			return strconv.FormatFloat(x, 'f', 0, 64), nil
+		}
+		return strconv.FormatFloat(x, 'g', 4, 64), nil
+	}
 }
 
 // checkResolved validates settings after their references were resolved. Compile cannot do that, because the outputs of

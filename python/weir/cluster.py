@@ -346,7 +346,7 @@ class Cluster:
 
         Returns:
             One dictionary per version, newest first, with `model`, `version`, `records`, and `accuracy` or `mae` and
-            `rmse`. Keys with the prefix `recent_` cover the last 24 hours, and `mean_NAME` is the mean of another
+            `rmse`. A classifier also has `precision_CLASS` and `recall_CLASS`, and with two classes `auc`. Keys with the prefix `recent_` cover the last 24 hours, and `mean_NAME` is the mean of another
             feedback value. The list's `frame` method converts it to a data frame.
 
         Raises:
@@ -356,8 +356,8 @@ class Cluster:
         for note in feedback.get("notes", []):
             warnings.warn(f"{deployment}: {note}", stacklevel=2)
         return frames.Rows(
-            {"model": v["model"], "version": v["version"], **v["total"]}
-            | {f"recent_{name}": value for name, value in v["recent"].items()}
+            {"model": v["model"], "version": v["version"], **frames.live_metrics(v["total"])}
+            | {f"recent_{name}": value for name, value in frames.live_metrics(v["recent"]).items()}
             | {f"mean_{name}": value["mean"] for name, value in v["values"].items()}
             for v in feedback.get("versions", [])
         )

@@ -202,3 +202,9 @@ def _pandas() -> Any:
     except ImportError as error:
         raise ImportError("data frames require pandas; run 'pip install pandas'") from error
     return pandas
+
+
+def live_metrics(metrics: dict[str, Any]) -> dict[str, Any]:
+    """Return the live metrics of the API as one row, with a column for the precision and the recall of each class."""
+    by_class = {f"{key}_{c['name']}": c[key] for c in metrics.get("classes", []) for key in ("precision", "recall") if key in c}
+    return {key: value for key, value in metrics.items() if key != "classes"} | by_class

@@ -24,8 +24,10 @@ const (
 
 // scorer adds the outcomes of requests to totals.
 type scorer struct {
-	now           time.Time
-	total, recent *weirv1.LiveTotals
+	now   time.Time
+	total *weirv1.LiveTotals
+	// records collects the labeled records of each version, unless it is nil.
+	records map[versionKey][]labeled
 	// pending counts the feedback in total.Unknown whose prediction may still arrive, and ambiguous that for reused IDs.
 	pending, ambiguous uint64
 	// problem describes a label that does not fit its model.
@@ -93,8 +95,8 @@ func (s *scorer) score(p prediction, f *weirv1.RequestFeedback) bool {
 		return false
 	}
 	addLoss(totalsOf(s.total, p.version), loss)
-	if age(f.Time, s.now) < recentTime {
-		addLoss(totalsOf(s.recent, p.version), loss)
+	if key := (versionKey{p.version.Model, p.version.Version}); s.records != nil {
+		s.records[key] = append(s.records[key], labeled{prediction: p, record: f.GetRecord(), class: hashClass(f.Label), labelTime: f.Time, loss: loss})
 	}
 	return true
 }
@@ -144,32 +146,37 @@ func totalsOf(all *weirv1.LiveTotals, v *weirv1.VersionPredictions) *weirv1.Vers
 	return t
 }
 
-// summary returns the results so far, or nil if no feedback has arrived.
-func (j *join) summary(now time.Time) *weirv1.LiveFeedback {
-	s := scorer{now: now, total: proto.CloneOf(j.closed), recent: new(weirv1.LiveTotals)}
+// summary returns the results so far, or nil if no feedback has arrived, and the labeled records of each version.
+func (j *join) summary(now time.Time) (*weirv1.LiveFeedback, map[versionKey][]labeled) {
+	s := scorer{now: now, total: proto.CloneOf(j.closed), records: make(map[versionKey][]labeled)}
+	first := uint64(now.UnixMicro())
 	for _, r := range j.requests {
-		s.add(r)
+		if s.add(r); len(r.served) > 0 && len(r.outcomes) > 0 {
+			first = min(first, r.served[0].Time)
+		}
 	}
 	t := s.total
 	if t.Matched+t.Late+t.Unknown+t.Malformed == 0 {
-		return nil
+		return nil, nil
 	}
 	summary := &weirv1.LiveFeedback{
 		Matched: t.Matched, Pending: s.pending, Late: t.Late, Unknown: t.Unknown - s.pending, Duplicate: t.Duplicate, Malformed: t.Malformed,
 		SampleEvery: j.every, Notes: s.notes(j.every),
 	}
 	for _, v := range t.Versions {
-		version := &weirv1.LiveVersion{Model: v.Model, Version: v.Version, Total: metricsOf(v), Recent: new(weirv1.LiveMetrics)}
-		if i := slices.IndexFunc(s.recent.Versions, func(r *weirv1.VersionTotals) bool { return r.Model == v.Model && r.Version == v.Version }); i >= 0 {
-			version.Recent = metricsOf(s.recent.Versions[i])
+		records := s.records[versionKey{v.Model, v.Version}]
+		version := &weirv1.LiveVersion{
+			Model: v.Model, Version: v.Version, Total: metricsOf(v), History: historyOf(records, historyPeriod(first, now)),
+			Recent: metricsOfRecords(selectRecords(records, func(r labeled) bool { return age(r.labelTime, now) < recentTime })),
 		}
+		addClassMetrics(version.Total, records)
 		version.Values = make(map[string]*weirv1.RecordMean)
 		for name, n := range v.Counts {
 			version.Values[name] = &weirv1.RecordMean{Records: n, Mean: proto.Float64(v.Sums[name] / float64(n))}
 		}
 		summary.Versions = append(summary.Versions, version)
 	}
-	return summary
+	return summary, s.records
 }
 
 func metricsOf(t *weirv1.VersionTotals) *weirv1.LiveMetrics {

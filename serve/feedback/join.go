@@ -97,13 +97,16 @@ func (j *join) add(events *weirv1.TrialNews) {
 // describe returns a group without its requests. Equal descriptions share their memory, which j.bytes does not count.
 func (j *join) describe(group *weirv1.VersionPredictions) *weirv1.VersionPredictions {
 	key := versionKey{group.Model, group.Version}
-	if known := j.versions[key]; known != nil && known.Classifier == group.Classifier && slices.Equal(known.Classes, group.Classes) {
+	known := j.versions[key]
+	if known != nil && known.Classifier == group.Classifier && slices.Equal(known.Classes, group.Classes) && len(known.ClassNames) >= len(group.ClassNames) {
 		return known
 	}
 	if len(j.versions) >= maxVersions {
 		clear(j.versions)
 	}
-	j.versions[key] = &weirv1.VersionPredictions{Model: group.Model, Version: group.Version, Classifier: group.Classifier, Classes: group.Classes}
+	j.versions[key] = &weirv1.VersionPredictions{
+		Model: group.Model, Version: group.Version, Classifier: group.Classifier, Classes: group.Classes, ClassNames: group.ClassNames,
+	}
 	return j.versions[key]
 }
 
@@ -219,7 +222,7 @@ func age(micros uint64, now time.Time) time.Duration { return now.Sub(time.UnixM
 
 // closeIf moves the selected requests to the totals.
 func (j *join) closeIf(now time.Time, selected func(id uint64, r *request) bool) {
-	s := scorer{now: now, total: j.closed, recent: new(weirv1.LiveTotals)}
+	s := scorer{now: now, total: j.closed}
 	maps.DeleteFunc(j.requests, func(id uint64, r *request) bool {
 		if !selected(id, r) {
 			return false
@@ -239,6 +242,9 @@ func (j *join) state(segments map[string]uint64, _ time.Time) proto.Message {
 			if groups[key] == nil {
 				groups[key] = proto.CloneOf(p.version)
 				open.Predictions = append(open.Predictions, groups[key])
+			}
+			if len(p.version.ClassNames) > 0 { // Processes of earlier releases send none.
+				groups[key].ClassNames = p.version.ClassNames
 			}
 			groups[key].Requests = append(groups[key].Requests, p.RequestPredictions)
 		}

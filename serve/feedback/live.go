@@ -25,12 +25,23 @@ type liveState struct {
 	segmentReader
 	join    *join
 	summary *weirv1.LiveFeedback
+	records map[versionKey][]labeled
 }
 
 // Live returns the live accuracy of a deployment's versions, or nil if it has received no feedback. created is when the
 // deployment was created. The caller must not modify the result.
 func (b *Board) Live(ctx context.Context, deployment string, created, now time.Time) (*weirv1.LiveFeedback, error) {
 	return b.readLive(ctx, deployment, created, now, false)
+}
+
+// Compare compares a deployment's current version with the candidate of its rollout, by the feedback that Live has read.
+// It returns nil unless both have labeled records.
+func (b *Board) Compare(deployment string, created time.Time, current *weirv1.ServedVersion, rollout *weirv1.Trial) *weirv1.LiveComparison {
+	s := b.liveStateOf(deployment, created)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	recordsOf := func(v *weirv1.ServedVersion) []labeled { return s.records[versionKey{v.GetModel(), v.GetVersion()}] }
+	return compareVersions(recordsOf(current), recordsOf(rollout.GetVersion()), rollout)
 }
 
 // Compact replaces the segments of deployments by their aggregates, which bounds the stored data of those that are
@@ -78,7 +89,7 @@ func (b *Board) readLive(ctx context.Context, name string, created, now time.Tim
 		return nil, fmt.Errorf("feedback of deployment %s: %w", name, err)
 	}
 	s.join.expire(now)
-	s.summary = s.join.summary(now)
+	s.summary, s.records = s.join.summary(now)
 	return s.summary, nil
 }
 

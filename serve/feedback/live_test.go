@@ -189,7 +189,7 @@ func TestJoinSamplesBeyondItsMemory(t *testing.T) {
 			t.Fatalf("%d bytes after %d labels", j.bytes, i)
 		}
 	}
-	f := j.summary(now)
+	f, _ := j.summary(now)
 	// The standard error of 1,000 labels is 0.014.
 	if accuracy := f.Versions[0].Total.GetAccuracy(); f.SampleEvery < 2 || f.Matched < 1000 || f.Unknown+f.Pending > 0 || math.Abs(accuracy-0.75) > 0.05 {
 		t.Errorf("got %v", f)

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/cespare/xxhash/v2"
 	"google.golang.org/protobuf/proto"
@@ -23,6 +25,8 @@ const (
 	maxRecorderBytes = 16 << 20
 	// maxListedClasses bounds the classes that each segment repeats. The labels of a larger model are not validated.
 	maxListedClasses = 1000
+	// maxNamedClasses bounds the classes that have a precision and a recall.
+	maxNamedClasses = 20
 )
 
 // Served is a version's response to a request that has an ID.
@@ -37,6 +41,8 @@ type Served struct {
 	Numbers []float64
 	// Classes lists all labels that the model can predict, if they are known.
 	Classes []string
+	// Scores has each record's probability of the second class, if there are two.
+	Scores []float32
 }
 
 // Recorder stores the predictions of a serving process, so that the leader can match feedback with them (J12). Its
@@ -59,7 +65,7 @@ func NewRecorder(store blob.Store, logger *slog.Logger) *Recorder {
 
 // Record adds the predictions of a request to the next upload. It never blocks on I/O.
 func (r *Recorder) Record(s Served, now time.Time) {
-	p := &weirv1.RequestPredictions{Id: hashID(s.ID), Time: uint64(now.UnixMicro()), Records: uint32(s.Records), Shadow: s.Shadow}
+	p := &weirv1.RequestPredictions{Id: hashID(s.ID), Time: uint64(now.UnixMicro()), Records: uint32(s.Records), Shadow: s.Shadow, Scores: s.Scores}
 	for _, label := range s.Labels {
 		p.Values = append(p.Values, hashClass(label))
 	}
@@ -94,6 +100,9 @@ func (r *Recorder) groupOf(s *Served) *weirv1.VersionPredictions {
 		for _, class := range s.Classes {
 			group.Classes = append(group.Classes, hashClass(class))
 		}
+	}
+	if len(s.Classes) <= maxNamedClasses && !slices.ContainsFunc(s.Classes, func(name string) bool { return !utf8.ValidString(name) }) {
+		group.ClassNames = s.Classes
 	}
 	events.Predictions = append(events.Predictions, group)
 	return group
@@ -153,4 +162,6 @@ func hashID(id string) uint64 { return xxhash.Sum64String(id) }
 func hashClass(label string) uint64 { return xxhash.Sum64String(model.PlainValue(label)) }
 
 // predictionBytes estimates the memory of a request's predictions.
-func predictionBytes(p *weirv1.RequestPredictions) int { return 128 + 8*len(p.Values) }
+func predictionBytes(p *weirv1.RequestPredictions) int {
+	return 152 + 8*len(p.Values) + 4*len(p.Scores)
+}

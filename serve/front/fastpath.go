@@ -146,7 +146,7 @@ func (c *fastConn) respond() bool {
 			p := c.ctx.Load()
 			p.SetDeadline(time.Now().Add(s.cfg.ResponseTimeout))
 			c.setPhase(phaseHandling)
-			a = s.answer(p, request)
+			a = s.answer(p, request, c.caller.Encrypted)
 			if inUse = p.Err() != nil; inUse { // After cancellation, the handler may still reference the request.
 				c.current = new(mux.Request)
 				c.ctx.Store(mux.NewRequestContext())

@@ -40,23 +40,6 @@ func isGRPC(r *http.Request) bool {
 	return r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc")
 }
 
-// grpcCodes maps HTTP statuses to gRPC codes.
-var grpcCodes = map[int]codes.Code{
-	http.StatusBadRequest:            codes.InvalidArgument,
-	http.StatusUnauthorized:          codes.Unauthenticated,
-	http.StatusForbidden:             codes.PermissionDenied,
-	http.StatusNotFound:              codes.NotFound,
-	http.StatusConflict:              codes.FailedPrecondition,
-	http.StatusPreconditionFailed:    codes.FailedPrecondition,
-	http.StatusRequestEntityTooLarge: codes.ResourceExhausted,
-	http.StatusTooManyRequests:       codes.ResourceExhausted,
-	http.StatusRequestTimeout:        codes.DeadlineExceeded,
-	http.StatusGatewayTimeout:        codes.DeadlineExceeded,
-	http.StatusServiceUnavailable:    codes.Unavailable,
-	http.StatusNotImplemented:        codes.Unimplemented,
-	http.StatusMethodNotAllowed:      codes.Unimplemented,
-}
-
 // grpcCall is one unary or streaming RPC.
 type grpcCall struct {
 	server   *Server
@@ -81,7 +64,7 @@ func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 	header.Set("Grpc-Accept-Encoding", acceptedCodings)
 	var rejection *mux.Answer
 	if c.identity, rejection = s.admitRequest(r); rejection != nil {
-		c.finish(codeOf(rejection), mux.ErrorMessage(rejection))
+		c.finish(protocol.GRPCCode(rejection.Code), mux.ErrorMessage(rejection))
 		return
 	}
 	ctx := r.Context()
@@ -111,7 +94,7 @@ func (c *grpcCall) unary(ctx context.Context, method string) {
 	message, release, rejection := c.receive()
 	defer release()
 	if rejection != nil {
-		c.finish(grpcCodes[rejection.Code], rejection.Message)
+		c.finish(protocol.GRPCCode(rejection.Code), rejection.Message)
 		return
 	}
 	r, a := c.handle(ctx, method, message)
@@ -126,21 +109,13 @@ func (c *grpcCall) unary(ctx context.Context, method string) {
 		if a.RetryAfter > 0 {
 			c.w.Header().Set("Retry-After", strconv.Itoa(a.RetryAfter))
 		}
-		c.finish(codeOf(a), mux.ErrorMessage(a))
+		c.finish(protocol.GRPCCode(a.Code), mux.ErrorMessage(a))
 		return
 	}
 	setVersionHeaders(c.w.Header().Set, r)
 	if c.send(a.Body) == nil {
 		c.finish(codes.OK, "")
 	}
-}
-
-func codeOf(a *mux.Answer) codes.Code {
-	code, known := grpcCodes[a.Code]
-	if !known {
-		return codes.Internal
-	}
-	return code
 }
 
 // handle passes a message to the server's handler.
@@ -155,7 +130,7 @@ func (c *grpcCall) handle(ctx context.Context, method string, message []byte) (*
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.server.cfg.ResponseTimeout)
 	defer cancel()
-	return r, c.server.answer(ctx, r)
+	return r, c.server.answer(ctx, r, c.r.TLS != nil)
 }
 
 // readNames returns fields 1 and 2 of a message, which are the model's name and version in every model RPC.

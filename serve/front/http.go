@@ -53,7 +53,7 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		request.Body, request.Visitor, request.RequestID = body.bytes, identity, id
 		ctx, cancel := context.WithTimeout(r.Context(), s.cfg.ResponseTimeout)
 		defer cancel()
-		a = s.answer(ctx, request)
+		a = s.answer(ctx, request, r.TLS != nil)
 		inUse = ctx.Err() != nil
 	}
 	setHeaders(request, id, a, w.Header().Set)

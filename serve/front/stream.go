@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -49,7 +50,7 @@ func (c *grpcCall) stream(ctx context.Context) {
 		if rejection != nil {
 			release()
 			if rejection != errNoMessage {
-				code, problem = grpcCodes[rejection.Code], rejection.Message
+				code, problem = protocol.GRPCCode(rejection.Code), rejection.Message
 			}
 			break
 		}

@@ -250,13 +250,21 @@ func (v *Verdict) summary(t Test, half float64) string {
 	return fmt.Sprintf("No verdict yet: %s.", means)
 }
 
+// KeylessNote reports the share of requests without a routing key, or returns "" if there are none.
+func (s *Sums) KeylessNote() string {
+	if s.Random == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s of %s keys are single requests that were sent without a routing key, so those users may see both versions. "+
+		"Send the Weir-Key header, or configure the 'by' setting.", humanize.Count(s.Random), humanize.Count(s.Control.Seen+s.Treatment.Seen))
+}
+
 func (s *Sums) notes(t Test) (notes []string) {
-	seen := s.Control.Seen + s.Treatment.Seen
 	if len(s.Misnamed) > 0 {
 		notes = append(notes, fmt.Sprintf("Feedback was received, but none for the metric %s. It contains these metrics: %s.", t.Metric, strings.Join(s.Misnamed, ", ")))
 	}
-	if s.Random > 0 {
-		notes = append(notes, fmt.Sprintf("%s of %s keys are single requests that were sent without a routing key, so "+"those users may see both versions. Send the Weir-Key header, or configure the 'by' setting.", humanize.Count(s.Random), humanize.Count(seen)))
+	if note := s.KeylessNote(); note != "" {
+		notes = append(notes, note)
 	}
 	if s.Late > 0 {
 		notes = append(notes, fmt.Sprintf("Data for %s keys arrived too late to be counted.", humanize.Count(s.Late)))

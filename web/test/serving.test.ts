@@ -138,6 +138,8 @@ test('feedback appears as the live accuracy of a version', async ({ page, reques
   await expect(await request.post(`${gateway}/v1/models/fruit:predict`, { data: { id: 'basket', instances } })).toBeOK()
   await expect(await request.post(`${gateway}/v2/models/fruit/feedback`, { data: { id: 'basket', labels: ['apple', 'plum'] } })).toBeOK()
   await expect(live.getByRole('row', { name: /^version 1 2 50(\.0)?%/i })).toBeVisible({ timeout: 60_000 })
+  await live.getByLabel('Class').selectOption('plum')
+  await expect(live).toContainText('Recall of plum')
 })
 
 test('the queue shows why a step is waiting', async ({ page, checkPage }) => {

@@ -148,7 +148,9 @@ type VersionPredictions struct {
 	Classes  []uint64              `protobuf:"fixed64,4,rep,packed,name=classes,proto3" json:"classes,omitempty"`
 	Requests []*RequestPredictions `protobuf:"bytes,5,rep,name=requests,proto3" json:"requests,omitempty"`
 	// Number of requests that were not recorded because of overload.
-	Dropped       uint64 `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	Dropped uint64 `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`
+	// Names of all classes; empty if they are not known or too many.
+	ClassNames    []string `protobuf:"bytes,7,rep,name=class_names,json=classNames,proto3" json:"class_names,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -225,6 +227,13 @@ func (x *VersionPredictions) GetDropped() uint64 {
 	return 0
 }
 
+func (x *VersionPredictions) GetClassNames() []string {
+	if x != nil {
+		return x.ClassNames
+	}
+	return nil
+}
+
 type RequestPredictions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Hash of the request's ID.
@@ -236,7 +245,9 @@ type RequestPredictions struct {
 	Records uint32   `protobuf:"varint,4,opt,name=records,proto3" json:"records,omitempty"`
 	Shadow  bool     `protobuf:"varint,5,opt,name=shadow,proto3" json:"shadow,omitempty"`
 	// Several requests with different predictions had this ID.
-	Ambiguous     bool `protobuf:"varint,6,opt,name=ambiguous,proto3" json:"ambiguous,omitempty"`
+	Ambiguous bool `protobuf:"varint,6,opt,name=ambiguous,proto3" json:"ambiguous,omitempty"`
+	// For a model with two classes: each record's probability of the second.
+	Scores        []float32 `protobuf:"fixed32,7,rep,packed,name=scores,proto3" json:"scores,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -311,6 +322,13 @@ func (x *RequestPredictions) GetAmbiguous() bool {
 		return x.Ambiguous
 	}
 	return false
+}
+
+func (x *RequestPredictions) GetScores() []float32 {
+	if x != nil {
+		return x.Scores
+	}
+	return nil
 }
 
 // RequestFeedback is one observed value for a request or one of its records.
@@ -1332,7 +1350,7 @@ const file_weir_v1_feedback_proto_rawDesc = "" +
 	"\x04done\x18\x06 \x01(\bR\x04done\x12=\n" +
 	"\vpredictions\x18\a \x03(\v2\x1b.weir.v1.VersionPredictionsR\vpredictions\x124\n" +
 	"\boutcomes\x18\b \x03(\v2\x18.weir.v1.RequestFeedbackR\boutcomes\x12\x1a\n" +
-	"\brejected\x18\t \x03(\x04R\brejected\"\xd1\x01\n" +
+	"\brejected\x18\t \x03(\x04R\brejected\"\xf2\x01\n" +
 	"\x12VersionPredictions\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1e\n" +
@@ -1341,14 +1359,17 @@ const file_weir_v1_feedback_proto_rawDesc = "" +
 	"classifier\x12\x18\n" +
 	"\aclasses\x18\x04 \x03(\x06R\aclasses\x127\n" +
 	"\brequests\x18\x05 \x03(\v2\x1b.weir.v1.RequestPredictionsR\brequests\x12\x18\n" +
-	"\adropped\x18\x06 \x01(\x04R\adropped\"\xa0\x01\n" +
+	"\adropped\x18\x06 \x01(\x04R\adropped\x12\x1f\n" +
+	"\vclass_names\x18\a \x03(\tR\n" +
+	"classNames\"\xb8\x01\n" +
 	"\x12RequestPredictions\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x04R\x04time\x12\x16\n" +
 	"\x06values\x18\x03 \x03(\x06R\x06values\x12\x18\n" +
 	"\arecords\x18\x04 \x01(\rR\arecords\x12\x16\n" +
 	"\x06shadow\x18\x05 \x01(\bR\x06shadow\x12\x1c\n" +
-	"\tambiguous\x18\x06 \x01(\bR\tambiguous\"\x9d\x01\n" +
+	"\tambiguous\x18\x06 \x01(\bR\tambiguous\x12\x16\n" +
+	"\x06scores\x18\a \x03(\x02R\x06scores\"\x9d\x01\n" +
 	"\x0fRequestFeedback\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x1b\n" +
 	"\x06record\x18\x02 \x01(\rH\x00R\x06record\x88\x01\x01\x12\x12\n" +

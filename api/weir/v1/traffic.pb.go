@@ -1392,7 +1392,9 @@ type LiveFeedback struct {
 	// If greater than 1, all numbers describe a random sample of one in this many request IDs.
 	SampleEvery uint32 `protobuf:"varint,8,opt,name=sample_every,json=sampleEvery,proto3" json:"sample_every,omitempty"`
 	// Human-readable explanations of what was not counted.
-	Notes         []string `protobuf:"bytes,9,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []string `protobuf:"bytes,9,rep,name=notes,proto3" json:"notes,omitempty"`
+	// During a rollout: its two versions on equal terms. Unset until both have labeled records.
+	Comparison    *LiveComparison `protobuf:"bytes,10,opt,name=comparison,proto3" json:"comparison,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1490,6 +1492,111 @@ func (x *LiveFeedback) GetNotes() []string {
 	return nil
 }
 
+func (x *LiveFeedback) GetComparison() *LiveComparison {
+	if x != nil {
+		return x.Comparison
+	}
+	return nil
+}
+
+// LiveComparison compares the current version of a deployment with the candidate of its rollout.
+type LiveComparison struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// True for a shadow, where both versions predicted the same records. Otherwise they served the same period.
+	Paired    bool         `protobuf:"varint,1,opt,name=paired,proto3" json:"paired,omitempty"`
+	Current   *LiveMetrics `protobuf:"bytes,2,opt,name=current,proto3" json:"current,omitempty"`
+	Candidate *LiveMetrics `protobuf:"bytes,3,opt,name=candidate,proto3" json:"candidate,omitempty"`
+	// "accuracy" or "mae".
+	Metric string `protobuf:"bytes,4,opt,name=metric,proto3" json:"metric,omitempty"`
+	// The candidate's metric minus that of the current version.
+	Difference float64 `protobuf:"fixed64,5,opt,name=difference,proto3" json:"difference,omitempty"`
+	// Lower end of the 95% confidence interval of the difference. Unset until each version has 30 records.
+	Low *float64 `protobuf:"fixed64,6,opt,name=low,proto3,oneof" json:"low,omitempty"`
+	// Upper end of that interval.
+	High          *float64 `protobuf:"fixed64,7,opt,name=high,proto3,oneof" json:"high,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LiveComparison) Reset() {
+	*x = LiveComparison{}
+	mi := &file_weir_v1_traffic_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LiveComparison) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LiveComparison) ProtoMessage() {}
+
+func (x *LiveComparison) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_traffic_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LiveComparison.ProtoReflect.Descriptor instead.
+func (*LiveComparison) Descriptor() ([]byte, []int) {
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *LiveComparison) GetPaired() bool {
+	if x != nil {
+		return x.Paired
+	}
+	return false
+}
+
+func (x *LiveComparison) GetCurrent() *LiveMetrics {
+	if x != nil {
+		return x.Current
+	}
+	return nil
+}
+
+func (x *LiveComparison) GetCandidate() *LiveMetrics {
+	if x != nil {
+		return x.Candidate
+	}
+	return nil
+}
+
+func (x *LiveComparison) GetMetric() string {
+	if x != nil {
+		return x.Metric
+	}
+	return ""
+}
+
+func (x *LiveComparison) GetDifference() float64 {
+	if x != nil {
+		return x.Difference
+	}
+	return 0
+}
+
+func (x *LiveComparison) GetLow() float64 {
+	if x != nil && x.Low != nil {
+		return *x.Low
+	}
+	return 0
+}
+
+func (x *LiveComparison) GetHigh() float64 {
+	if x != nil && x.High != nil {
+		return *x.High
+	}
+	return 0
+}
+
 // LiveVersion compares the predictions of one model version with the true labels.
 type LiveVersion struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1500,14 +1607,16 @@ type LiveVersion struct {
 	// The records whose label arrived in the last 24 hours.
 	Recent *LiveMetrics `protobuf:"bytes,4,opt,name=recent,proto3" json:"recent,omitempty"`
 	// Means of the other values in the feedback, by name. Shadow requests are not included.
-	Values        map[string]*RecordMean `protobuf:"bytes,5,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Values map[string]*RecordMean `protobuf:"bytes,5,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The records of the last 60 days by the time of their prediction, oldest first. Periods without labels are omitted.
+	History       []*LivePeriod `protobuf:"bytes,6,rep,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LiveVersion) Reset() {
 	*x = LiveVersion{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[18]
+	mi := &file_weir_v1_traffic_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1519,7 +1628,7 @@ func (x *LiveVersion) String() string {
 func (*LiveVersion) ProtoMessage() {}
 
 func (x *LiveVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[18]
+	mi := &file_weir_v1_traffic_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1532,7 +1641,7 @@ func (x *LiveVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveVersion.ProtoReflect.Descriptor instead.
 func (*LiveVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LiveVersion) GetModel() string {
@@ -1570,6 +1679,139 @@ func (x *LiveVersion) GetValues() map[string]*RecordMean {
 	return nil
 }
 
+func (x *LiveVersion) GetHistory() []*LivePeriod {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// LivePeriod has the metrics of the predictions of one minute, hour, day or similar period.
+type LivePeriod struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unix time in seconds.
+	Start         uint64       `protobuf:"varint,1,opt,name=start,proto3" json:"start,omitempty"`
+	Metrics       *LiveMetrics `protobuf:"bytes,2,opt,name=metrics,proto3" json:"metrics,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LivePeriod) Reset() {
+	*x = LivePeriod{}
+	mi := &file_weir_v1_traffic_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LivePeriod) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LivePeriod) ProtoMessage() {}
+
+func (x *LivePeriod) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_traffic_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LivePeriod.ProtoReflect.Descriptor instead.
+func (*LivePeriod) Descriptor() ([]byte, []int) {
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *LivePeriod) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *LivePeriod) GetMetrics() *LiveMetrics {
+	if x != nil {
+		return x.Metrics
+	}
+	return nil
+}
+
+// LiveClass has the metrics of one class.
+type LiveClass struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// Number of records that have the class as their label.
+	Records uint64 `protobuf:"varint,2,opt,name=records,proto3" json:"records,omitempty"`
+	// Unset if the class was never predicted.
+	Precision *float64 `protobuf:"fixed64,3,opt,name=precision,proto3,oneof" json:"precision,omitempty"`
+	// Unset if no record has the class.
+	Recall        *float64 `protobuf:"fixed64,4,opt,name=recall,proto3,oneof" json:"recall,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LiveClass) Reset() {
+	*x = LiveClass{}
+	mi := &file_weir_v1_traffic_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LiveClass) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LiveClass) ProtoMessage() {}
+
+func (x *LiveClass) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_traffic_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LiveClass.ProtoReflect.Descriptor instead.
+func (*LiveClass) Descriptor() ([]byte, []int) {
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *LiveClass) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *LiveClass) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *LiveClass) GetPrecision() float64 {
+	if x != nil && x.Precision != nil {
+		return *x.Precision
+	}
+	return 0
+}
+
+func (x *LiveClass) GetRecall() float64 {
+	if x != nil && x.Recall != nil {
+		return *x.Recall
+	}
+	return 0
+}
+
 // LiveMetrics has the accuracy of a classifier or the errors of a regression model. The others are unset, and all are
 // unset if there are no records.
 type LiveMetrics struct {
@@ -1581,14 +1823,18 @@ type LiveMetrics struct {
 	// Mean absolute error.
 	Mae *float64 `protobuf:"fixed64,3,opt,name=mae,proto3,oneof" json:"mae,omitempty"`
 	// Root mean squared error.
-	Rmse          *float64 `protobuf:"fixed64,4,opt,name=rmse,proto3,oneof" json:"rmse,omitempty"`
+	Rmse *float64 `protobuf:"fixed64,4,opt,name=rmse,proto3,oneof" json:"rmse,omitempty"`
+	// Area under the ROC curve, for a model with two classes that both occur. It and classes cover at most 60 days.
+	Auc *float64 `protobuf:"fixed64,5,opt,name=auc,proto3,oneof" json:"auc,omitempty"`
+	// For a model with at most 20 classes.
+	Classes       []*LiveClass `protobuf:"bytes,6,rep,name=classes,proto3" json:"classes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LiveMetrics) Reset() {
 	*x = LiveMetrics{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[19]
+	mi := &file_weir_v1_traffic_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1600,7 +1846,7 @@ func (x *LiveMetrics) String() string {
 func (*LiveMetrics) ProtoMessage() {}
 
 func (x *LiveMetrics) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[19]
+	mi := &file_weir_v1_traffic_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1613,7 +1859,7 @@ func (x *LiveMetrics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveMetrics.ProtoReflect.Descriptor instead.
 func (*LiveMetrics) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LiveMetrics) GetRecords() uint64 {
@@ -1642,6 +1888,20 @@ func (x *LiveMetrics) GetRmse() float64 {
 		return *x.Rmse
 	}
 	return 0
+}
+
+func (x *LiveMetrics) GetAuc() float64 {
+	if x != nil && x.Auc != nil {
+		return *x.Auc
+	}
+	return 0
+}
+
+func (x *LiveMetrics) GetClasses() []*LiveClass {
+	if x != nil {
+		return x.Classes
+	}
+	return nil
 }
 
 var File_weir_v1_traffic_proto protoreflect.FileDescriptor
@@ -1792,7 +2052,7 @@ const file_weir_v1_traffic_proto_rawDesc = "" +
 	"\ametrics\x18\x05 \x03(\v2!.weir.v1.RecordSlice.MetricsEntryR\ametrics\x1aO\n" +
 	"\fMetricsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
-	"\x05value\x18\x02 \x01(\v2\x13.weir.v1.RecordMeanR\x05value:\x028\x01\"\x97\x02\n" +
+	"\x05value\x18\x02 \x01(\v2\x13.weir.v1.RecordMeanR\x05value:\x028\x01\"\xd0\x02\n" +
 	"\fLiveFeedback\x120\n" +
 	"\bversions\x18\x01 \x03(\v2\x14.weir.v1.LiveVersionR\bversions\x12\x18\n" +
 	"\amatched\x18\x02 \x01(\x04R\amatched\x12\x18\n" +
@@ -1802,24 +2062,56 @@ const file_weir_v1_traffic_proto_rawDesc = "" +
 	"\tduplicate\x18\x06 \x01(\x04R\tduplicate\x12\x1c\n" +
 	"\tmalformed\x18\a \x01(\x04R\tmalformed\x12!\n" +
 	"\fsample_every\x18\b \x01(\rR\vsampleEvery\x12\x14\n" +
-	"\x05notes\x18\t \x03(\tR\x05notes\"\xa1\x02\n" +
+	"\x05notes\x18\t \x03(\tR\x05notes\x127\n" +
+	"\n" +
+	"comparison\x18\n" +
+	" \x01(\v2\x17.weir.v1.LiveComparisonR\n" +
+	"comparison\"\x85\x02\n" +
+	"\x0eLiveComparison\x12\x16\n" +
+	"\x06paired\x18\x01 \x01(\bR\x06paired\x12.\n" +
+	"\acurrent\x18\x02 \x01(\v2\x14.weir.v1.LiveMetricsR\acurrent\x122\n" +
+	"\tcandidate\x18\x03 \x01(\v2\x14.weir.v1.LiveMetricsR\tcandidate\x12\x16\n" +
+	"\x06metric\x18\x04 \x01(\tR\x06metric\x12\x1e\n" +
+	"\n" +
+	"difference\x18\x05 \x01(\x01R\n" +
+	"difference\x12\x15\n" +
+	"\x03low\x18\x06 \x01(\x01H\x00R\x03low\x88\x01\x01\x12\x17\n" +
+	"\x04high\x18\a \x01(\x01H\x01R\x04high\x88\x01\x01B\x06\n" +
+	"\x04_lowB\a\n" +
+	"\x05_high\"\xd0\x02\n" +
 	"\vLiveVersion\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12*\n" +
 	"\x05total\x18\x03 \x01(\v2\x14.weir.v1.LiveMetricsR\x05total\x12,\n" +
 	"\x06recent\x18\x04 \x01(\v2\x14.weir.v1.LiveMetricsR\x06recent\x128\n" +
-	"\x06values\x18\x05 \x03(\v2 .weir.v1.LiveVersion.ValuesEntryR\x06values\x1aN\n" +
+	"\x06values\x18\x05 \x03(\v2 .weir.v1.LiveVersion.ValuesEntryR\x06values\x12-\n" +
+	"\ahistory\x18\x06 \x03(\v2\x13.weir.v1.LivePeriodR\ahistory\x1aN\n" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
-	"\x05value\x18\x02 \x01(\v2\x13.weir.v1.RecordMeanR\x05value:\x028\x01\"\x96\x01\n" +
+	"\x05value\x18\x02 \x01(\v2\x13.weir.v1.RecordMeanR\x05value:\x028\x01\"R\n" +
+	"\n" +
+	"LivePeriod\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\x04R\x05start\x12.\n" +
+	"\ametrics\x18\x02 \x01(\v2\x14.weir.v1.LiveMetricsR\ametrics\"\x92\x01\n" +
+	"\tLiveClass\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\arecords\x18\x02 \x01(\x04R\arecords\x12!\n" +
+	"\tprecision\x18\x03 \x01(\x01H\x00R\tprecision\x88\x01\x01\x12\x1b\n" +
+	"\x06recall\x18\x04 \x01(\x01H\x01R\x06recall\x88\x01\x01B\f\n" +
+	"\n" +
+	"_precisionB\t\n" +
+	"\a_recall\"\xe3\x01\n" +
 	"\vLiveMetrics\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x1f\n" +
 	"\baccuracy\x18\x02 \x01(\x01H\x00R\baccuracy\x88\x01\x01\x12\x15\n" +
 	"\x03mae\x18\x03 \x01(\x01H\x01R\x03mae\x88\x01\x01\x12\x17\n" +
-	"\x04rmse\x18\x04 \x01(\x01H\x02R\x04rmse\x88\x01\x01B\v\n" +
+	"\x04rmse\x18\x04 \x01(\x01H\x02R\x04rmse\x88\x01\x01\x12\x15\n" +
+	"\x03auc\x18\x05 \x01(\x01H\x03R\x03auc\x88\x01\x01\x12,\n" +
+	"\aclasses\x18\x06 \x03(\v2\x12.weir.v1.LiveClassR\aclassesB\v\n" +
 	"\t_accuracyB\x06\n" +
 	"\x04_maeB\a\n" +
-	"\x05_rmseB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x05_rmseB\x06\n" +
+	"\x04_aucB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_traffic_proto_rawDescOnce sync.Once
@@ -1833,7 +2125,7 @@ func file_weir_v1_traffic_proto_rawDescGZIP() []byte {
 	return file_weir_v1_traffic_proto_rawDescData
 }
 
-var file_weir_v1_traffic_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_weir_v1_traffic_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_weir_v1_traffic_proto_goTypes = []any{
 	(*ListLoadRequest)(nil),     // 0: weir.v1.ListLoadRequest
 	(*ListLoadResponse)(nil),    // 1: weir.v1.ListLoadResponse
@@ -1853,44 +2145,53 @@ var file_weir_v1_traffic_proto_goTypes = []any{
 	(*RecordMean)(nil),          // 15: weir.v1.RecordMean
 	(*RecordSlice)(nil),         // 16: weir.v1.RecordSlice
 	(*LiveFeedback)(nil),        // 17: weir.v1.LiveFeedback
-	(*LiveVersion)(nil),         // 18: weir.v1.LiveVersion
-	(*LiveMetrics)(nil),         // 19: weir.v1.LiveMetrics
-	nil,                         // 20: weir.v1.RecordFigures.MissingEntry
-	nil,                         // 21: weir.v1.RecordFigures.UnknownEntry
-	nil,                         // 22: weir.v1.RecordFigures.MetricsEntry
-	nil,                         // 23: weir.v1.RecordSlice.MetricsEntry
-	nil,                         // 24: weir.v1.LiveVersion.ValuesEntry
-	(*ServedVersion)(nil),       // 25: weir.v1.ServedVersion
+	(*LiveComparison)(nil),      // 18: weir.v1.LiveComparison
+	(*LiveVersion)(nil),         // 19: weir.v1.LiveVersion
+	(*LivePeriod)(nil),          // 20: weir.v1.LivePeriod
+	(*LiveClass)(nil),           // 21: weir.v1.LiveClass
+	(*LiveMetrics)(nil),         // 22: weir.v1.LiveMetrics
+	nil,                         // 23: weir.v1.RecordFigures.MissingEntry
+	nil,                         // 24: weir.v1.RecordFigures.UnknownEntry
+	nil,                         // 25: weir.v1.RecordFigures.MetricsEntry
+	nil,                         // 26: weir.v1.RecordSlice.MetricsEntry
+	nil,                         // 27: weir.v1.LiveVersion.ValuesEntry
+	(*ServedVersion)(nil),       // 28: weir.v1.ServedVersion
 }
 var file_weir_v1_traffic_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.ListLoadResponse.versions:type_name -> weir.v1.VersionLoads
 	4,  // 1: weir.v1.LoadBlock.series:type_name -> weir.v1.LoadSeries
-	25, // 2: weir.v1.LoadSeries.version:type_name -> weir.v1.ServedVersion
+	28, // 2: weir.v1.LoadSeries.version:type_name -> weir.v1.ServedVersion
 	5,  // 3: weir.v1.LoadSeries.points:type_name -> weir.v1.LoadPoint
 	7,  // 4: weir.v1.TrialStatus.conditions:type_name -> weir.v1.TrialCondition
 	8,  // 5: weir.v1.TrialStatus.comparison:type_name -> weir.v1.TrialComparison
 	9,  // 6: weir.v1.TrialComparison.winsorized:type_name -> weir.v1.WinsorizedMeans
 	12, // 7: weir.v1.ShowRecordsResponse.versions:type_name -> weir.v1.RecordFigures
 	13, // 8: weir.v1.RecordFigures.drifted:type_name -> weir.v1.InputDrift
-	20, // 9: weir.v1.RecordFigures.missing:type_name -> weir.v1.RecordFigures.MissingEntry
-	21, // 10: weir.v1.RecordFigures.unknown:type_name -> weir.v1.RecordFigures.UnknownEntry
+	23, // 9: weir.v1.RecordFigures.missing:type_name -> weir.v1.RecordFigures.MissingEntry
+	24, // 10: weir.v1.RecordFigures.unknown:type_name -> weir.v1.RecordFigures.UnknownEntry
 	14, // 11: weir.v1.RecordFigures.scores:type_name -> weir.v1.ScoreCount
-	22, // 12: weir.v1.RecordFigures.metrics:type_name -> weir.v1.RecordFigures.MetricsEntry
+	25, // 12: weir.v1.RecordFigures.metrics:type_name -> weir.v1.RecordFigures.MetricsEntry
 	16, // 13: weir.v1.RecordFigures.slices:type_name -> weir.v1.RecordSlice
 	15, // 14: weir.v1.RecordSlice.prediction:type_name -> weir.v1.RecordMean
-	23, // 15: weir.v1.RecordSlice.metrics:type_name -> weir.v1.RecordSlice.MetricsEntry
-	18, // 16: weir.v1.LiveFeedback.versions:type_name -> weir.v1.LiveVersion
-	19, // 17: weir.v1.LiveVersion.total:type_name -> weir.v1.LiveMetrics
-	19, // 18: weir.v1.LiveVersion.recent:type_name -> weir.v1.LiveMetrics
-	24, // 19: weir.v1.LiveVersion.values:type_name -> weir.v1.LiveVersion.ValuesEntry
-	15, // 20: weir.v1.RecordFigures.MetricsEntry.value:type_name -> weir.v1.RecordMean
-	15, // 21: weir.v1.RecordSlice.MetricsEntry.value:type_name -> weir.v1.RecordMean
-	15, // 22: weir.v1.LiveVersion.ValuesEntry.value:type_name -> weir.v1.RecordMean
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	26, // 15: weir.v1.RecordSlice.metrics:type_name -> weir.v1.RecordSlice.MetricsEntry
+	19, // 16: weir.v1.LiveFeedback.versions:type_name -> weir.v1.LiveVersion
+	18, // 17: weir.v1.LiveFeedback.comparison:type_name -> weir.v1.LiveComparison
+	22, // 18: weir.v1.LiveComparison.current:type_name -> weir.v1.LiveMetrics
+	22, // 19: weir.v1.LiveComparison.candidate:type_name -> weir.v1.LiveMetrics
+	22, // 20: weir.v1.LiveVersion.total:type_name -> weir.v1.LiveMetrics
+	22, // 21: weir.v1.LiveVersion.recent:type_name -> weir.v1.LiveMetrics
+	27, // 22: weir.v1.LiveVersion.values:type_name -> weir.v1.LiveVersion.ValuesEntry
+	20, // 23: weir.v1.LiveVersion.history:type_name -> weir.v1.LivePeriod
+	22, // 24: weir.v1.LivePeriod.metrics:type_name -> weir.v1.LiveMetrics
+	21, // 25: weir.v1.LiveMetrics.classes:type_name -> weir.v1.LiveClass
+	15, // 26: weir.v1.RecordFigures.MetricsEntry.value:type_name -> weir.v1.RecordMean
+	15, // 27: weir.v1.RecordSlice.MetricsEntry.value:type_name -> weir.v1.RecordMean
+	15, // 28: weir.v1.LiveVersion.ValuesEntry.value:type_name -> weir.v1.RecordMean
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_traffic_proto_init() }
@@ -1901,14 +2202,16 @@ func file_weir_v1_traffic_proto_init() {
 	file_weir_v1_serving_proto_init()
 	file_weir_v1_traffic_proto_msgTypes[9].OneofWrappers = []any{}
 	file_weir_v1_traffic_proto_msgTypes[15].OneofWrappers = []any{}
-	file_weir_v1_traffic_proto_msgTypes[19].OneofWrappers = []any{}
+	file_weir_v1_traffic_proto_msgTypes[18].OneofWrappers = []any{}
+	file_weir_v1_traffic_proto_msgTypes[21].OneofWrappers = []any{}
+	file_weir_v1_traffic_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_traffic_proto_rawDesc), len(file_weir_v1_traffic_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

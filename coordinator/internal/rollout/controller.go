@@ -318,7 +318,13 @@ func (ctl *Controller) describeRollout(ctx context.Context, d *weirv1.Deployment
 	if plan.Canary != nil {
 		status.Checks = plan.Canary.Checks()
 	}
-	return explainDecision(decision, v), status
+	text := explainDecision(decision, v)
+	if v == nil && d.Trial.By != "" { // Without a metric there is no verdict, whose notes would include this one.
+		if v = ctl.latestFeedback(ctx, d, now, feedbackTimeout).verdict; v != nil {
+			text = strings.TrimSpace(text + "\n" + v.Sums.KeylessNote())
+		}
+	}
+	return text, status
 }
 
 // explainDecision joins the reason for a decision, the verdict and its warnings.

@@ -20,21 +20,8 @@ func printFeedback(w io.Writer, f *weirv1.LiveFeedback) error {
 	rows := [][]string{{"VERSION", "FEEDBACK", "RECORDS", "TOTAL", "LAST 24H"}}
 	for _, v := range f.GetVersions() {
 		version, total, recent := fmt.Sprintf("%s@%d", v.GetModel(), v.GetVersion()), v.GetTotal(), v.GetRecent()
-		add := func(name string, format func(float64) string, get func(*weirv1.LiveMetrics) float64) {
-			row := []string{version, name, strconv.FormatUint(total.GetRecords(), 10), format(get(total)), "-"}
-			if recent.GetRecords() > 0 {
-				row[4] = format(get(recent))
-			}
-			rows = append(rows, row)
-		}
-		number := func(x float64) string { return describeMean(&weirv1.RecordMean{Mean: &x}) }
-		switch {
-		case total.GetRecords() == 0:
-		case total.Accuracy != nil:
-			add("accuracy", formatPercent, (*weirv1.LiveMetrics).GetAccuracy)
-		default:
-			add("MAE", number, (*weirv1.LiveMetrics).GetMae)
-			add("RMSE", number, (*weirv1.LiveMetrics).GetRmse)
+		for _, row := range metricRows(total, recent) {
+			rows = append(rows, []string{version, row.name, strconv.FormatUint(row.records, 10), row.values[0], row.values[1]})
 		}
 		for _, name := range slices.Sorted(maps.Keys(v.GetValues())) {
 			mean := v.Values[name]
@@ -42,6 +29,9 @@ func printFeedback(w io.Writer, f *weirv1.LiveFeedback) error {
 		}
 	}
 	fmt.Fprintln(w)
+	if err := printComparison(w, f.GetComparison()); err != nil {
+		return err
+	}
 	if len(rows) > 1 {
 		if err := output.Table(w, rows); err != nil {
 			return err
@@ -55,4 +45,75 @@ func printFeedback(w io.Writer, f *weirv1.LiveFeedback) error {
 		fmt.Fprintln(w, note)
 	}
 	return nil
+}
+
+// metricRow is one metric of two sets of records.
+type metricRow struct {
+	name string
+	// records counts those of the first set, or those of a class among them.
+	records uint64
+	values  [2]string
+}
+
+// metricRows returns the metrics of two sets, with "-" where one of them lacks a metric.
+func metricRows(first, second *weirv1.LiveMetrics) (rows []metricRow) {
+	if second == nil {
+		second = new(weirv1.LiveMetrics)
+	}
+	add := func(name string, records uint64, format func(float64) string, values ...*float64) {
+		row := metricRow{name, records, [2]string{"-", "-"}}
+		for i, value := range values {
+			if value != nil {
+				row.values[i] = format(*value)
+			}
+		}
+		if values[0] != nil || values[1] != nil {
+			rows = append(rows, row)
+		}
+	}
+	add("accuracy", first.Records, formatPercent, first.Accuracy, second.Accuracy)
+	add("AUC", first.Records, formatError, first.Auc, second.Auc)
+	add("MAE", first.Records, formatError, first.Mae, second.Mae)
+	add("RMSE", first.Records, formatError, first.Rmse, second.Rmse)
+	for _, class := range first.Classes {
+		other := new(weirv1.LiveClass)
+		if i := slices.IndexFunc(second.Classes, func(c *weirv1.LiveClass) bool { return c.Name == class.Name }); i >= 0 {
+			other = second.Classes[i]
+		}
+		add("precision of "+output.OneLine(class.Name), class.Records, formatPercent, class.Precision, other.Precision)
+		add("recall of "+output.OneLine(class.Name), class.Records, formatPercent, class.Recall, other.Recall)
+	}
+	return rows
+}
+
+func formatError(x float64) string { return describeMean(&weirv1.RecordMean{Mean: &x}) }
+
+// printComparison prints the metrics of a rollout's versions on equal terms, and introduces the totals that follow.
+func printComparison(w io.Writer, c *weirv1.LiveComparison) error {
+	if c == nil {
+		return nil
+	}
+	rows := [][]string{
+		{"SAME PERIOD", "CURRENT", "CANDIDATE"},
+		{"labeled records", humanize.Count(c.Current.GetRecords()), humanize.Count(c.Candidate.GetRecords())},
+	}
+	if c.Paired {
+		rows[0][0] = "SAME RECORDS"
+	}
+	for _, row := range metricRows(c.Current, c.Candidate) {
+		rows = append(rows, []string{row.name, row.values[0], row.values[1]})
+	}
+	if err := output.Table(w, rows); err != nil {
+		return err
+	}
+	name, format := "MAE", func(x float64) string { return fmt.Sprintf("%+.3g", x) }
+	if c.Metric == "accuracy" {
+		name, format = "accuracy, in percentage points,", func(x float64) string { return fmt.Sprintf("%+.1f", 100*x) }
+	}
+	interval := "too few records for an interval"
+	if c.Low != nil {
+		interval = fmt.Sprintf("95%% interval: %s to %s", format(c.GetLow()), format(c.GetHigh()))
+	}
+	fmt.Fprintf(w, "The candidate's %s differs by %s (%s).\n\n", name, format(c.Difference), interval)
+	return output.Println(w, "Lifetime totals cover different records, so do not compare versions by them:")
 }

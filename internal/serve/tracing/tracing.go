@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
@@ -60,7 +61,7 @@ var (
 
 // StartRequest decides whether a client's prediction request is sampled, and starts its span. It sets r.Trace to that
 // span, or clears it, so that the rest of the path spends nothing on a request that is not sampled.
-func (t *Tracer) StartRequest(r *protocol.Request) Span {
+func (t *Tracer) StartRequest(r *protocol.Request, isEncrypted bool) Span {
 	if t == nil || !r.IsPrediction() {
 		return Span{}
 	}
@@ -77,6 +78,11 @@ func (t *Tracer) StartRequest(r *protocol.Request) Span {
 		route := (&protocol.Request{Deployment: "{name}", Path: r.Path}).Place()
 		span.SetName(http.MethodPost + " " + route)
 		span.SetAttributes(attribute.String("http.request.method", r.Method), attribute.String("http.route", route))
+		scheme := "http"
+		if isEncrypted {
+			scheme = "https"
+		}
+		span.SetAttributes(attribute.String("url.scheme", scheme), attribute.String("url.path", pathOf(r)))
 	}
 	return Span{span: span, parent: r.Trace, isServer: true}
 }
@@ -110,6 +116,12 @@ func (s Span) End(r *protocol.Request, a *protocol.Answer, err error) {
 	switch {
 	case err != nil:
 		s.span.SetStatus(codes.Error, "no response")
+	case r.Protocol == protocol.GRPC:
+		status := constantName(protocol.GRPCCode(a.Code).String())
+		s.span.SetAttributes(attribute.String("rpc.response.status_code", status))
+		if a.Code >= http.StatusInternalServerError || a.Code >= http.StatusBadRequest && !s.isServer {
+			s.span.SetStatus(codes.Error, status)
+		}
 	case a.Code >= http.StatusInternalServerError, a.Code >= http.StatusBadRequest && !s.isServer: // as the HTTP conventions specify
 		s.span.SetStatus(codes.Error, http.StatusText(a.Code))
 		fallthrough
@@ -122,10 +134,34 @@ func (s Span) End(r *protocol.Request, a *protocol.Answer, err error) {
 // maxNameBytes bounds the deployment name of a span. A client can send any name.
 const maxNameBytes = 256
 
+// exportable shortens a client's text. OTLP is protobuf, so one string with invalid UTF-8 would fail a whole batch.
+func exportable(text string) string {
+	return strings.ToValidUTF8(text[:min(len(text), maxNameBytes)], "\uFFFD")
+}
+
+// constantName converts "NotFound" to "NOT_FOUND".
+func constantName(name string) string {
+	var words []rune
+	for i, r := range name {
+		if i > 0 && unicode.IsUpper(r) && unicode.IsLower(rune(name[i-1])) {
+			words = append(words, '_')
+		}
+		words = append(words, unicode.ToUpper(r))
+	}
+	return string(words)
+}
+
+// pathOf returns the URL path of a prediction request.
+func pathOf(r *protocol.Request) string {
+	name := exportable(r.Deployment)
+	if r.Named != "" {
+		name += "/versions/" + exportable(r.Named)
+	}
+	return (&protocol.Request{Deployment: name, Path: r.Path}).Place()
+}
+
 func modelAttributes(r *protocol.Request) []attribute.KeyValue {
-	// OTLP is protobuf, so one string with invalid UTF-8 would fail the export of a whole batch.
-	name := strings.ToValidUTF8(r.Deployment[:min(len(r.Deployment), maxNameBytes)], "\uFFFD")
-	attributes := []attribute.KeyValue{attribute.String("weir.deployment", name)}
+	attributes := []attribute.KeyValue{attribute.String("weir.deployment", exportable(r.Deployment))}
 	if v := r.Version; v != nil {
 		attributes = append(attributes, attribute.Int64("weir.model.version", int64(v.GetVersion())))
 	}

@@ -28,6 +28,8 @@ export interface CurvesProps {
   logarithmic?: boolean
   /** Whether the y axis includes 0. */
   zero?: boolean
+  /** Whether the y axis includes rare spikes, as it must for traffic. */
+  peaks?: boolean
   /** The bounds of the x axis. Defaults to the extent of the series. */
   range?: readonly [number, number]
   /** The bounds of the y axis. Defaults to the extent of the visible values. */
@@ -75,10 +77,10 @@ export function Curves(props: CurvesProps) {
     const series = props.series.map((s) => (s.paint || s.faint ? s : { ...s, paint: paints.get(s.key) }))
     const bounds = zoom ?? props.range ?? rangeOfX(series)
     const range: [number, number] = bounds[0] < bounds[1] ? [bounds[0], bounds[1]] : [bounds[0] - 1, bounds[0] + 1]
-    const y: [number, number] = props.yRange ? [...props.yRange] : rangeOfY(series, range[0], range[1], logarithmic)
+    const y: [number, number] = props.yRange ? [...props.yRange] : rangeOfY(series, range[0], range[1], logarithmic, props.peaks)
     if (zero && !logarithmic) y[0] = Math.min(0, y[0])
     return { series, marks: props.marks ?? [], x: range, y }
-  }, [props.series, props.marks, props.range, props.yRange, zoom, logarithmic, zero])
+  }, [props.series, props.marks, props.range, props.yRange, props.peaks, zoom, logarithmic, zero])
   const drawn = useRef(view)
 
   useEffect(() => {

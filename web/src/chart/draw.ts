@@ -51,8 +51,9 @@ export function drawSeries(p: PlotArea, s: Series, color: string, highlighted: b
     }
   }
 
-  const dots = (values: readonly number[]) => {
+  const dots = (values: readonly number[], onlyIsolated = false) => {
     for (let i = first; i < end; i++) {
+      if (onlyIsolated && (Number.isFinite(values[i - 1]) || Number.isFinite(values[i + 1]))) continue
       ctx.beginPath()
       ctx.arc(p.toX(s.x[i] as number), p.toY(values[i] as number), 2.5 * ratio, 0, 2 * Math.PI)
       ctx.fill()
@@ -75,7 +76,7 @@ export function drawSeries(p: PlotArea, s: Series, color: string, highlighted: b
     }
     ctx.stroke()
     ctx.setLineDash([])
-    if (end - first === 1 || s.dots) dots(values)
+    dots(values, end - first > 1 && !s.dots) // A point between two gaps has no line.
   }
   const width = highlighted ? 2.5 : 1.5
   if (s.dots === 'only') {

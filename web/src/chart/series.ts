@@ -94,9 +94,9 @@ const outlierFactor = 4
 
 /**
  * rangeOfY returns the padded range of the values between from and to. A logarithmic axis ignores values that are not
- * positive. A linear axis excludes spikes that would flatten the rest of the curve; drawOutliers labels them.
+ * positive. Unless peaks is set, a linear axis excludes spikes that would flatten the rest of the curve; drawOutliers labels them.
  */
-export function rangeOfY(series: readonly Series[], from: number, to: number, logarithmic: boolean): [number, number] {
+export function rangeOfY(series: readonly Series[], from: number, to: number, logarithmic: boolean, peaks = false): [number, number] {
   const lows: number[] = []
   const highs: number[] = []
   for (const s of series) {
@@ -114,7 +114,7 @@ export function rangeOfY(series: readonly Series[], from: number, to: number, lo
   let high = highs.at(-1)
   if (low === undefined || high === undefined) return logarithmic ? [0.1, 1] : [0, 1]
   if (logarithmic) return low === high ? [low / 2, high * 2] : [low / (high / low) ** 0.04, high * (high / low) ** 0.04]
-  if (highs.length >= minOutlierPoints) {
+  if (!peaks && highs.length >= minOutlierPoints) {
     const trimmed = Math.floor(highs.length / 100) + 1
     const typicalLow = lows[trimmed] ?? low
     const typicalHigh = highs[highs.length - 1 - trimmed] ?? high

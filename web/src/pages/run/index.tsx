@@ -13,7 +13,7 @@ import { Log } from './log'
 import { RerunDialog } from './rerun'
 import { Settings } from './settings'
 import { RunStatus } from './status'
-import { Steps } from './steps'
+import { Detail, Steps } from './steps'
 import { Tabs } from './tabs'
 import { hasEnded, type Run } from './types'
 import './run.css'
@@ -59,7 +59,8 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
     if (explainedState !== run.state)
       void client.invalidateQueries({ predicate: ({ queryKey }) => String(queryKey[0]).startsWith('/runs/{run}') })
   }, [explainedState, run.state, client])
-  const [tab, setTab] = useParameter('tab', logged ? 'metrics' : 'log')
+  const searches = (run.steps ?? []).filter((item) => item.children?.best)
+  const [tab, setTab] = useParameter('tab', logged ? 'metrics' : searches.length > 0 && run.state !== 'failed' ? 'trials' : 'log')
   const [step, setStep] = useParameter('step')
   const evaluations = (run.steps ?? []).filter((item) => item.operator === 'evaluate' && (!step || item.name === step))
   const jobs = (run.steps ?? []).filter(
@@ -97,6 +98,15 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
           open={tab}
           onOpen={setTab}
           tabs={[
+            ...(searches.length === 0
+              ? []
+              : [
+                  {
+                    key: 'trials',
+                    name: 'Trials',
+                    body: () => searches.map((item) => <Detail key={item.name} run={number} step={item} />),
+                  },
+                ]),
             ...(logged
               ? []
               : [

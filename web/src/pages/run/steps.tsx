@@ -161,7 +161,7 @@ function Idle({ step }: { step: Step }) {
 }
 
 /** Detail shows the reason for a step's state, the run whose outputs it reused, and its child runs. */
-function Detail({ run, step }: { run: string; step: Step }) {
+export function Detail({ run, step }: { run: string; step: Step }) {
   const isLarge = Boolean(step.children?.pages)
   const children = isLarge ? [] : (step.children?.list ?? [])
   const best = bestOf(step.children)

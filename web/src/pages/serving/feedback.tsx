@@ -1,11 +1,13 @@
 import type { Schemas } from '../../api'
 import { type DataColumn, DataTable, formatNumber, formatPercent, Notice } from '../../ui'
 import { rounded, toNumber, versionName } from './format'
+import { Comparison, History } from './quality'
 
 type Version = Schemas['LiveVersion']
 
 const metrics = [
   { key: 'accuracy', title: 'Accuracy', format: formatPercent },
+  { key: 'auc', title: 'AUC', format: rounded },
   { key: 'mae', title: 'MAE', format: rounded },
   { key: 'rmse', title: 'RMSE', format: rounded },
 ] as const
@@ -37,6 +39,7 @@ export function Feedback({ name, model, feedback }: { name: string; model?: stri
           <code>/v2/models/{name}/feedback</code>.
         </p>
       )}
+      {feedback?.comparison && <Comparison comparison={feedback.comparison} />}
       {versions.length > 0 && (
         <DataTable
           name="Live accuracy"
@@ -49,6 +52,7 @@ export function Feedback({ name, model, feedback }: { name: string; model?: stri
           ]}
         />
       )}
+      <History versions={versions} model={model} />
       {feedback && versions.length === 0 && <p>No feedback matches a prediction yet.</p>}
       {feedback?.notes?.map((note) => (
         <Notice key={note}>{note}</Notice>

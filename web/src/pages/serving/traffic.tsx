@@ -72,6 +72,7 @@ export function TrafficCharts({ name, command, notes }: { name: string; command?
                   {...chart}
                   x="time"
                   zero
+                  peaks
                   height={180}
                   group="load"
                   zoom={zoom ?? fullRange}
