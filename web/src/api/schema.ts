@@ -3812,8 +3812,35 @@ export interface components {
         ListVersionsResponse: {
             versions?: components["schemas"]["NamedVersion"][];
         };
+        /** @description LiveClass has the metrics of one class. */
+        LiveClass: {
+            name?: string;
+            /** @description Unset if the class was never predicted. */
+            precision?: number | string;
+            /** @description Unset if no record has the class. */
+            recall?: number | string;
+            /** @description Number of records that have the class as their label. */
+            records?: number;
+        };
+        /** @description LiveComparison compares the current version of a deployment with the candidate of its rollout. */
+        LiveComparison: {
+            candidate?: components["schemas"]["LiveMetrics"];
+            current?: components["schemas"]["LiveMetrics"];
+            /** @description The candidate's metric minus that of the current version. */
+            difference?: number | string;
+            /** @description Upper end of that interval. */
+            high?: number | string;
+            /** @description Lower end of the 95% confidence interval of the difference. Unset until each version has 30 records. */
+            low?: number | string;
+            /** @description "accuracy" or "mae". */
+            metric?: string;
+            /** @description True for a shadow, where both versions predicted the same records. Otherwise they served the same period. */
+            paired?: boolean;
+        };
         /** @description LiveFeedback summarizes the feedback that clients have sent for request IDs, inside or outside a rollout. */
         LiveFeedback: {
+            /** @description During a rollout: its two versions on equal terms. Unset until both have labeled records. */
+            comparison?: components["schemas"]["LiveComparison"];
             /** @description Feedback that repeats or corrects earlier feedback. Only the newest counts. */
             duplicate?: number;
             /** @description Feedback that arrived more than 30 days after its prediction. It is not included. */
@@ -3837,6 +3864,10 @@ export interface components {
         LiveMetrics: {
             /** @description Share of the records whose predicted class is the label, from 0 to 1. */
             accuracy?: number | string;
+            /** @description Area under the ROC curve, for a model with two classes that both occur. It and classes cover at most 60 days. */
+            auc?: number | string;
+            /** @description For a model with at most 20 classes. */
+            classes?: components["schemas"]["LiveClass"][];
             /** @description Mean absolute error. */
             mae?: number | string;
             /** @description Number of labeled records. */
@@ -3844,8 +3875,16 @@ export interface components {
             /** @description Root mean squared error. */
             rmse?: number | string;
         };
+        /** @description LivePeriod has the metrics of the predictions of one minute, hour, day or similar period. */
+        LivePeriod: {
+            metrics?: components["schemas"]["LiveMetrics"];
+            /** @description Unix time in seconds. */
+            start?: number;
+        };
         /** @description LiveVersion compares the predictions of one model version with the true labels. */
         LiveVersion: {
+            /** @description The records of the last 60 days by the time of their prediction, oldest first. Periods without labels are omitted. */
+            history?: components["schemas"]["LivePeriod"][];
             model?: string;
             /** @description The records whose label arrived in the last 24 hours. */
             recent?: components["schemas"]["LiveMetrics"];
