@@ -25,7 +25,7 @@ def prepare(rides: weir.Table, zones: weir.Table) -> weir.Table:
 def fit(table: weir.Table, trees: int) -> weir.Model:
     columns = make_column_transformer((StandardScaler(), NUMBERS), (OneHotEncoder(sparse_output=False), TEXTS))
     pipeline = make_pipeline(columns, HistGradientBoostingClassifier(max_iter=trees, random_state=1))
-    # Weir converts the pipeline to ONNX. Each column becomes a named model input.
+    # Each column becomes a named model input.
     return pipeline.fit(table[NUMBERS + TEXTS], table.gives)
 
 

@@ -13,6 +13,8 @@ const (
 	StreamFormats Edition = 4
 	// SegmentLosses makes workers report the loss of each segment, so that a deployment can hold its checkpoint.
 	SegmentLosses Edition = 4
+	// SparseModels is the setting zero_as_missing of export.
+	SparseModels Edition = 4
 	// Rebalancing is the setting rebalance of a training job.
 	Rebalancing Edition = 4
 	// LabelWatermarks makes agents report up to when they have stored their gateway's label events.

@@ -25,11 +25,12 @@ import (
 
 // Versions of the description format. Releases that support only native models reject format, and those that would
 // ignore a model.LockFile or the MethodsSetting reject formatLock. Those that would ignore names or a
-// decision threshold, or lack Trees, reject formatTables.
+// decision threshold, or lack Trees, reject formatTables. Those that would ignore the ZeroSetting reject formatSparse.
 const (
 	format       = 3
 	formatLock   = 5
 	formatTables = 6
+	formatSparse = 9
 )
 
 // Runtimes that execute imported models.
@@ -38,15 +39,16 @@ const (
 	ONNX = "onnx"
 	// Trees evaluates LightGBM and XGBoost files, also in the serving process.
 	Trees = "trees"
-	// ONNXRuntime and Torch run as Python subprocesses.
+	// ONNXRuntime, Sklearn and Torch run as Python subprocesses.
 	ONNXRuntime = "onnxruntime"
+	Sklearn     = "sklearn"
 	Torch       = "torch"
 	// Kept means no runtime: the files are only stored, for MLflow clients.
 	Kept = "mlflow"
 )
 
 // Runtimes lists the runtimes that can serve predictions.
-var Runtimes = []string{ONNX, ONNXRuntime, Torch, Trees}
+var Runtimes = []string{ONNX, ONNXRuntime, Sklearn, Torch, Trees}
 
 // ONNXFile is the name of the main file of an ONNX model. Weights may be in other files.
 const ONNXFile = "model.onnx"
@@ -54,6 +56,9 @@ const ONNXFile = "model.onnx"
 // MethodsSetting lists which of the methods prepare and finish the Torch runtime calls. They are detected at
 // registration, so a model from an earlier release has none, whatever methods its module defines.
 const MethodsSetting = "methods"
+
+// ZeroSetting, if it is not empty, makes the Trees runtime treat zero as a missing value.
+const ZeroSetting = "zero_as_missing"
 
 // Description defines an imported model. Equal descriptions denote the same model.
 type Description struct {
@@ -102,8 +107,9 @@ func parse(content []byte) (*Description, error) {
 	if err := json.Unmarshal(content, d); err != nil {
 		return nil, fmt.Errorf("%s: %w", model.DescriptionFile, err)
 	}
-	if d.Format != format && d.Format != formatLock && d.Format != formatTables {
-		return nil, fmt.Errorf("%s has format version %d, but this release supports versions %d, %d and %d for imported models", model.DescriptionFile, d.Format, format, formatLock, formatTables)
+	if !slices.Contains([]int{format, formatLock, formatTables, formatSparse}, d.Format) {
+		return nil, fmt.Errorf("%s has format version %d, but this release supports versions %d, %d, %d and %d for imported models",
+			model.DescriptionFile, d.Format, format, formatLock, formatTables, formatSparse)
 	}
 	if d.Runtime != Kept && !slices.Contains(Runtimes, d.Runtime) {
 		return nil, fmt.Errorf("unknown runtime %q (available: %s)", d.Runtime, strings.Join(Runtimes, ", "))
@@ -151,6 +157,9 @@ func (d *Description) Marshal() ([]byte, error) {
 	}
 	if d.Runtime == Trees || d.Declared != nil || d.Baseline != nil || d.Signature != nil && d.Signature.Decision != nil {
 		d.Format = formatTables
+	}
+	if d.Settings[ZeroSetting] != "" {
+		d.Format = formatSparse
 	}
 	return json.MarshalIndent(d, "", "  ")
 }

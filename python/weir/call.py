@@ -29,7 +29,8 @@ def call(function: Function, argv: Sequence[str]) -> None:
         argv = json.loads(Path(argv[0][1:]).read_text("utf-8"))
     arguments = {name: _parse_value(function.arguments[name], name, text) for name, text in _parse_arguments(function, argv).items()}
     outputs = function.invoke(arguments)
-    plain = {name: value for name, value in outputs.items() if not store(function.outputs or {}, name, value)}
+    tables = [value for name, value in arguments.items() if function.arguments[name].name == "table" and value is not None]
+    plain = {name: value for name, value in outputs.items() if not store(function.outputs or {}, name, value, tables)}
     if plain:
         task.output(**values.encode(plain))
 
@@ -60,8 +61,8 @@ def _parse_arguments(function: Function, argv: Sequence[str]) -> dict[str, str]:
     return found
 
 
-def store(kinds: Mapping[str, Kind], name: str, value: Any) -> bool:
-    """Write a file output to its path in `writer.PATTERNS`. Return False if the output is not a file."""
+def store(kinds: Mapping[str, Kind], name: str, value: Any, tables: Sequence[Any] = ()) -> bool:
+    """Write a file output to its path in `writer.PATTERNS`, or return False. `tables` are as for `fitted.save`."""
     kind = kinds.get(name)
     if kind is None or not kind.is_file or value is None:
         return False
@@ -70,7 +71,7 @@ def store(kinds: Mapping[str, Kind], name: str, value: Any) -> bool:
     elif kind.name == "array":
         arrays.write(value, name)
     else:
-        path = model_file(value, name) if kind.name == "model" else Path(value)
+        path = model_file(value, name, tables) if kind.name == "model" else Path(value)
         if not path.exists():
             raise FileNotFoundError(f"output {name}: {path} does not exist")
         _link_or_copy(path, output_path(kind, name, path))
@@ -82,10 +83,10 @@ def output_path(kind: Kind, name: str, path: Path) -> Path:
     return {"file": Path(name, path.name), "folder": Path(name), "model": Path(f"{name}{path.suffix or '.model'}")}[kind.name]
 
 
-def model_file(value: Any, name: str) -> Path:
+def model_file(value: Any, name: str, tables: Sequence[Any] = (), columns: Sequence[str] = ()) -> Path:
     """Return the path of a model, first writing an ONNX model object to `name`.onnx, or a fitted model to `name`.model."""
     if fitted.is_fitted(value):
-        return fitted.save(value, Path(f"{name}.model"))
+        return fitted.save(value, Path(f"{name}.model"), tables, columns)
     if hasattr(value, "SerializeToString"):
         path = Path(f"{name}.onnx")
         path.write_bytes(value.SerializeToString())

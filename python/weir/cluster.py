@@ -289,6 +289,7 @@ class Cluster:
         classes: Iterable[Any] = (),
         reference: Any = None,
         python: Mapping[str, Any] | None = None,
+        zero_as_missing: bool | None = None,
     ) -> str:
         """Import a model that was trained outside Weir into the model registry.
 
@@ -301,7 +302,9 @@ class Cluster:
             label: The column that the model predicts.
             classes: The values of the label in the order of the model's probabilities, if the model lacks them.
             reference: A table like the training data, as a path or a data frame, against which deployments measure drift.
+                It also verifies the conversion of a scikit-learn model to ONNX.
             python: The Python environment of the model's runtime, such as `{"requirements": "requirements.txt"}`.
+            zero_as_missing: For an XGBoost model: whether it was trained on a sparse matrix, where zero means missing.
 
         Returns:
             The new model version, such as `"flats@2"`.
@@ -312,9 +315,12 @@ class Cluster:
         if isinstance(columns, str) or isinstance(classes, str):
             raise TypeError("columns and classes: expected lists, got a string")
         names = {"columns": [*map(str, columns)], "classes": [*map(fitted.class_name, classes)]}
-        with serving.with_lock(model_file(model, str(frames.temp_directory() / "model")), python) as path:
+        file = model_file(model, str(frames.temp_directory() / "model"), [] if reference is None else [reference], names["columns"])
+        with serving.with_lock(file, python) as path:
             inputs = {"model": path} if reference is None else {"model": path, "reference": reference}
-            workflow = serving.push_workflow(path, name, alias, reference is not None, label=label, **names)
+            workflow = serving.push_workflow(
+                path, name, alias, reference is not None, label=label, zero_as_missing=zero_as_missing, **names
+            )
             run = self.submit(workflow, inputs).wait(quiet=True)
         for note in run.get("export.notes", ()):
             warnings.warn(f"{name}: {note}", stacklevel=2)

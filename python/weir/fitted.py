@@ -1,10 +1,11 @@
-"""Save fitted LightGBM, XGBoost and scikit-learn models in formats that Weir serves, never as pickles. Start with `save`."""
+"""Save fitted LightGBM, XGBoost and scikit-learn models in formats that Weir serves. Start with `save`."""
 
 from __future__ import annotations
 
 import json
 import math
 import sys
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -25,8 +26,11 @@ def _is_instance(value: Any, module: str, name: str) -> bool:
     return module in sys.modules and isinstance(value, getattr(sys.modules[module], name))
 
 
-def save(model: Any, directory: Path) -> Path:
+def save(model: Any, directory: Path, tables: Iterable[Any] = (), columns: Sequence[str] = ()) -> Path:
     """Write a model with its column names and classes to a new directory, and return that directory.
+
+    `tables` are data frames or paths that may have real records, which verify the conversion of a scikit-learn model.
+    `columns` selects them for a model that was fitted on an array.
 
     Raises:
         ValueError: The model is not fitted, or cannot be saved so that it predicts the same.
@@ -47,8 +51,7 @@ def save(model: Any, directory: Path) -> Path:
     else:
         from weir import scikit
 
-        graph, names["columns"] = scikit.convert(model)
-        (directory / "model.onnx").write_bytes(graph)
+        names["columns"] = scikit.save(model, directory, tables, columns)
     names["classes"] = [class_name(value) for value in getattr(model, "classes_", ())]
     (directory / NAMES_FILE).write_text(json.dumps(names), "utf-8")
     return directory

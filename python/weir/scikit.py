@@ -1,55 +1,106 @@
-"""Convert a fitted scikit-learn model to ONNX, and verify that the result predicts the same. Start with `convert`."""
+"""Save a fitted scikit-learn model: as ONNX if that predicts the same on real records, and otherwise as it is. Start with `save`."""
 
 from __future__ import annotations
 
-import math
+import dataclasses
+import json
 import warnings
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
 from typing import Any
 
 import numpy as np
 from sklearn.base import is_classifier, is_regressor
 from sklearn.compose import ColumnTransformer
+from sklearn.impute import SimpleImputer
 from sklearn.pipeline import Pipeline
+from sklearn.preprocessing import FunctionTransformer, OneHotEncoder, OrdinalEncoder
 from sklearn.utils.validation import check_is_fitted
 
-RECORDS = 500  # synthetic records that verify a conversion
-# ONNX computes in float32, so a few records fall on the other side of a tree's threshold.
-MAX_DIFFERENT = 0.02
-TOLERANCE = 1e-3
-MISSING = 0.2  # the share of missing values in a synthetic column that has any
-ADVICE = "convert it yourself with skl2onnx.to_onnx, and use that result instead"
+from weir import fittedpipeline
+from weir.fitted import class_name
+from weir.fittedinputs import MISSING, Inputs, Records, estimators, real_records, steps
+from weir.fittedpipeline import Predictor
+
+# How far a conversion may be off, in standard deviations of the predictions. It is half of the documented 1e-5, because
+# the built-in runtime rounds differently from onnxruntime, which is used here.
+TOLERANCE = 5e-6
+MIN_RECORDS = 100  # real records that verify a conversion
+# An unverified conversion is kept, for nodes that cannot run the model, unless more records than this are grossly off.
+MAX_DIFFERENT, GROSS = 0.02, 1e-3
+# Attributes of fitted histogram boosting, LightGBM, KBinsDiscretizer, Binarizer and nearest neighbors.
+FLOAT64_THRESHOLDS = ("_predictors", "_Booster", "bin_edges_", "threshold", "n_samples_fit_")
+# Steps that only select or replace values. skl2onnx converts no FunctionTransformer but the identity.
+COPYING_STEPS = (Pipeline, ColumnTransformer, FunctionTransformer, OneHotEncoder, OrdinalEncoder, SimpleImputer)
+REFERENCE = "pass a data frame like the one it was fitted on as 'reference' of weir.push, or as an input of the operator"
 
 
-def convert(model: Any) -> tuple[bytes, list[str]]:
-    """Return the ONNX file of a model and the names of its columns, which are empty if it was fitted on an array."""
+class _Unfit(Exception):
+    """The model cannot be saved in one of the two forms. The message is the reason."""
+
+
+def save(model: Any, directory: Path, tables: Iterable[Any] = (), columns: Sequence[str] = ()) -> list[str]:
+    """Write a model to a directory, and return the names of its columns, which are empty if it was fitted on an array.
+
+    `tables` may have real records, and `columns` selects them for a model that was fitted on an array.
+    """
     title = f"model: {type(model).__name__}"
+    _check_kind(model, title)
+    inputs = Inputs(model)
+    names = [inputs.names[i] for i in inputs.used] if inputs.names else []
+    records = real_records(model, inputs, tables, columns)
+    try:
+        graph, doubt = _convert(model, inputs, records)
+    except _Unfit as error:
+        graph, doubt = b"", str(error)
+    if doubt:
+        note = f"{type(model).__name__} is served by scikit-learn itself, which needs Python on the nodes, because {doubt}"
+        try:
+            _save_pipeline(model, inputs, records, directory, {"note": note, "doubt": doubt})
+        except _Unfit as error:
+            if not graph:
+                raise ValueError(f"{title} {error}") from None
+            warnings.warn(f"{title} is served as ONNX, although {doubt}: the model itself {error}", stacklevel=2)
+        else:
+            if graph:
+                (directory / fittedpipeline.FALLBACK_FILE).write_bytes(graph)
+            return names
+    (directory / "model.onnx").write_bytes(graph)
+    return names
+
+
+def _check_kind(model: Any, title: str) -> None:
     check_is_fitted(model)
     if not is_classifier(model) and not is_regressor(model):
-        raise ValueError(f"{title} is neither a classifier nor a regressor; {ADVICE}")
+        raise ValueError(f"{title} is neither a classifier nor a regressor; convert it with skl2onnx.to_onnx, and use that result instead")
     if is_classifier(model) and not hasattr(model, "predict_proba"):
         raise ValueError(f"{title} predicts no probabilities; wrap it in CalibratedClassifierCV")
-    if not hasattr(next(_steps(model)), "n_features_in_"):
-        raise ValueError(f"{title} does not take a table; {ADVICE}")
-    if any(np.any(getattr(step, "is_categorical_", False)) for step in _steps(model)):
-        raise ValueError(f"{title} splits on categories, which skl2onnx cannot convert; use a OneHotEncoder, LightGBM or XGBoost")
+    if not hasattr(next(steps(model)), "n_features_in_"):
+        raise ValueError(
+            f"{title} does not record its columns; fit it on a data frame, with FunctionTransformer() as the first step, "
+            'or with a text vectorizer inside make_column_transformer((vectorizer, "COLUMN"))'
+        )
+
+
+def _convert(model: Any, inputs: Inputs, records: Records | None) -> tuple[bytes, str]:
+    """Return the ONNX file of a model, and why it is in doubt unless it is verified."""
+    if any(np.any(getattr(step, "is_categorical_", False)) for step in steps(model)):
+        raise _Unfit("skl2onnx cannot convert splits on categories")
     try:
         from skl2onnx import to_onnx
-    except ImportError as error:
-        raise ImportError("scikit-learn models are saved with skl2onnx; run 'pip install skl2onnx onnxruntime'") from error
-    inputs = _Inputs(model)
-    try:
-        options = {"zipmap": False} if is_classifier(model) else None
-        converted = to_onnx(model, initial_types=inputs.types(), options=options)
+
+        converted = to_onnx(model, initial_types=inputs.types(), options={"zipmap": False} if is_classifier(model) else None)
     except Exception as error:  # Converters raise many types.
-        raise ValueError(f"{title} cannot be converted to ONNX ({_first_line(error)}); {ADVICE}") from None
+        raise _Unfit(f"it cannot be converted to ONNX ({_first_line(error)})") from None
     _rename_missing_categories(converted, inputs)
     graph: bytes = converted.SerializeToString()
-    _verify(model, graph, inputs, title)
-    return graph, [inputs.names[i] for i in inputs.used] if inputs.names else []
+    try:
+        return graph, _verify(model, _runner(graph, inputs), inputs, records)
+    except ImportError:
+        return graph, "its conversion to ONNX cannot be verified without onnxruntime"
 
 
-def _rename_missing_categories(converted: Any, inputs: _Inputs) -> None:
+def _rename_missing_categories(converted: Any, inputs: Inputs) -> None:
     """Make encoders recognize a missing string, which Weir passes as "". skl2onnx expects "nan" or "None"."""
     known = {value for values in inputs.categories.values() for value in values}
     spellings = {str(value).encode() for value in inputs.missing.values() if str(value) not in known}
@@ -63,141 +114,149 @@ def _first_line(error: Exception) -> str:
     return str(error).strip().partition("\n")[0][:300]
 
 
-def _is_missing(value: Any) -> bool:
-    return value is None or isinstance(value, (float, np.floating)) and math.isnan(value)
+def _runner(graph: bytes, inputs: Inputs) -> Callable[[list[Any]], list[Any]]:
+    """Return the equivalent of `Predictor.predict` for an ONNX file."""
+    import onnxruntime
 
-
-def _steps(model: Any) -> Iterator[Any]:
-    """Yield the steps of nested pipelines in order."""
-    if isinstance(model, Pipeline):
-        for _, step in model.steps:
-            yield from _steps(step)
-    elif model is not None and not isinstance(model, str):
-        yield model
-
-
-class _Inputs:
-    """The columns of a model. scikit-learn does not record their types, so they are inferred from its encoders."""
-
-    def __init__(self, model: Any) -> None:
-        first = next(_steps(model))
-        self.names: list[str] = [str(name) for name in getattr(first, "feature_names_in_", ())]
-        self.count: int = first.n_features_in_
-        self.used = list(range(self.count))
-        self.categories: dict[int, list[Any]] = {}  # the known values of each categorical column
-        self.missing: dict[int, Any] = {}  # None or NaN, for the columns in which that is a category
-        self.separate = isinstance(first, ColumnTransformer) and bool(self.names)  # one input per column
-        if not isinstance(first, ColumnTransformer):
-            self._find_categories(model, self.used)
-            return
-        branches = [(step, self._indexes(columns), columns) for _, step, columns in first.transformers_ if step != "drop"]
-        for step, indexes, _ in branches:
-            self._find_categories(step, indexes)
-        # Dropping an input would shift the columns that are selected by position.
-        if self.separate and all(np.asarray(columns).dtype.kind in "UO" for _, indexes, columns in branches if indexes):
-            self.used = sorted({i for _, indexes, _ in branches for i in indexes})
-
-    def _indexes(self, columns: Any) -> list[int]:
-        if isinstance(columns, slice):
-            start, stop = (
-                self.names.index(end) + i if isinstance(end, str) else end for i, end in enumerate((columns.start, columns.stop))
-            )
-            return list(range(self.count))[start : stop : columns.step]
-        selected = np.atleast_1d(columns)
-        if selected.dtype.kind == "b":
-            selected = np.flatnonzero(selected)
-        return [self.names.index(column) if isinstance(column, str) else int(column) % self.count for column in selected]
-
-    def _find_categories(self, model: Any, indexes: list[int]) -> None:
-        for step in _steps(model):
-            if hasattr(step, "categories_") and len(step.categories_) == len(indexes):
-                for index, values in zip(indexes, step.categories_, strict=True):
-                    self.categories[index] = [value for value in values.tolist() if not _is_missing(value)]
-                    if _is_missing(values[-1]):  # Encoders put it last.
-                        self.missing[index] = values[-1]
-            if len(indexes) == 1 and hasattr(step, "vocabulary_"):  # a text vectorizer
-                self.categories[indexes[0]] = list(step.vocabulary_)
-            if not hasattr(step, "statistics_"):  # Only an imputer leaves the values as they are.
-                return
-
-    def dtype(self, index: int) -> type:
-        """Return the type of a column's input. All columns of a matrix have the same type."""
-        columns = [index] if self.separate else self.used
-        examples = [self.categories.get(i, [0.0])[0] for i in columns]
-        if all(isinstance(value, str) for value in examples):
-            return object
-        return np.int64 if self.missing.keys().isdisjoint(columns) and all(isinstance(value, int) for value in examples) else np.float32
-
-    def types(self) -> list[tuple[str, Any]]:
-        """Return the inputs of the graph, as skl2onnx declares them."""
-        from skl2onnx.common.data_types import FloatTensorType, Int64TensorType, StringTensorType
-
-        tensors: dict[type, Any] = {object: StringTensorType, np.int64: Int64TensorType, np.float32: FloatTensorType}
-        if self.separate:
-            return [(self.names[i], tensors[self.dtype(i)]([None, 1])) for i in self.used]
-        return [("X", tensors[self.dtype(0)]([None, self.count]))]
-
-    def synthesize(self, missing: float) -> list[Any]:
-        """Return random columns. Numbers span many magnitudes, because the range of the training data is unknown."""
-        random = np.random.default_rng(0)
-        columns: list[Any] = []
-        for i in range(self.count):
-            if i in self.categories:
-                values = np.array(self.categories[i], object)[random.integers(len(self.categories[i]), size=RECORDS)]
-                if i in self.missing:  # The model was trained on missing values, so they must convert correctly.
-                    values[random.random(RECORDS) < MISSING] = self.missing[i]
-            else:
-                values = random.choice([-1, 1, 1, 1], RECORDS) * 10 ** random.uniform(-2, 4, RECORDS)
-                values[random.random(RECORDS) < missing] = np.nan
-            columns.append(values.astype(self.dtype(i)))
-        return columns
-
-
-def _verify(model: Any, graph: bytes, inputs: _Inputs, title: str) -> None:
-    """Refuse a graph whose predictions differ from the model's, and warn if they cannot be compared."""
-    try:
-        import onnxruntime
-    except ImportError:
-        warnings.warn(f"{title}: its conversion to ONNX is not verified; run 'pip install onnxruntime'", stacklevel=2)
-        return
-
-    def predict(columns: list[Any]) -> Any:
-        table: Any = np.column_stack(columns)
-        if inputs.names:
-            import pandas
-
-            table = pandas.DataFrame(dict(zip(inputs.names, columns, strict=True)))
-        with warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # Synthetic values may overflow.
-            return np.asarray(model.predict_proba(table) if is_classifier(model) else model.predict(table), float)
-
-    def different(columns: list[Any], want: Any) -> float:
-        """Return the fraction of the records that the graph predicts differently."""
-        arrays = [columns[i][:, None] for i in inputs.used] if inputs.separate else [np.column_stack(columns)]
-        arrays = [np.where(np.vectorize(_is_missing)(array), "", array) if array.dtype == object else array for array in arrays]
+    def run(sent: list[Any]) -> list[Any]:
         try:
-            session = onnxruntime.InferenceSession(graph)
-            got = session.run(None, {port.name: array for port, array in zip(session.get_inputs(), arrays, strict=True)})
-            got, want = got[1 if is_classifier(model) else 0].reshape(RECORDS, -1), want.reshape(RECORDS, -1)
-            scale = 1 if is_classifier(model) else np.nanmedian(np.abs(want))
-            return float(1 - np.isclose(got, want, TOLERANCE, TOLERANCE * scale, equal_nan=True).all(axis=1).mean())
+            options = onnxruntime.SessionOptions()
+            options.log_severity_level = 4  # Errors are also raised.
+            session = onnxruntime.InferenceSession(graph, options)
+            with np.errstate(invalid="ignore", over="ignore"):
+                arrays = [values.astype(inputs.dtype(i))[:, None] for i, values in zip(inputs.used, sent, strict=True)]
+            arrays = arrays if inputs.separate else [np.hstack(arrays)]
+            *labels, values = session.run(None, {port.name: array for port, array in zip(session.get_inputs(), arrays, strict=True)})
+            return [*labels, np.reshape(values, (len(sent[0]), -1))]
         except Exception as error:  # onnxruntime's errors have no common base.
-            raise ValueError(f"{title}: its conversion to ONNX does not run ({_first_line(error)}); {ADVICE}") from None
+            raise _Unfit(f"its conversion to ONNX does not run ({_first_line(error)})") from None
 
+    return run
+
+
+def _verify(model: Any, run: Callable[[list[Any]], list[Any]], inputs: Inputs, records: Records | None) -> str:
+    """Return why a conversion is in doubt, or "" if it is verified. Raise _Unfit if it is plainly wrong."""
+
+    def compare(sent: list[Any], want: list[Any], title: str, tolerance: float, max_gross: float = MAX_DIFFERENT) -> str:
+        got = run(sent)
+        if not (share := _share_different(got, want, tolerance)):
+            return ""
+        doubt = f"its conversion to ONNX predicts differently for {round(share * len(sent[0]))} of {len(sent[0])} {title}"
+        if _share_different(got[-1:], want[-1:], GROSS) > max_gross:
+            raise _Unfit(doubt)
+        return doubt
+
+    if records is None or len(records.sent[0]) < MIN_RECORDS:
+        sent = inputs.synthesize()
+        if want := _try_predict(Predictor(model, [*map(inputs.column, inputs.used)], bool(inputs.names)), sent):
+            compare(sent, want, "synthetic records", GROSS)
+        return f"its conversion to ONNX cannot be verified without {MIN_RECORDS} real records; {REFERENCE}"
+    if doubt := compare(records.sent, records.want, "real records", TOLERANCE):
+        return doubt
+    if _rounding_matters(model):
+        return "ONNX rounds to float32, which can move a new record across one of the model's thresholds"
+    predictor = Predictor(model, records.columns, bool(inputs.names))
+    for title, sent in _variations(records):
+        if (want := _try_predict(predictor, sent)) and (doubt := compare(sent, want, f"records with {title}", TOLERANCE, max_gross=1)):
+            return doubt
+    return ""
+
+
+def _rounding_matters(model: Any) -> bool:
+    """Report whether a model compares float64 values with thresholds.
+
+    No sample verifies that. A threshold lies midway between two training values, which is where new values of a column with
+    ties often fall. Decision trees round to float32 themselves, so they are exact unless an earlier step computes.
+    """
+    parts = list(estimators(model))
+    if any(hasattr(part, name) for part in parts for name in FLOAT64_THRESHOLDS):
+        return True
+    computes = any(hasattr(part, "transform") and not isinstance(part, COPYING_STEPS) for part in parts)
+    return computes and any(hasattr(part, "tree_") for part in parts)
+
+
+def _variations(records: Records) -> Iterator[tuple[str, list[Any]]]:
+    """Yield the records with values that requests can have, although the table may not. A model may reject only some of them."""
+    random = np.random.default_rng(0)
+    for title, datatype, value in (
+        ("missing numbers", "FP64", np.nan),
+        ("missing strings", "BYTES", ""),
+        ("new strings", "BYTES", "?new?"),
+    ):
+        if any(column.datatype == datatype for column in records.columns):
+            yield (
+                title,
+                [
+                    np.where(random.random(len(values)) < MISSING, np.array(value, values.dtype), values)
+                    if column.datatype == datatype
+                    else values
+                    for column, values in zip(records.columns, records.sent, strict=True)
+                ],
+            )
+
+
+def _try_predict(predictor: Predictor, sent: list[Any]) -> list[Any] | None:
     try:
-        want = predict(complete := inputs.synthesize(missing=0))
-    except (ValueError, TypeError) as error:
-        warnings.warn(
-            f"{title}: its conversion to ONNX is not verified, because it rejects synthetic records: {_first_line(error)}", stacklevel=2
-        )
-        return
-    if (share := different(complete, want)) > MAX_DIFFERENT:
-        raise ValueError(f"{title}: its conversion to ONNX predicts differently for {share:.0%} of {RECORDS} synthetic records; {ADVICE}")
+        return predictor.predict(sent)
+    except Exception:  # Steps raise many types.
+        return None
+
+
+def _share_different(got: list[Any], want: list[Any], tolerance: float) -> float:
+    """Return the share of records with another label, or with a value that is off by more than `tolerance` deviations."""
+    if got[-1].shape != want[-1].shape:
+        return 1
+    deviations = np.ma.masked_invalid(want[-1]).std(axis=0).filled(0)
+    same = np.isclose(got[-1], want[-1], 1e-12, tolerance * deviations, equal_nan=True).all(axis=1)
+    if len(want) > 1:  # ONNX has no Boolean labels.
+        codes = {"false": "0", "true": "1"}
+        same &= [codes.get(a, a) == codes.get(b, b) for a, b in zip(map(class_name, got[0].ravel()), want[0], strict=True)]
+    return float(1 - same.mean())
+
+
+def _save_pipeline(model: Any, inputs: Inputs, records: Records | None, directory: Path, manifest: dict[str, Any]) -> None:
+    """Write the files of the runtime sklearn, after testing that the model predicts the same from a request."""
     try:
-        want = predict(incomplete := inputs.synthesize(missing=MISSING))
-    except ValueError:  # The model accepts no missing values.
-        return
-    if different(incomplete, want) > MAX_DIFFERENT:
-        warnings.warn(
-            f"{title}: its conversion to ONNX treats missing numbers differently; add a SimpleImputer if the data has any", stacklevel=2
+        content, objects = fittedpipeline.dump(model)
+    except Exception as error:  # Reducers raise many types.
+        raise _Unfit(f"cannot be pickled ({_first_line(error)}); remove that object from its steps") from None
+    inputs.add_nested(model)
+    columns, sent = (records.columns, records.sent) if records else ([*map(inputs.column, inputs.used)], inputs.synthesize(mild=True))
+    predictor = Predictor(model, columns, bool(inputs.names))
+    try:
+        json.dumps([column.categories for column in columns])
+        got = predictor.predict(sent)
+    except Exception as error:  # Steps raise many types.
+        advice = "fit it on columns of numbers, strings and times" if records else REFERENCE
+        raise _Unfit(f"rejects the records of a request ({_first_line(error)}); {advice}") from None
+    if records and _share_different(got, records.want, TOLERANCE):
+        raise _Unfit(
+            "predicts differently for the records of a request; use no random step, give each column one type, and write its "
+            "missing values in one way, since a request does not distinguish None, NaN and the empty string"
         )
+    classes = [*map(class_name, model.classes_)] if is_classifier(model) else []
+    alone = [_try_predict(predictor, [values[i : i + 1] for values in sent]) for i in range(min(len(sent[0]), 4))]
+    scale = 1e-4 * np.abs(np.nan_to_num(got[-1])).max()  # allows for float32
+    datatypes = {column.datatype for column in columns}
+    manifest |= {
+        "python": fittedpipeline.PYTHON,
+        "packages": fittedpipeline.libraries(objects, predictor.named),
+        "named": predictor.named,
+        "columns": [*map(dataclasses.asdict, columns)],
+        "coupled": any(one is None or not np.allclose(one[-1][0], got[-1][i], 0, scale, equal_nan=True) for i, one in enumerate(alone)),
+        # The inputs and outputs are those that a conversion would have, so that clients work with either.
+        "inputs": [_port(column.name, column.datatype, 1) for column in columns]
+        if inputs.separate or len(datatypes) > 1
+        else [_port("X", datatypes.pop(), len(columns))],
+        "outputs": [_port("label", "BYTES"), _port("probabilities", "FP64", len(classes))]
+        if classes
+        else [_port("variable", "FP64", got[-1].shape[1])],
+        "classes": classes,
+    }
+    (directory / fittedpipeline.PICKLE_FILE).write_bytes(content)
+    (directory / fittedpipeline.PINS_FILE).write_text(fittedpipeline.pins(manifest["packages"]), "utf-8")
+    (directory / fittedpipeline.MANIFEST_FILE).write_text(json.dumps(manifest, indent=1), "utf-8")
+
+
+def _port(name: str, datatype: str, *shape: int) -> dict[str, Any]:
+    return {"name": name, "datatype": datatype, "shape": shape}

@@ -35,9 +35,10 @@ POLL_INTERVAL = 0.1
 GATEWAY_TIMEOUT = 10
 
 
-def push_workflow(model: Path, name: str, alias: str, has_reference: bool = False, **names: str | list[str]) -> str:
+def push_workflow(model: Path, name: str, alias: str, has_reference: bool = False, **names: str | list[str] | bool | None) -> str:
     """Return the workflow that imports a model file into the registry. `names` are further settings of the export operator."""
-    settings = "".join(f", {key}: {json.dumps(value, ensure_ascii=False)}" for key, value in {"alias": alias, **names}.items() if value)
+    given = {key: value for key, value in {"alias": alias, **names}.items() if value or value is False}
+    settings = "".join(f", {key}: {json.dumps(value, ensure_ascii=False)}" for key, value in given.items())
     settings, inputs = settings.replace("${", "$${"), ""
     if has_reference:
         settings, inputs = settings + ', reference: "${inputs.reference}"', ", reference: {type: file}"

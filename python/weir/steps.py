@@ -735,6 +735,7 @@ def export(
     label: str | None = None,
     classes: Sequence[str] | None = None,
     reference: File | None = None,
+    zero_as_missing: bool | None = None,
     **options: Unpack[Options],
 ) -> Export:
     """Convert a trained model to the serving format and add it to the model registry as a new version.
@@ -746,6 +747,7 @@ def export(
     label: For a model file: column that the model predicts.
     classes: For a model file: values of the label, in the order of the model's probabilities.
     reference: For a model file: table like its training data, such as ${steps.split.train}, against which deployments measure drift. Only a summary is stored.
+    zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
     """
     return _add(Export, "export", locals())
 

@@ -25,3 +25,11 @@ func TestPythonFittedModelsAgreeWithTheirLibraries(t *testing.T) {
 	}
 	c.runPython(t, interpreter, dir, "fitted_models.py", c.binary, soak.Size("quick", "all"))
 }
+
+// A pipeline predicts what scikit-learn predicts, whether or not it can be converted to ONNX. The script has the assertions.
+func TestPythonPipelinesPredictAsInScikitLearn(t *testing.T) {
+	t.Parallel()
+	interpreter := python.With(t, "lightgbm", "xgboost", "sklearn", "skl2onnx", "onnxruntime", "pandas")
+	c := newPythonCluster(t, interpreter)
+	t.Log(c.runPython(t, interpreter, t.TempDir(), absPath(t, "testdata", "pipelines.py"), "lightgbm"))
+}

@@ -270,6 +270,7 @@ named columns and returns label and probabilities, or prediction, like a model t
 	cmd.Flags().StringVar(&opts.names.Label, "label", "", "column that the model predicts")
 	cmd.Flags().StringSliceVar(&opts.names.Classes, "classes", nil, "values of the label, in the order of the model's probabilities")
 	cmd.Flags().StringVar(&opts.reference, "reference", "", "`table` like the training data, against which deployments measure drift; only a summary of it is stored")
+	cmd.Flags().BoolVar(&opts.zeroAsMissing, "zero-as-missing", false, "treat zero as missing, for an XGBoost model that was trained on a sparse matrix")
 	cmd.Flags().StringVar(&opts.python.File, "requirements", "", "requirements file or lock file with the Python packages of the runtime (default: the node's own)")
 	cmd.Flags().StringVar(&opts.python.Version, "python-version", "", "Python version for --requirements, such as 3.12 (default: this machine's)")
 	cmd.Flags().StringSliceVar(&opts.python.Preinstalled, "preinstalled", nil, "packages that --requirements takes from the node's interpreter, such as torch")
@@ -277,10 +278,11 @@ named columns and returns label and probabilities, or prediction, like a model t
 }
 
 type modelPushOptions struct {
-	runtime   string
-	names     runtime.Names
-	reference string
-	python    weirv1.PythonEnvironment
+	runtime       string
+	names         runtime.Names
+	reference     string
+	python        weirv1.PythonEnvironment
+	zeroAsMissing bool
 }
 
 // writeLock resolves --requirements into a file in dir, and returns its path. It returns "" without that flag.
@@ -316,6 +318,13 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 	if err == nil {
 		err = found.Name(args[1], opts.names)
 	}
+	if err == nil {
+		var zeroAsMissing *bool
+		if cmd.Flags().Changed("zero-as-missing") {
+			zeroAsMissing = &opts.zeroAsMissing
+		}
+		err = found.SetZeroAsMissing(zeroAsMissing, "--zero-as-missing")
+	}
 	if err == nil && opts.reference != "" {
 		if err = useReference(cmd.Context(), found, opts.reference, cmd.ErrOrStderr()); err != nil {
 			err = fmt.Errorf("--reference: %w", err)
@@ -333,6 +342,9 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 	}
 	for _, note := range found.Notes {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
+	}
+	for _, warning := range found.Warnings {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
 	}
 	if found.Coupled {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", runtime.CoupledNote)

@@ -5,6 +5,9 @@ type Imported struct {
 	Forest
 	// IsClassifier reports whether the predictions are the probabilities of classes.
 	IsClassifier bool
+	// MayBeSparse reports whether the model may have been trained on a sparse matrix in which zero meant missing, and
+	// would then predict differently. The file does not record this.
+	MayBeSparse bool
 	// Notes describe behavior that the model's owner may not expect.
 	Notes []string
 }

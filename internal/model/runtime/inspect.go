@@ -40,9 +40,12 @@ type Found struct {
 	Coupled bool
 	// Notes describe behavior of the model that its owner may not expect.
 	Notes []string
+	// Warnings say that its predictions may be wrong, or that it is not served as its owner may expect.
+	Warnings []string
 
-	examples map[string][]byte // see probe
-	outputs  []protocol.Tensor // for synthetic records
+	mayBeSparse bool              // see forest.Imported
+	examples    map[string][]byte // see probe
+	outputs     []protocol.Tensor // for synthetic records
 }
 
 // CoupledNote describes how a model with Found.Coupled is served.
@@ -63,6 +66,12 @@ func InspectLocked(ctx context.Context, path, runtime, lock string) (*Found, err
 	}
 	if info, err := os.Stat(filepath.Join(path, TorchFile)); err == nil && !info.IsDir() && (runtime == "" || runtime == foreign.Torch) {
 		return inspectTorch(ctx, path, lock)
+	}
+	if info, err := os.Stat(filepath.Join(path, pipelineFile)); err == nil && !info.IsDir() && (runtime == "" || runtime == foreign.Sklearn) {
+		return inspectPipeline(ctx, path, lock, runtime == "")
+	}
+	if runtime == foreign.Sklearn {
+		return nil, fmt.Errorf("%s: runtime %s needs a directory with %s; pass the fitted model to weir.push in Python", path, runtime, pipelineFile)
 	}
 	switch file, format, err := findTrees(path, runtime); {
 	case err != nil:
@@ -365,7 +374,7 @@ func findModel(path string) (string, error) {
 			return path, nil
 		case ".pt", ".pth", ".pkl", ".pickle", ".joblib":
 			return "", fmt.Errorf("%s is a pickle, which is executable code and cannot be imported; export the model to "+
-				"ONNX with torch.onnx.export or skl2onnx.to_onnx, or call save_model of LightGBM or XGBoost", path)
+				"ONNX with torch.onnx.export, call save_model of LightGBM or XGBoost, or pass a scikit-learn model to weir.push in Python", path)
 		case ".data":
 			return "", fmt.Errorf("%s contains only the weights; specify %s", path, strings.TrimSuffix(path, ".data"))
 		}

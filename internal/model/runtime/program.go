@@ -53,10 +53,13 @@ const (
 	sourceDir  = "python"
 )
 
+// modules are the Python modules of the runtimes.
+var modules = map[string]string{foreign.ONNXRuntime: "weir.runtime.onnx", foreign.Sklearn: "weir.runtime.sklearn", foreign.Torch: "weir.runtime.torch"}
+
 // startProgram starts a runtime process and loads a model into it. fetch must write the model's files to dir. name
 // identifies the model for plugin.OpenEnvironment.
 func startProgram(ctx context.Context, cfg Config, name, runtime string, settings map[string]string, fetch func(dir string) error) (*program, error) {
-	module := map[string]string{foreign.ONNXRuntime: "weir.runtime.onnx", foreign.Torch: "weir.runtime.torch"}[runtime]
+	module := modules[runtime]
 	if module == "" {
 		return nil, fmt.Errorf("unknown runtime %q", runtime)
 	}
@@ -69,15 +72,9 @@ func startProgram(ctx context.Context, cfg Config, name, runtime string, setting
 	if err = os.Mkdir(filepath.Join(dir, modelDir), 0o755); err == nil {
 		err = errors.Join(fetch(filepath.Join(dir, modelDir)), os.CopyFS(filepath.Join(dir, sourceDir), python.Weir))
 	}
-	if err == nil { // before the user can replace the lock
-		err = p.openEnvironment(ctx, name)
-	}
-	if err == nil {
-		err = uid.FromEnv().Chown(dir)
-	}
 	var resp *response
 	if err == nil {
-		resp, err = p.start()
+		resp, err = p.startInEnvironment(ctx, name, runtime)
 	}
 	if err != nil {
 		p.close()
@@ -95,16 +92,28 @@ func startProgram(ctx context.Context, cfg Config, name, runtime string, setting
 	return p, nil
 }
 
-// openEnvironment builds the model's Python environment, if it has one.
-func (p *program) openEnvironment(ctx context.Context, name string) error {
+// startInEnvironment is the first start. It builds the model's Python environment, if it has one.
+func (p *program) startInEnvironment(ctx context.Context, name, runtime string) (*response, error) {
 	lock, err := os.ReadFile(filepath.Join(p.dir, modelDir, model.LockFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+	isPinned := errors.Is(err, fs.ErrNotExist) && runtime == foreign.Sklearn
+	if isPinned {
+		lock, err = os.ReadFile(filepath.Join(p.dir, modelDir, pinsFile))
 	}
-	if err == nil {
-		p.python, err = plugin.OpenEnvironment(ctx, lock, name)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
 	}
-	return err
+	if err := uid.FromEnv().Chown(p.dir); err != nil { // From here on, the user can replace the lock.
+		return nil, err
+	}
+	if isPinned { // The runtime checks the versions, and the node's interpreter may already have them.
+		if resp, err := p.start(); err == nil {
+			return resp, nil
+		}
+	}
+	if p.python, err = plugin.OpenEnvironment(ctx, lock, name); err != nil {
+		return nil, err
+	}
+	return p.start()
 }
 
 // start starts a process and loads the model.

@@ -28,10 +28,12 @@ type treeFormat struct {
 	load   func(content []byte) (*forest.Imported, error)
 }
 
+const xgboostUBJSONFile, xgboostJSONFile = "xgboost.ubj", "xgboost.json"
+
 var treeFormats = []treeFormat{
 	{"lightgbm.txt", lightgbm.Detect, lightgbm.Load},
-	{"xgboost.ubj", xgboost.DetectUBJSON, xgboost.Load},
-	{"xgboost.json", xgboost.DetectJSON, xgboost.Load},
+	{xgboostUBJSONFile, xgboost.DetectUBJSON, xgboost.Load},
+	{xgboostJSONFile, xgboost.DetectJSON, xgboost.Load},
 }
 
 // detectTrees returns the format of a regular file by its content, or nil.
@@ -96,7 +98,24 @@ func inspectTrees(ctx context.Context, file string, format *treeFormat) (*Found,
 		Description: foreign.Description{Runtime: foreign.Trees, Signature: m.signature},
 		Paths:       map[string]string{format.file: file},
 		Notes:       imported.Notes,
+		mayBeSparse: imported.MayBeSparse,
 	}, ctx.Err()
+}
+
+// SetZeroAsMissing records whether an XGBoost model was trained on a sparse matrix, whose zeros XGBoost treats as missing.
+// If isMissing is nil, the owner has not said, and gets a warning where it matters. setting is its name in messages.
+func (f *Found) SetZeroAsMissing(isMissing *bool, setting string) error {
+	switch {
+	case isMissing == nil && f.mayBeSparse:
+		f.Warnings = append(f.Warnings, fmt.Sprintf("if this XGBoost model was trained on a sparse matrix, such as the output of OneHotEncoder, "+
+			"its predictions are wrong for records with zeros; set %s to true if it was, and to false if it was not", setting))
+	case isMissing == nil || !*isMissing:
+	case f.Paths[xgboostJSONFile] == "" && f.Paths[xgboostUBJSONFile] == "":
+		return fmt.Errorf("%s: applies only to an XGBoost model; remove it", setting)
+	default:
+		f.Description.Settings = map[string]string{foreign.ZeroSetting: "true"}
+	}
+	return nil
 }
 
 // ReadTrees loads the file of a model with the runtime foreign.Trees, calling read for its content.
@@ -107,10 +126,23 @@ func ReadTrees(d *foreign.Description, read func(name string) ([]byte, error)) (
 			if err != nil {
 				return nil, err
 			}
-			return format.load(content)
+			imported, err := format.load(content)
+			if err == nil && d.Settings[foreign.ZeroSetting] != "" {
+				treatZeroAsMissing(imported.Trees)
+			}
+			return imported, err
 		}
 	}
 	return nil, errors.New("the model has no LightGBM or XGBoost file; register it again")
+}
+
+func treatZeroAsMissing(trees []forest.Tree) {
+	for _, t := range trees {
+		for i := range t.Nodes {
+			n := &t.Nodes[i]
+			n.ZeroIsMissing = !n.IsLeaf() && len(n.Categories) == 0
+		}
+	}
 }
 
 // treeSignature returns the signature of a model file, in which classes have only numbers.

@@ -102,9 +102,8 @@ def check_workflow(table):
 
 
 def check_push(table):
-    from sklearn.ensemble import HistGradientBoostingClassifier, RandomForestRegressor
+    from sklearn.ensemble import RandomForestRegressor
     from sklearn.metrics import root_mean_squared_error
-    from sklearn.svm import SVC
 
     table = table.dropna()
     x = table[["rooms", "grade"]].to_numpy()
@@ -112,27 +111,6 @@ def check_push(table):
     assert weir.push(forest, "areas", columns=["rooms", "grade"], label="area") == "areas@1"
     run = areas.submit(table).wait(quiet=True)
     np.testing.assert_allclose(run["evaluate.rmse"], root_mean_squared_error(table.area, forest.predict(x)), rtol=1e-5)
-
-    class Shifted(RandomForestRegressor):
-        """Its converter is that of the base class, which lacks the shift."""
-
-        def predict(self, x):
-            return super().predict(x) + 1
-
-    from skl2onnx import _supported_operators
-
-    _supported_operators.sklearn_operator_name_map[Shifted] = "SklearnRandomForestRegressor"
-    for model, problem in (
-        (SVC(), "predicts no probabilities"),
-        (Shifted(2), "predicts differently"),
-        (HistGradientBoostingClassifier(max_iter=2, categorical_features=[0]), "splits on categories"),
-    ):
-        try:
-            weir.push(model.fit(x, table.grade), "refused")
-        except ValueError as error:
-            assert problem in str(error), error
-        else:
-            raise AssertionError(f"{model} was accepted")
 
 
 if __name__ == "__main__":

@@ -31,8 +31,9 @@ func fileSetting(config, setting string) (file cas.File, ok bool) {
 type importSettings struct {
 	Name string
 	runtime.Names
-	Reference string
-	decision  *model.Decision
+	Reference     string
+	ZeroAsMissing *bool `json:"zero_as_missing"`
+	decision      *model.Decision
 }
 
 // exportFile registers a model file that a command produced.
@@ -89,11 +90,17 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 	if err == nil {
 		err = setDecision(&found.Description, config.decision)
 	}
+	if err == nil {
+		err = found.SetZeroAsMissing(config.ZeroAsMissing, "zero_as_missing of export or weir.push")
+	}
 	if err != nil {
 		return model.Exported{}, Permanent(err)
 	}
 	for _, note := range found.Notes {
 		step.Logger.Warn(note, "model", config.Name)
+	}
+	for _, warning := range found.Warnings {
+		step.Notes.Notef("%s", warning)
 	}
 	if found.Coupled {
 		step.Logger.Warn(runtime.CoupledNote, "model", config.Name)

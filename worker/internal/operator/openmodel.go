@@ -106,7 +106,7 @@ func importedBytes(d *foreign.Description) int64 {
 	switch d.Runtime {
 	case foreign.Torch:
 		bytes += program.FrameworkBytes
-	case foreign.ONNXRuntime:
+	case foreign.ONNXRuntime, foreign.Sklearn:
 		bytes += 128 << 20
 	}
 	return bytes

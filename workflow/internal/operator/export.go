@@ -20,6 +20,8 @@ type ExportConfig struct {
 	Classes []string `json:"classes,omitempty"`
 	// Reference is the table from which the drift baseline of a model file is computed.
 	Reference string `json:"reference,omitempty"`
+	// ZeroAsMissing reports whether an XGBoost model was trained on a sparse matrix. It is nil if that is unknown.
+	ZeroAsMissing *bool `json:"zero_as_missing,omitempty"`
 }
 
 var _ = register(Operator{
@@ -34,6 +36,10 @@ var _ = register(Operator{
 		Setting{Name: "label", Since: edition.ImportedModels, Type: Type{Kind: Text}, Doc: "For a model file: column that the model predicts."},
 		Setting{Name: "classes", Since: edition.ImportedModels, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2}, Doc: "For a model file: values of the label, in the order of the model's probabilities."},
 		Setting{Name: "reference", Since: edition.ReferenceTables, Type: Type{Kind: File, Table: true}, Doc: "For a model file: table like its training data, such as ${steps.split.train}, against which deployments measure drift. Only a summary is stored."},
+		Setting{
+			Name: "zero_as_missing", Since: edition.SparseModels, Type: Type{Kind: Boolean},
+			Doc: "For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.",
+		},
 	),
 	Outputs: []Output{{Name: "model", Kind: Exported, Doc: "Registered model version."}},
 	Gang:    oneWorker, Retries: 1, rule: aliasRule,

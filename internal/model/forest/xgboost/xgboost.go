@@ -102,7 +102,13 @@ func readLearner(m *forest.Imported, learner object) error {
 		}
 		m.Trees = append(m.Trees, forest.Tree{Nodes: nodes, Output: int(outputs[i])})
 	}
+	m.MayBeSparse = len(learner.strings("feature_types")) == 0 && slices.ContainsFunc(m.Trees, separatesZero) // A data frame has types.
 	return nil
+}
+
+// separatesZero reports whether a tree has a split that sends zero and a missing value different ways.
+func separatesZero(t forest.Tree) bool {
+	return slices.ContainsFunc(t.Nodes, func(n forest.Node) bool { return !n.IsLeaf() && n.GoesLeft(0) != n.MissingLeft })
 }
 
 // readObjective sets the link function and the base scores.

@@ -1,0 +1,47 @@
+"""Run a pickled scikit-learn model: `python -m weir.runtime.sklearn`."""
+
+from __future__ import annotations
+
+import json
+import os
+import pickle
+from importlib import metadata
+from pathlib import Path
+from typing import Any
+
+from weir.fittedpipeline import MANIFEST_FILE, PICKLE_FILE, PYTHON, Column, Predictor
+from weir.runtime import Array, Refusal, serve
+
+
+class Pipeline:
+    def __init__(self, directory: Path, _settings: dict[str, str]) -> None:
+        self.manifest = manifest = json.loads((directory / MANIFEST_FILE).read_text("utf-8"))
+        check_versions(manifest["python"], manifest["packages"])
+        from threadpoolctl import threadpool_limits
+
+        model = pickle.loads((directory / PICKLE_FILE).read_bytes())
+        self.predictor = Predictor(model, [Column(**column) for column in manifest["columns"]], manifest["named"])
+        threadpool_limits(int(os.environ.get("WEIR_THREADS", "1")))  # It affects the libraries that are loaded by now.
+
+    def describe(self) -> dict[str, Any]:
+        return {key: self.manifest[key] for key in ("inputs", "outputs", "classes")}
+
+    def run(self, inputs: list[Array]) -> list[Array]:
+        try:
+            return self.predictor.predict([column for matrix in inputs for column in matrix.T])
+        except (ValueError, TypeError, KeyError) as error:
+            raise Refusal(str(error).strip().partition("\n")[0]) from error
+
+
+def check_versions(python: str, packages: dict[str, str]) -> None:
+    """Refuse other versions than those that the model was fitted with, in which a pickle can load and predict wrongly."""
+    if python != PYTHON:
+        raise RuntimeError(f"the model was fitted with Python {python}, but this environment has {PYTHON}; set that version")
+    for name, version in packages.items():
+        installed = next((found.version for found in metadata.distributions(name=name)), "none")
+        if installed != version:
+            raise RuntimeError(f"the model was fitted with {name} {version}, but this environment has {installed}; require that version")
+
+
+if __name__ == "__main__":
+    serve(Pipeline)
