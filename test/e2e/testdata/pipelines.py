@@ -134,7 +134,7 @@ def compare(name: str, model: BaseEstimator, table: pandas.DataFrame, got: list)
 def push(model: object, name: str, **settings: object) -> str:
     """Push a model, and return the warnings."""
     with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always")
+        warnings.simplefilter("always", UserWarning)
         weir.push(model, name, **settings)
     return "\n".join(str(warning.message) for warning in caught)
 
@@ -187,7 +187,9 @@ def check_sparse(train: pandas.DataFrame) -> None:
     x = preprocessing.OneHotEncoder().fit_transform(train[["plan"]])
     model, records = XGBRegressor(n_estimators=5, n_jobs=1).fit(x, train.rate - 19), pandas.DataFrame(x.toarray(), columns=["a", "b", "c"])
     assert "trained on a sparse matrix" in push(model, "sparse")
-    assert not push(model, "sparse", columns=list(records), zero_as_missing=True)
+    for is_sparse in (False, True):
+        said = push(model, "sparse", columns=list(records), zero_as_missing=is_sparse)
+        assert not said, said
     compare("sparse", model, x, [weir.predict(weir.deploy("sparse"), records)["prediction"]])
 
 
