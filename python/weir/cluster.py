@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Concatenate, ParamSpec, TypeVar
 from urllib.parse import quote, urlencode
 
-from weir import aliases, context, fitted, frames, proposal, serving, source, submission
+from weir import aliases, context, frames, kinds, proposal, serving, source, submission
 from weir.approval import Approval, pending
 from weir.call import model_file
 from weir.client import LOCAL_GATEWAY, Answer, Client
@@ -314,13 +314,11 @@ class Cluster:
         """
         if isinstance(columns, str) or isinstance(classes, str):
             raise TypeError("columns and classes: expected lists, got a string")
-        names = {"columns": [*map(str, columns)], "classes": [*map(fitted.class_name, classes)]}
+        names = {"columns": [*map(str, columns)], "classes": [*map(kinds.class_name, classes)]}
         file = model_file(model, str(frames.temp_directory() / "model"), [] if reference is None else [reference], names["columns"])
         with serving.with_lock(file, python) as path:
             inputs = {"model": path} if reference is None else {"model": path, "reference": reference}
-            workflow = serving.push_workflow(
-                path, name, alias, reference is not None, label=label, zero_as_missing=zero_as_missing, **names
-            )
+            workflow = serving.push_workflow(path, name, alias, len(inputs) > 1, label=label, zero_as_missing=zero_as_missing, **names)
             run = self.submit(workflow, inputs).wait(quiet=True)
         for note in run.get("export.notes", ()):
             warnings.warn(f"{name}: {note}", stacklevel=2)
@@ -464,7 +462,7 @@ class Cluster:
         if slices := [slices] if isinstance(slices, str) else list(slices):
             settings["slices"] = slices
         if positive is not None:
-            settings["positive"] = fitted.class_name(positive)
+            settings["positive"] = kinds.class_name(positive)
         optional = {"importance": importance, "weight": weight, "group": group}
         settings |= {name: value for name, value in optional.items() if value is not None}
         workflow = EVALUATE_WORKFLOW.format(settings=json.dumps(settings, ensure_ascii=False))

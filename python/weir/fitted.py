@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
-from weir.kinds import to_builtin
+from weir.kinds import class_name
 
 NAMES_FILE = "weir-names.json"  # runtime.NamesFile in Go
 
@@ -55,14 +55,6 @@ def save(model: Any, directory: Path, tables: Iterable[Any] = (), columns: Seque
     names["classes"] = [class_name(value) for value in getattr(model, "classes_", ())]
     (directory / NAMES_FILE).write_text(json.dumps(names), "utf-8")
     return directory
-
-
-def class_name(value: Any) -> str:
-    """Return a class as it is written in a table."""
-    value = to_builtin(value)
-    if isinstance(value, bool):
-        return json.dumps(value)
-    return str(int(value) if isinstance(value, float) and value.is_integer() else value)
 
 
 def _without_best_iteration(booster: Any) -> Any:

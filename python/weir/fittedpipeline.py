@@ -20,7 +20,7 @@ from typing import Any
 
 import numpy as np
 
-from weir.fitted import class_name
+from weir.kinds import class_name
 from weir.source import is_installed
 
 # The files of a model's directory, as in internal/model/runtime/pipeline.go.

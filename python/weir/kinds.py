@@ -144,6 +144,14 @@ def to_builtin(value: Any) -> Any:
     return value.tolist() if hasattr(value, "tolist") and not hasattr(value, "to_csv") else value
 
 
+def class_name(value: Any) -> str:
+    """Return a class as it is written in a table."""
+    value = to_builtin(value)
+    if isinstance(value, bool):
+        return json.dumps(value)
+    return str(int(value) if isinstance(value, float) and value.is_integer() else value)
+
+
 def kind_of(annotation: Any) -> Kind | None:
     """Return the kind for an annotation, or None if such values cannot be passed between steps."""
     kind = _stored_kind(annotation)

@@ -18,9 +18,9 @@ from sklearn.preprocessing import FunctionTransformer, OneHotEncoder, OrdinalEnc
 from sklearn.utils.validation import check_is_fitted
 
 from weir import fittedpipeline
-from weir.fitted import class_name
 from weir.fittedinputs import MISSING, Inputs, Records, estimators, real_records, steps
 from weir.fittedpipeline import Predictor
+from weir.kinds import class_name
 
 # How far a conversion may be off, in standard deviations of the predictions. It is half of the documented 1e-5, because
 # the built-in runtime rounds differently from onnxruntime, which is used here.
