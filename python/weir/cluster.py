@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, Concatenate, ParamSpec, TypeVar
 from urllib.parse import quote, urlencode
 
-from weir import aliases, context, fitted, frames, proposal, serving, source, submission
+from weir import aliases, context, frames, kinds, proposal, serving, source, submission
 from weir.approval import Approval, pending
 from weir.call import model_file
 from weir.client import LOCAL_GATEWAY, Answer, Client
@@ -289,6 +289,7 @@ class Cluster:
         classes: Iterable[Any] = (),
         reference: Any = None,
         python: Mapping[str, Any] | None = None,
+        zero_as_missing: bool | None = None,
     ) -> str:
         """Import a model that was trained outside Weir into the model registry.
 
@@ -301,7 +302,9 @@ class Cluster:
             label: The column that the model predicts.
             classes: The values of the label in the order of the model's probabilities, if the model lacks them.
             reference: A table like the training data, as a path or a data frame, against which deployments measure drift.
+                It also verifies the conversion of a scikit-learn model to ONNX.
             python: The Python environment of the model's runtime, such as `{"requirements": "requirements.txt"}`.
+            zero_as_missing: For an XGBoost model: whether it was trained on a sparse matrix, where zero means missing.
 
         Returns:
             The new model version, such as `"flats@2"`.
@@ -311,10 +314,11 @@ class Cluster:
         """
         if isinstance(columns, str) or isinstance(classes, str):
             raise TypeError("columns and classes: expected lists, got a string")
-        names = {"columns": [*map(str, columns)], "classes": [*map(fitted.class_name, classes)]}
-        with serving.with_lock(model_file(model, str(frames.temp_directory() / "model")), python) as path:
+        names = {"columns": [*map(str, columns)], "classes": [*map(kinds.class_name, classes)]}
+        file = model_file(model, str(frames.temp_directory() / "model"), [] if reference is None else [reference], names["columns"])
+        with serving.with_lock(file, python) as path:
             inputs = {"model": path} if reference is None else {"model": path, "reference": reference}
-            workflow = serving.push_workflow(path, name, alias, reference is not None, label=label, **names)
+            workflow = serving.push_workflow(path, name, alias, len(inputs) > 1, label=label, zero_as_missing=zero_as_missing, **names)
             run = self.submit(workflow, inputs).wait(quiet=True)
         for note in run.get("export.notes", ()):
             warnings.warn(f"{name}: {note}", stacklevel=2)
@@ -458,7 +462,7 @@ class Cluster:
         if slices := [slices] if isinstance(slices, str) else list(slices):
             settings["slices"] = slices
         if positive is not None:
-            settings["positive"] = fitted.class_name(positive)
+            settings["positive"] = kinds.class_name(positive)
         optional = {"importance": importance, "weight": weight, "group": group}
         settings |= {name: value for name, value in optional.items() if value is not None}
         workflow = EVALUATE_WORKFLOW.format(settings=json.dumps(settings, ensure_ascii=False))
