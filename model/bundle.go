@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/rowfile"
@@ -83,6 +84,8 @@ type Bundle struct {
 	Parallel Parallel `json:"parallel,omitzero"`
 	// History records what the model was trained on, for warm starts.
 	History History `json:"history,omitzero"`
+	// OutputBaseline describes the model's outputs for its training data, for drift detection. It may be nil.
+	OutputBaseline *drift.Outputs `json:"output_baseline,omitempty"`
 	// Forest summarizes a model of trees. Marshal fills it in.
 	Forest *ForestSummary `json:"forest,omitempty"`
 	// Parameters is the flat vector.

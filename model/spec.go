@@ -1,6 +1,7 @@
 package model
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -293,6 +294,9 @@ type Trained struct {
 	Parallel Parallel `json:"parallel,omitzero"`
 	// History records what the model was trained on, for warm starts.
 	History History `json:"history,omitzero"`
+	// TrainingData is the dataset of the training job without its schema, from which an export computes
+	// Bundle.OutputBaseline. It is nil before edition 4, and for a stream.
+	TrainingData json.RawMessage `json:"training_data,omitempty"`
 	// Prefix is the directory of an exported model's files. They include the parameters, so the checkpoint may no
 	// longer exist.
 	Prefix string `json:"prefix,omitempty"`

@@ -2,17 +2,17 @@ package serve
 
 import (
 	"maps"
+	"slices"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/serve/measure"
 )
 
-// measureConfigs holds the custom metrics and slices of each deployment. The map is copy-on-write, with one writer and
-// many readers.
+// measureConfigs holds the custom metrics, slices and drift settings of each deployment. The map is copy-on-write, with
+// one writer and many readers.
 type measureConfigs struct {
 	byDeployment atomic.Pointer[map[string]*weirv1.Measures]
 }
@@ -53,10 +53,10 @@ type customMetrics struct {
 // has.
 func (m *customMetrics) sync(l *loadedModel, name string, s *series) {
 	if now := s.metrics.configs.get(name); now != m.config {
-		if isSame := proto.Equal(now, m.config); !isSame {
+		if !maps.Equal(now.GetMetrics(), m.config.GetMetrics()) || !slices.Equal(now.GetSlices(), m.config.GetSlices()) {
 			s.metrics.measures.DeletePartialMatch(prometheus.Labels{"model": s.model, "version": s.version})
 			m.measures, m.series = nil, nil
-			if now != nil {
+			if len(now.GetMetrics())+len(now.GetSlices()) > 0 {
 				m.measures = measure.New(now.GetMetrics(), now.GetSlices(), l.columns())
 			}
 		}

@@ -3,6 +3,7 @@ package serve
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -10,41 +11,44 @@ import (
 	"time"
 	"unicode/utf8"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/measure"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// driftMonitor compares a model's recent inputs and predictions with its training data. See package drift for the
+// driftMonitor compares a model's recent inputs and outputs with their baselines. See package drift for the
 // statistic. versionStats.mu guards it.
 type driftMonitor struct {
 	// windowStart is the start of the current window, and oldestStart that of the oldest one.
 	windowStart, oldestStart time.Time
 	// last and current hold one hour of records each, so that old records do not hide a recent change.
 	last, current window
-	// monitored are the inputs that have a baseline. numMeasured counts those with more than one bin for their values,
-	// and unmeasured has the names of all other inputs. They are set by bind.
-	monitored   []monitoredInput
-	numMeasured int
-	unmeasured  []string
-	isBound     bool
-	numBins     int // of all monitored inputs
+	// inputs, predictions and unknown are the columns that have a baseline; see drift.Outputs. numMeasured counts the
+	// inputs with more than one bin for their values, and unmeasured has the names of all others. They are set by bind.
+	inputs, predictions, unknown []monitoredColumn
+	numMeasured                  int
+	unmeasured                   []string
+	isBound                      bool
+	numBins                      int // of all monitored columns
 }
 
 // window has sums over the records of one hour.
 type window struct {
 	records uint64
-	counts  []uint64  // the bins of all monitored inputs, concatenated
-	outputs []float64 // class probabilities, or the standardized prediction of a regression model
+	counts  []uint64 // the bins of all monitored columns, concatenated
 }
 
-// monitoredInput connects an input of the model with its baseline.
-type monitoredInput struct {
+// monitoredColumn connects an input or an output of the model with its baseline.
+type monitoredColumn struct {
 	*drift.Column
-	index  int // among a record's numbers, or among its strings
+	index  int // among a record's numbers, its strings or its predictions, or among the model's categories
 	offset int // of its first bin in window.counts
-	// The remaining fields are for categories. examples has one value of each bin, since the baseline has only hashes.
+	// governedBy has the names whose drift settings apply to the column.
+	governedBy []string
+	// The remaining fields are for categorical inputs. examples has one value of each bin, since the baseline has only hashes.
 	key      func(text string) (uint64, error)
 	missing  uint64
 	examples []example
@@ -79,13 +83,9 @@ const (
 	maxExampleRunes = 40
 	// maxDriftRecords bounds the records sampled from one request, and therefore the time that the lock is held.
 	maxDriftRecords = 1000
-	// lowestShare keeps the PSI of a class that never occurs finite.
-	lowestShare = 1e-4
-	// maxDeviations clips standardized predictions, so that one extreme prediction cannot move their mean.
-	maxDeviations = 5
 )
 
-// bind looks up the baseline of each input.
+// bind looks up the baseline of each input and output.
 func (d *driftMonitor) bind(l *loadedModel) {
 	if d.isBound {
 		return
@@ -99,7 +99,7 @@ func (d *driftMonitor) bind(l *loadedModel) {
 	}
 	signature := l.columns()
 	for i, port := range signature.Inputs {
-		input := monitoredInput{Column: columns[port.Name], index: i, offset: d.numBins}
+		input := monitoredColumn{Column: columns[port.Name], index: i, governedBy: []string{port.Name}}
 		isNumber := i < signature.Numbers
 		usable := input.Column != nil && input.Valid() && isNumber == (input.Category == "") && (isNumber || input.bindCategory(l))
 		if usable && !input.SingleBin() {
@@ -113,19 +113,49 @@ func (d *driftMonitor) bind(l *loadedModel) {
 		if !isNumber {
 			input.index -= signature.Numbers
 		}
-		d.monitored, d.numBins = append(d.monitored, input), d.numBins+len(input.Counts)
+		d.inputs = append(d.inputs, d.allocate(input))
+	}
+	if l.outputBaseline != nil {
+		d.bindOutputs(l)
 	}
 }
 
+func (d *driftMonitor) bindOutputs(l *loadedModel) {
+	width := max(len(l.schema.Classes), len(l.schema.Tasks), 1)
+	for i := range min(len(l.outputBaseline.Predictions), width) {
+		if c := &l.outputBaseline.Predictions[i]; c.Valid() {
+			d.predictions = append(d.predictions, d.allocate(monitoredColumn{Column: c, index: i, governedBy: []string{drift.PredictionName}}))
+		}
+	}
+	for i := range l.outputBaseline.Unknown {
+		c := &l.outputBaseline.Unknown[i]
+		if !c.Valid() || c.MissingBin() <= drift.UnknownBin {
+			continue
+		}
+		columns := []string{c.Name}
+		if categories, err := l.schema.ParseCategories(columns); err == nil && !l.isImported() {
+			columns = model.Columns(categories)
+		}
+		d.unknown = append(d.unknown, d.allocate(monitoredColumn{Column: c, index: i, governedBy: columns}))
+	}
+}
+
+// allocate assigns a column its bins in a window.
+func (d *driftMonitor) allocate(c monitoredColumn) monitoredColumn {
+	c.offset = d.numBins
+	d.numBins += len(c.Counts)
+	return c
+}
+
 // bindCategory prepares to compute keys as in training. It reports whether the baseline's category is usable.
-func (in *monitoredInput) bindCategory(l *loadedModel) bool {
+func (c *monitoredColumn) bindCategory(l *loadedModel) bool {
 	if l.isImported() {
-		in.key = func(text string) (uint64, error) { return runtime.CategoryKey(text), nil }
-	} else if in.key = keyFunc(l.schema, in.Category); in.key == nil {
+		c.key = func(text string) (uint64, error) { return runtime.CategoryKey(text), nil }
+	} else if c.key = keyFunc(l.schema, c.Category); c.key == nil {
 		return false
 	}
-	in.missing, _ = in.key("") // An empty string is always readable.
-	in.examples = make([]example, len(in.Counts))
+	c.missing, _ = c.key("") // An empty string is always readable.
+	c.examples = make([]example, len(c.Counts))
 	return true
 }
 
@@ -147,17 +177,17 @@ func keyFunc(schema *model.Schema, category string) func(text string) (uint64, e
 }
 
 // bin returns the bin of the input's value in a record.
-func (in *monitoredInput) bin(r *measure.Record) int {
-	if in.key == nil {
-		return in.NumberBin(r.Numbers[in.index])
+func (c *monitoredColumn) bin(r *measure.Record) int {
+	if c.key == nil {
+		return c.NumberBin(r.Numbers[c.index])
 	}
-	text := r.Strings[in.index][r.Index]
-	key, err := in.key(text)
-	if err != nil || key == in.missing {
-		return in.MissingBin()
+	text := r.Strings[c.index][r.Index]
+	key, err := c.key(text)
+	if err != nil || key == c.missing {
+		return c.MissingBin()
 	}
-	bin := in.KeyBin(key)
-	in.examples[bin].add(key, text)
+	bin := c.KeyBin(key)
+	c.examples[bin].add(key, text)
 	return bin
 }
 
@@ -187,39 +217,45 @@ func (d *driftMonitor) add(l *loadedModel, now time.Time, r *measure.Record) {
 	d.rotate(now)
 	w := &d.current
 	if w.records == 0 {
-		w.counts, w.outputs = make([]uint64, d.numBins), make([]float64, len(r.Outputs))
+		w.counts = make([]uint64, d.numBins)
 	}
 	w.records++
-	for i := range d.monitored {
-		in := &d.monitored[i]
+	for i := range d.inputs {
+		in := &d.inputs[i]
 		w.counts[in.offset+in.bin(r)]++
 	}
-	if !l.schema.IsNumber() {
-		for i, p := range r.Outputs {
-			w.outputs[i] += float64(p)
+	for i := range d.predictions {
+		if p := &d.predictions[i]; p.index < len(r.Outputs) {
+			w.counts[p.offset+p.NumberBin(r.Outputs[p.index])]++
 		}
-	} else if label := labelMoments(l.schema); label != nil {
-		w.outputs[0] += max(-maxDeviations, min((float64(r.Outputs[0])-label.Mean)/label.Deviation, maxDeviations))
 	}
 }
 
-// labelMoments returns the mean and deviation of a numeric label in the training data, or nil if they are unknown.
-func labelMoments(schema *model.Schema) *drift.Moments {
-	switch target := schema.Target; {
-	case schema.Positives: // The scores of a catalog estimate no label.
-	case schema.Baseline != nil:
-		return schema.Baseline.Label
-	case target.Scale != 1: // Earlier editions standardize the label, or leave it as it is.
-		return &drift.Moments{Mean: float64(target.Offset), Deviation: 1 / float64(target.Scale)}
+// addUnknown counts the category values of the request that addRequest has just counted, with the same weight.
+func (d *driftMonitor) addUnknown(numRecords int, u *protocol.Unknown) {
+	sampled := func(n int) uint64 { return uint64(n * min(numRecords, maxDriftRecords) / numRecords) }
+	for i := range d.unknown {
+		c, values, unknown := &d.unknown[i], numRecords, 0
+		if c.index < len(u.Totals) {
+			values = u.Totals[c.index]
+		}
+		if c.index < len(u.ByCategory) {
+			unknown = u.ByCategory[c.index]
+		}
+		d.current.counts[c.offset+drift.KnownBin] += sampled(values - unknown)
+		d.current.counts[c.offset+drift.UnknownBin] += sampled(unknown)
 	}
-	return nil
 }
 
 // driftReport is the part of a model's statistics that describes drift.
 type driftReport struct {
 	// DriftedInputs are in descending order of PSI.
-	DriftedInputs   []inputDrift `json:"drifted_inputs,omitempty"`
-	PredictionDrift float64      `json:"prediction_drift,omitempty"`
+	DriftedInputs []inputDrift `json:"drifted_inputs,omitempty"`
+	// DriftedPrediction describes the class or label with the most drift, if any has drifted. PredictionDrift is its PSI.
+	DriftedPrediction *inputDrift `json:"drifted_prediction,omitempty"`
+	PredictionDrift   float64     `json:"prediction_drift,omitempty"`
+	// MeasuredOutputs reports whether the predictions and the shares of unknown values have a baseline.
+	MeasuredOutputs bool `json:"measured_outputs,omitempty"`
 	// Records is the number of records of the last one to two hours that were compared.
 	Records uint64 `json:"drift_records,omitempty"`
 	// Since is when this process began to count them. It is set if any input has a baseline.
@@ -235,95 +271,101 @@ type inputDrift struct {
 	Detail string  `json:"detail"`
 }
 
-// report compares the recent records with the baseline.
-func (d *driftMonitor) report(l *loadedModel, now time.Time) driftReport {
+// report compares the recent records with the baselines. settings may be nil.
+func (d *driftMonitor) report(l *loadedModel, now time.Time, settings *weirv1.DriftSettings) driftReport {
 	d.bind(l)
 	d.rotate(now)
-	all := window{d.last.records + d.current.records, addSlices(d.last.counts, d.current.counts), addSlices(d.last.outputs, d.current.outputs)}
-	report := driftReport{Records: all.records, Measured: d.numMeasured, Unmeasured: d.unmeasured}
-	if len(d.monitored) > 0 {
+	report := driftReport{
+		Records: d.last.records + d.current.records, Measured: d.numMeasured, Unmeasured: d.unmeasured, MeasuredOutputs: len(d.predictions) > 0,
+	}
+	if d.numBins > 0 {
 		report.Since = d.oldestStart.UTC().Truncate(time.Second)
 	}
-	if all.records < drift.MinRecords {
+	if report.Records < drift.MinRecords {
 		return report
 	}
-	var drifted []inputDrift
-	for i := range d.monitored {
-		in := &d.monitored[i]
-		if result := in.Compare(all.counts[in.offset:][:len(in.Counts)]); result.Drifted() {
-			drifted = append(drifted, inputDrift{in.Name, roundPSI(result.PSI), in.describe(result)})
+	var inputs, predictions []inputDrift
+	for c, r := range d.drifted(d.inputs, settings) {
+		inputs = append(inputs, inputDrift{c.Name, roundPSI(r.PSI), c.describe(r)})
+	}
+	for c, r := range d.drifted(d.unknown, settings) {
+		isListed := slices.ContainsFunc(inputs, func(known inputDrift) bool { return known.Input == c.Name })
+		if !isListed && r.Bin == drift.UnknownBin && r.Share-r.TrainingShare > drift.MinUnknownGrowth {
+			detail := fmt.Sprintf("%.0f%% of values unknown to the model, %.0f%% in training", 100*r.Share, 100*r.TrainingShare)
+			inputs = append(inputs, inputDrift{c.Name, roundPSI(r.PSI), detail})
 		}
 	}
-	slices.SortStableFunc(drifted, func(a, b inputDrift) int { return cmp.Compare(b.PSI, a.PSI) })
-	report.DriftedInputs = drifted[:min(len(drifted), maxListed)]
-	if psi := predictionDrift(l, all); psi == psi { // A NaN prediction makes the sums NaN, which JSON cannot express.
-		report.PredictionDrift = roundPSI(psi)
+	for c, r := range d.drifted(d.predictions, settings) {
+		predictions = append(predictions, inputDrift{drift.PredictionName, roundPSI(r.PSI), strings.TrimSpace(c.Name + " " + c.describe(r))})
+	}
+	byPSI := func(a, b inputDrift) int { return cmp.Compare(b.PSI, a.PSI) }
+	slices.SortStableFunc(inputs, byPSI)
+	report.DriftedInputs = inputs[:min(len(inputs), maxListed)]
+	if len(predictions) > 0 {
+		largest := slices.MinFunc(predictions, byPSI)
+		report.DriftedPrediction, report.PredictionDrift = &largest, largest.PSI
 	}
 	return report
 }
 
-// addSlices returns the element-wise sum of two slices, either of which may be empty.
-func addSlices[T uint64 | float64](a, b []T) []T {
-	sum := make([]T, max(len(a), len(b)))
-	copy(sum, a)
-	for i, x := range b {
-		sum[i] += x
+// drifted yields the columns whose recent records differ from their baseline by at least their threshold.
+func (d *driftMonitor) drifted(columns []monitoredColumn, settings *weirv1.DriftSettings) iter.Seq2[*monitoredColumn, drift.Result] {
+	return func(yield func(*monitoredColumn, drift.Result) bool) {
+		for i := range columns {
+			c := &columns[i]
+			counts := make([]uint64, len(c.Counts))
+			for _, w := range []window{d.last, d.current} {
+				for bin := 0; w.records > 0 && bin < len(counts); bin++ {
+					counts[bin] += w.counts[c.offset+bin]
+				}
+			}
+			if slices.Max(counts) == 0 { // All lists were empty.
+				continue
+			}
+			if r := c.Compare(counts); r.Exceeds(c.threshold(settings)) && !yield(c, r) {
+				return
+			}
+		}
 	}
-	return sum
+}
+
+// threshold returns the PSI from which the column has drifted. For a cross, it is the highest of its columns.
+func (c *monitoredColumn) threshold(settings *weirv1.DriftSettings) (psi float64) {
+	for _, name := range c.governedBy {
+		if slices.Contains(settings.GetMute(), name) {
+			return math.Inf(1)
+		}
+		psi = max(psi, cmp.Or(settings.GetThresholds()[name], drift.Moderate))
+	}
+	return psi
 }
 
 // describe names the bin whose share has grown most.
-func (in *monitoredInput) describe(r drift.Result) string {
+func (c *monitoredColumn) describe(r drift.Result) string {
 	var bin string
 	switch {
-	case r.Bin == in.MissingBin():
+	case r.Bin == c.MissingBin():
 		bin = "missing"
-	case in.SingleBin():
+	case c.SingleBin():
 		bin = "present"
-	case in.key != nil && r.Bin >= len(in.Keys) && in.OtherBins() > 1:
-		bin = "a group of rare or new values such as " + in.examples[r.Bin].String()
-	case in.key != nil && r.Bin == len(in.Keys):
-		bin = "rare or new values such as " + in.examples[r.Bin].String()
-	case in.key != nil && in.Category != in.Name:
-		bin = "values like " + in.examples[r.Bin].String()
-	case in.key != nil:
-		bin = in.examples[r.Bin].String()
+	case c.key != nil && r.Bin >= len(c.Keys) && c.OtherBins() > 1:
+		bin = "a group of rare or new values such as " + c.examples[r.Bin].String()
+	case c.key != nil && r.Bin == len(c.Keys):
+		bin = "rare or new values such as " + c.examples[r.Bin].String()
+	case c.key != nil && c.Category != c.Name:
+		bin = "values like " + c.examples[r.Bin].String()
+	case c.key != nil:
+		bin = c.examples[r.Bin].String()
 	case r.Bin == 0:
-		bin = fmt.Sprintf("below %g", math.Nextafter32(in.Edges[0], math.MaxFloat32))
-	case r.Bin == len(in.Edges):
-		bin = fmt.Sprintf("above %g", in.Edges[r.Bin-1])
+		bin = fmt.Sprintf("below %g", math.Nextafter32(c.Edges[0], math.MaxFloat32))
+	case r.Bin == len(c.Edges):
+		bin = fmt.Sprintf("above %g", c.Edges[r.Bin-1])
 	case r.Bin == 1:
-		bin = fmt.Sprintf("at most %g", in.Edges[1])
+		bin = fmt.Sprintf("at most %g", c.Edges[1])
 	default:
-		bin = fmt.Sprintf("above %g up to %g", in.Edges[r.Bin-1], in.Edges[r.Bin])
+		bin = fmt.Sprintf("above %g up to %g", c.Edges[r.Bin-1], c.Edges[r.Bin])
 	}
 	return fmt.Sprintf("%s in %.0f%% of records, %.0f%% in training", bin, 100*r.Share, 100*r.TrainingShare)
-}
-
-// predictionDrift compares the mean prediction with the training labels, as a PSI. The spread is not compared, because
-// predictions vary less than labels even without drift.
-func predictionDrift(l *loadedModel, w window) float64 {
-	if l.schema.Weight != "" {
-		return 0 // Weights shift the predictions away from the labels.
-	}
-	records := float64(w.records)
-	if l.schema.IsNumber() {
-		shift := w.outputs[0] / records
-		return shift * shift // the PSI of two normal distributions whose means are this many deviations apart
-	}
-	total := 0
-	for _, n := range l.schema.ClassRecords {
-		total += n
-	}
-	if len(l.schema.ClassRecords) != len(w.outputs) || total == 0 || l.isRanking {
-		return 0
-	}
-	psi := 0.0
-	for i, n := range l.schema.ClassRecords {
-		p, q := max(w.outputs[i]/records, lowestShare), max(float64(n)/float64(total), lowestShare)
-		psi += (p - q) * math.Log(p/q)
-	}
-	return psi
 }
 
 // roundPSI caps a PSI at 100 and rounds it to three decimals for display.

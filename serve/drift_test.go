@@ -13,11 +13,13 @@ import (
 	"testing"
 	"time"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/measure"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // order is a record with two numbers, a list, two categories and a time.
@@ -65,7 +67,7 @@ func orderModel(t *testing.T, e edition.Edition) *loadedModel {
 }
 
 // monitorOrders returns the drift report for 2,000 orders. mutate may modify each order, and returns its prediction.
-func monitorOrders(l *loadedModel, mutate func(i int, o *order) float32) driftReport {
+func monitorOrders(l *loadedModel, settings *weirv1.DriftSettings, mutate func(i int, o *order) float32) driftReport {
 	var d driftMonitor
 	r, now := rand.New(rand.NewPCG(2, 2)), time.Unix(1e9, 0)
 	for i := range 2000 {
@@ -75,7 +77,7 @@ func monitorOrders(l *loadedModel, mutate func(i int, o *order) float32) driftRe
 			Numbers: []float32{o.items, o.amount}, Strings: [][]string{{o.tags}, {o.plan}, {o.zip}, {o.since}}, Outputs: []float32{prediction},
 		})
 	}
-	return d.report(l, now)
+	return d.report(l, now, settings)
 }
 
 func TestDriftOfInputs(t *testing.T) {
@@ -96,7 +98,7 @@ func TestDriftOfInputs(t *testing.T) {
 		{"category missing", func(o *order) { o.zip = "" }, `zip: missing in 100% of records, 3\d% in training`},
 		{"time missing", func(o *order) { o.since = "" }, "since: missing in 100% .*"},
 	} {
-		report := monitorOrders(l, func(_ int, o *order) float32 { c.mutate(o); return 10 })
+		report := monitorOrders(l, nil, func(_ int, o *order) float32 { c.mutate(o); return 10 })
 		got := ""
 		for _, d := range report.DriftedInputs {
 			got += d.Input + ": " + d.Detail
@@ -107,8 +109,18 @@ func TestDriftOfInputs(t *testing.T) {
 	}
 }
 
+// modelThatPredictsTen is orderModel with a baseline of its outputs. It knows 40% of the values of zip.
+func modelThatPredictsTen(t *testing.T) *loadedModel {
+	l := orderModel(t, edition.Newest)
+	training := drift.Scored{
+		Predictions: [][]float32{slices.Repeat([]float32{10}, 1000)}, Values: []int{1000, 1000, 1000, 1000}, Unknown: []int{0, 0, 600, 0},
+	}
+	l.outputBaseline = drift.NewOutputs([]string{""}, l.schema.Categories, training, drift.Scored{})
+	return l
+}
+
 func TestOneOutlierIsNoDrift(t *testing.T) {
-	report := monitorOrders(orderModel(t, edition.Newest), func(i int, o *order) float32 {
+	report := monitorOrders(modelThatPredictsTen(t), nil, func(i int, o *order) float32 {
 		if i != 7 {
 			return 10
 		}
@@ -122,29 +134,75 @@ func TestOneOutlierIsNoDrift(t *testing.T) {
 
 func TestOldEditionsHaveNoDriftBaseline(t *testing.T) {
 	l := orderModel(t, 2)
-	report := monitorOrders(l, func(_ int, o *order) float32 { o.items *= 100; return 12 })
-	if l.schema.Baseline != nil || report.Measured != 0 || len(report.DriftedInputs) > 0 || math.Abs(report.PredictionDrift-4) > 0.5 {
+	report := monitorOrders(l, nil, func(_ int, o *order) float32 { o.items *= 100; return 12 })
+	if l.schema.Baseline != nil || report.Measured != 0 || len(report.DriftedInputs) > 0 || report.MeasuredOutputs || report.PredictionDrift > 0 {
 		t.Errorf("baseline %v, report %+v", l.schema.Baseline, report)
 	}
 }
 
-func TestPredictionDriftComparesClassFrequencies(t *testing.T) {
-	l := newServable(t, model.Spec{}, model.Schema{
-		Features: []model.Feature{{Name: "age", Scale: 1}}, Classes: []string{"no", "yes"}, ClassRecords: []int{800, 200},
-	}).loadedModel
-	var d driftMonitor
-	now := time.Unix(1e9, 0)
-	for range drift.MinRecords {
-		d.add(l, now, &measure.Record{Numbers: []float32{7}, Outputs: []float32{0.5, 0.5}})
-	}
-	want := (0.5-0.8)*math.Log(0.5/0.8) + (0.5-0.2)*math.Log(0.5/0.2)
-	for _, age := range []time.Duration{0, driftWindow + time.Second} {
-		if got := d.report(l, now.Add(age)).PredictionDrift; math.Abs(got-want) > 0.001 {
-			t.Errorf("after %v: %g, want %g", age, got, want)
+func TestDriftSettings(t *testing.T) {
+	type settings = weirv1.DriftSettings
+	l := modelThatPredictsTen(t)
+	for _, c := range []struct {
+		settings *settings
+		want     string
+	}{
+		{nil, "[items weir_prediction]"},
+		{&settings{Mute: []string{"items"}}, "[weir_prediction]"},
+		{&settings{Mute: []string{"weir_prediction"}}, "[items]"},
+		{&settings{Thresholds: map[string]float64{"items": 50, "weir_prediction": 50}}, "[]"},
+		{&settings{Thresholds: map[string]float64{"amount": 0.02}}, "[items amount weir_prediction]"},
+	} {
+		report := monitorOrders(l, c.settings, func(i int, o *order) float32 {
+			if o.items *= 100; i%10 == 0 {
+				o.amount = 1
+			}
+			return 12
+		})
+		var got []string
+		for _, d := range report.DriftedInputs {
+			got = append(got, d.Input)
+		}
+		if d := report.DriftedPrediction; d != nil {
+			got = append(got, d.Input)
+		}
+		if fmt.Sprint(got) != c.want {
+			t.Errorf("%v: got %+v, want %s", c.settings, report, c.want)
 		}
 	}
-	if got := d.report(l, now.Add(2*driftWindow+time.Second)); got.PredictionDrift != 0 || got.Records != 0 {
-		t.Errorf("%+v after hours without requests", got)
+}
+
+func TestOnlyGrowthOfUnknownValuesIsDrift(t *testing.T) {
+	l, now := modelThatPredictsTen(t), time.Unix(1e9, 0)
+	for _, c := range []struct {
+		plan, zip int // unknown values in 1,000 records
+		mute      string
+		want      string
+	}{
+		{0, 600, "", ""},
+		{40, 0, "", ""},
+		{100, 600, "", "plan: 10% of values unknown to the model, 0% in training"},
+		{0, 900, "", "zip: 90% of values unknown to the model, 60% in training"},
+		{0, 900, "zip", ""},
+	} {
+		d, r := new(driftMonitor), rand.New(rand.NewPCG(2, 2))
+		for range 1000 {
+			o := randomOrder(r)
+			d.add(l, now, &measure.Record{
+				Numbers: []float32{o.items, o.amount}, Strings: [][]string{{o.tags}, {o.plan}, {o.zip}, {o.since}}, Outputs: []float32{10},
+			})
+		}
+		d.addUnknown(1000, &protocol.Unknown{ByCategory: []int{0, c.plan, c.zip, 0}})
+		got := ""
+		for _, d := range d.report(l, now.Add(driftWindow+time.Second), &weirv1.DriftSettings{Mute: []string{c.mute}}).DriftedInputs {
+			got += d.Input + ": " + d.Detail
+		}
+		if got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+		if got := d.report(l, now.Add(4*driftWindow), nil); got.DriftedInputs != nil || got.Records != 0 {
+			t.Errorf("%+v after hours without requests", got)
+		}
 	}
 }
 
@@ -178,7 +236,7 @@ func TestDriftOfLargeRequests(t *testing.T) {
 			records.Columns[0] = append(records.Columns[0], fmt.Sprint("s", shop(i)))
 		}
 		d.addRequest(l, now, &records, make([]float32, n))
-		return d.report(l, now)
+		return d.report(l, now, nil)
 	}
 	// A fixed stride of 6 would see one value of promo.
 	if got := send(6*maxDriftRecords, func(i int) int { return i % 150 }); got.Records != maxDriftRecords || len(got.DriftedInputs) > 0 {
@@ -194,7 +252,7 @@ func TestDriftReportsTheStartOfItsWindow(t *testing.T) {
 	l, start := modelOfShops(t), time.Unix(1e9, 0)
 	var d driftMonitor
 	for _, minutes := range [][2]time.Duration{{0, 0}, {30, 0}, {90, 0}, {130, 60}, {500, 500}} {
-		if got, want := d.report(l, start.Add(minutes[0]*time.Minute)).Since, start.Add(minutes[1]*time.Minute); !got.Equal(want) {
+		if got, want := d.report(l, start.Add(minutes[0]*time.Minute), nil).Since, start.Add(minutes[1]*time.Minute); !got.Equal(want) {
 			t.Errorf("after %d minutes: since %v, want %v", minutes[0], got, want)
 		}
 	}

@@ -79,6 +79,9 @@ func document(s servable, r *mux.Request) (*mux.Answer, error) {
 	if !s.isImported() {
 		endpoint.Schema = s.schema
 	}
+	if s.schema != nil {
+		endpoint.Baseline = s.schema.Baseline
+	}
 	if r.Path == protocol.PathOpenAPI {
 		return protocol.JSONResponse(endpoint.OpenAPI()), nil
 	}

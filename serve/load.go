@@ -150,7 +150,7 @@ func (c *modelCache) readImported(
 		return nil, 0, err
 	}
 	l := newImported(m, version.GetDigest())
-	l.monitorImported(d.Baseline)
+	l.monitorImported(d.Baseline, d.OutputBaseline)
 	return l, max(neededBytes, entryOverheadBytes+m.Bytes()), nil
 }
 

@@ -217,20 +217,23 @@ func (m *metrics) updateDrift(stats []*versionStats) {
 		if s.model == otherModels {
 			continue
 		}
-		if l := a.model; l.schema != nil {
+		if a.model.schema != nil {
 			a.mu.Lock()
-			report := a.drift.report(l, time.Now())
+			report := a.driftReport(time.Now())
 			a.mu.Unlock()
+			set := func(of string, psi float64, isMeasured bool) {
+				if psi > 0 || isMeasured && report.Records >= drift.MinRecords {
+					m.drift.WithLabelValues(s.model, s.version, of).Set(psi)
+				} else { // 0 would mean that there is no drift.
+					m.drift.DeleteLabelValues(s.model, s.version, of)
+				}
+			}
 			maxPSI := 0.0
 			if len(report.DriftedInputs) > 0 {
 				maxPSI = report.DriftedInputs[0].PSI
 			}
-			if maxPSI > 0 || report.Measured > 0 && report.Records >= drift.MinRecords {
-				m.drift.WithLabelValues(s.model, s.version, "inputs").Set(maxPSI)
-			} else { // 0 would mean that there is no drift.
-				m.drift.DeleteLabelValues(s.model, s.version, "inputs")
-			}
-			m.drift.WithLabelValues(s.model, s.version, "predictions").Set(report.PredictionDrift)
+			set("inputs", maxPSI, report.Measured > 0)
+			set("predictions", report.PredictionDrift, report.MeasuredOutputs)
 		}
 	}
 }

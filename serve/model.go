@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -38,6 +39,8 @@ type loadedModel struct {
 	rows *servedRows
 	// schema describes the training data. It is nil for an imported model without an importedTable.
 	schema *model.Schema
+	// outputBaseline describes the outputs for the training data. It may be nil.
+	outputBaseline *drift.Outputs
 	// importedTable and importedOutputs convert the tensors of an imported model for monitoring. Either may be nil.
 	importedTable   *runtime.Table
 	importedOutputs *runtime.Outputs

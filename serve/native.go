@@ -66,7 +66,7 @@ func newNative(bundle *model.Bundle, m *model.Model) (*loadedModel, error) {
 	}
 	return &loadedModel{
 		engine: native, digest: bundle.Digest, protocol: codec, hasCatalog: p.Query != nil,
-		schema: &bundle.Schema, isRanking: m.Loss().RanksOnly() || p.Query != nil, explainer: nativeExplainer(p, signature),
+		schema: &bundle.Schema, outputBaseline: bundle.OutputBaseline, isRanking: m.Loss().RanksOnly() || p.Query != nil, explainer: nativeExplainer(p, signature),
 		noBatching: m.Prepares(), // Padding to the longest record would make a response depend on other requests.
 	}, nil
 }
@@ -85,6 +85,7 @@ func (m *nativeModel) predict(ctx context.Context, jobs []*job) error {
 		count += j.query.Records.Count
 		j.result.Unknown.Total = 0
 		clear(j.result.Unknown.ByCategory)
+		j.result.Unknown.Totals = j.result.Unknown.Totals[:0]
 	}
 	if count > maxOutputValues/outputs {
 		return protocol.Errorf(http.StatusRequestEntityTooLarge, "too many records (%d); send at most %d per request", count, maxOutputValues/outputs)
@@ -152,7 +153,10 @@ func (c *unknownCounter) add(counts []uint32, unknown []int) {
 			c.jobs, c.counted = c.jobs[1:], 0
 		}
 		u := &c.jobs[0].result.Unknown
-		u.Total += int(count)
+		if u.Total += int(count); category == len(u.Totals) {
+			u.Totals = append(u.Totals, 0)
+		}
+		u.Totals[category] += int(count)
 		for end += int(count); next < len(unknown) && unknown[next] < end; next++ {
 			if len(u.ByCategory) != c.categories {
 				u.ByCategory = slices.Grow(u.ByCategory[:0], c.categories)[:c.categories]

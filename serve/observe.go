@@ -27,25 +27,23 @@ func (l *loadedModel) columns() *model.Signature {
 	return l.protocol.Signature()
 }
 
-// monitorImported makes an imported model observable, as far as its signature allows. baseline may be nil.
-func (l *loadedModel) monitorImported(baseline *drift.Baseline) {
+// monitorImported makes an imported model observable, as far as its signature allows. The baselines may be nil.
+func (l *loadedModel) monitorImported(baseline *drift.Baseline, outputs *drift.Outputs) {
 	s := l.protocol.Signature()
 	l.importedOutputs, _ = runtime.FindOutputs(s, len(s.Classes)) // Without them, there are only request statistics.
 	if l.importedTable, _ = runtime.TableOf(s); l.importedTable == nil {
 		return
 	}
-	l.schema = &model.Schema{Classes: s.Classes, Baseline: baseline}
+	l.schema, l.outputBaseline = &model.Schema{Classes: s.Classes, Baseline: baseline}, outputs
 	for _, p := range l.columns().Inputs[l.columns().Numbers:] {
 		l.schema.Categories = append(l.schema.Categories, p.Name)
-	}
-	if baseline != nil {
-		l.schema.ClassRecords = baseline.ClassRecords
 	}
 	if len(s.Classes) > 0 {
 		return
 	}
 	l.schema.Target = &model.Feature{Scale: 1}
-	if label := labelMoments(l.schema); label != nil && label.Deviation > 0 {
+	if baseline != nil && baseline.Label != nil && baseline.Label.Deviation > 0 {
+		label := baseline.Label
 		l.schema.Target = &model.Feature{Offset: float32(label.Mean), Scale: float32(1 / label.Deviation)}
 	}
 }

@@ -43,8 +43,7 @@ func push(t *testing.T, path string, names runtime.Names, reference string) *pus
 	check(found.Name(path, names))
 	if reference != "" {
 		source, open := tableIn(t, "reference.csv", []byte(reference))
-		found.Description.Baseline, err = scoring.Baseline(t.Context(), found.Description.Signature, source, open)
-		check(err)
+		check(scoring.UseReference(t.Context(), found, source, open, func(string) {}))
 	}
 	store, err := blob.Open(t.Context(), "mem://")
 	check(err)
@@ -76,7 +75,7 @@ func tableIn(t *testing.T, name string, content []byte) (dataloader.Source, data
 func pushStump(t *testing.T) *pushed {
 	reference := "age,left,plan\n"
 	for i := range 400 {
-		reference += fmt.Sprintf("%d,%s,%s\n", 21+i%40, []string{"no", "yes"}[i%2], []string{"basic", "basic", "pro", ""}[i%4])
+		reference += fmt.Sprintf("%d,%s,%s\n", 21+i%40, []string{"no", "yes"}[min(i%20, 1)], []string{"basic", "basic", "pro", ""}[i%4])
 	}
 	return push(t, "testdata/stump.txt", runtime.Names{Label: "left", Classes: []string{"no", "yes"}}, reference)
 }
@@ -115,13 +114,19 @@ func TestDriftAndMetricsOfAnImportedModel(t *testing.T) {
 			p.call(http.StatusOK, protocol.Request{Body: fmt.Appendf(nil, `{"instances": [{"age": %d, "plan": %s}]}`, factor*(21+i%40), plan)})
 		}
 		stats := p.call(http.StatusOK, protocol.Request{})
-		expectParts(t, stats, `"measured_inputs":2`, `"drift_records":400`, `"adult":{"count":400,"sum":400,"mean":1}`, `"basic"`)
+		expectParts(t, stats, `"measured_inputs":2`, `"measured_outputs":true`, `"drift_records":400`, `"adult":{"count":400,"sum":400,"mean":1}`, `"basic"`)
 		if factor > 1 {
-			expectParts(t, stats, `above 60 in 100% of records`, `\"basic\" in 100% of records, 50% in training`)
-		} else if strings.Contains(stats, "drifted_inputs") {
+			expectParts(t, stats, `above 60 in 100% of records`, `\"basic\" in 100% of records, 50% in training`, `"drifted_prediction"`)
+		} else if strings.Contains(stats, "drifted_") { // The mean prediction is far from the share of the label, as with class weights.
 			t.Errorf("records like the reference table have drifted: %s", stats)
 		}
 	}
+}
+
+func TestExamplesAreMedians(t *testing.T) {
+	p := pushStump(t)
+	response := p.Answer(t.Context(), &protocol.Request{Deployment: "churn", Version: p.version, Method: http.MethodGet, Path: protocol.PathOpenAPI})
+	expectParts(t, string(response.Body), `"age":{"examples":[40]`)
 }
 
 func TestLogAndFeedbackOfAnImportedModel(t *testing.T) {

@@ -134,6 +134,7 @@ func (s *versionStats) recordValues(j *job, series *series) {
 	}
 	if j.query.Top().Count == 0 { // The best items always differ from the training data.
 		s.drift.addRequest(j.model.loadedModel, j.times.arrivedAt, records, values)
+		s.drift.addUnknown(records.Count, &j.result.Unknown)
 	}
 	s.custom.sync(j.model.loadedModel, s.name, series)
 	for i := 0; i < records.Count; i += 1 + records.Count/maxScores {
@@ -226,7 +227,7 @@ func (s *versionStats) details(now time.Time) details {
 		}
 		d.Scores = append(d.Scores, scoreCount{edge, n})
 	}
-	d.driftReport = s.drift.report(l, now)
+	d.driftReport = s.driftReport(now)
 	if s.custom.measures != nil {
 		d.Report = s.custom.measures.Report()
 	}
@@ -234,6 +235,11 @@ func (s *versionStats) details(now time.Time) details {
 	d.MissingValues = shares(s.missing, s.numNumeric, func(i int) string { return signature.Inputs[i].Name })
 	d.UnknownValues = shares(s.unknown, s.numCategorical, func(i int) string { return l.schema.Categories[i] })
 	return d
+}
+
+// driftReport applies the deployment's current settings. The caller holds s.mu.
+func (s *versionStats) driftReport(now time.Time) driftReport {
+	return s.drift.report(s.model, now, s.series.Load().metrics.configs.get(s.name).GetDrift())
 }
 
 // shares returns the nonzero counts by input name, each as a fraction of that input's values. total is the number of

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
+	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
 // finish waits until the last version, which is in t.parameters, is in a committed checkpoint, and returns the job's
@@ -72,7 +73,7 @@ func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *rep
 	outputs := map[string]any{
 		"model": model.Trained{
 			Checkpoint: committed.GetManifest(), Version: last, Digest: digest, Spec: t.config.Model, Schema: t.config.Data.Schema,
-			Parallel: t.config.ModelParallel, History: t.history(last),
+			Parallel: t.config.ModelParallel, History: t.history(last), TrainingData: operator.TrainingData(t.config.Data),
 		},
 		"digest":   digest,
 		"loss":     loss,

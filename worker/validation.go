@@ -185,6 +185,6 @@ func (t *trainer) bestModel(ctx context.Context) (trained model.Trained, rows in
 	}
 	return model.Trained{
 		Checkpoint: manifest.Key(), Version: manifest.Version, Digest: manifest.ModelDigest, Spec: t.config.Model, Schema: t.config.Data.Schema,
-		History: t.history(manifest.Version),
+		History: t.history(manifest.Version), TrainingData: operator.TrainingData(t.config.Data),
 	}, rows, nil
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/wording"
 	"github.com/weir-ml/weir/model"
@@ -24,6 +25,9 @@ func UnnamedSettings(config string) []string {
 
 // Label holds the settings of one entry of a deployment's labels.
 type Label = operator.Label
+
+// DescribeDrift formats the drift settings of a deployment, which may be nil, as they are written in a spec.
+func DescribeDrift(s *weirv1.DriftSettings) string { return operator.DescribeDrift(s) }
 
 // DeploymentKind is the kind with which Names is called for the labeled records of a deployment.
 const DeploymentKind = operator.DeploymentKind

@@ -39,7 +39,7 @@ func isQueuedDeploy(step *weirv1.Step) bool {
 // metrics, or generate the secret of a rollout.
 func (m *Machine) needsCheck(run *weirv1.Run, step *weirv1.Step) bool {
 	config, err := m.stepSettings(run, step)
-	return err == nil && (config.Tried() || config.Measures() != nil || !config.ChangeInputs && m.ReplacedVersion(&config) != nil)
+	return err == nil && (config.Tried() || config.Measures() != nil || config.Drift != nil || !config.ChangeInputs && m.ReplacedVersion(&config) != nil)
 }
 
 // ReplacedVersion returns the current version of the deployment that config targets. It returns nil if there is none,

@@ -74,7 +74,7 @@ func (m *Machine) stepSettings(run *weirv1.Run, step *weirv1.Step) (workflow.Dep
 // followerSettings makes an automatic deploy keep all settings, so that it does not undo a later `deployment scale`.
 func (m *Machine) followerSettings(config *workflow.DeployConfig) {
 	if m.Has(RuleKeptSettings) {
-		config.Keep = workflow.UnnamedSettings("{}")
+		config.Keep, config.Drift = workflow.UnnamedSettings("{}"), nil
 		m.KeepSettings(config)
 	}
 	if o := m.deploymentRecord(cmp.Or(config.Name, config.Model.Name)); o != nil && o.deployment.Shards > 0 {
@@ -111,6 +111,9 @@ func (c change) configure(d *weirv1.Deployment, req *deployRequest, replaces boo
 	}
 	if c.Has(RuleNotify) {
 		d.Settings.Notify = req.config.Subscriptions()
+	}
+	if c.Has(RuleDriftSettings) && req.config.Drift != nil {
+		d.Settings.Drift = req.config.Drift.Settings()
 	}
 	if c.Has(RuleLabels) {
 		d.Settings.Labels, d.Settings.Labeled = req.config.LabelWindows(), d.Settings.Labeled || len(req.config.Labels) > 0
@@ -210,6 +213,7 @@ func settingsOf(d *weirv1.Deployment) []setting {
 		{"labels", labelsSetting(d)},
 		{"metrics", "{" + strings.Join(metrics, ", ") + "}"},
 		{"slices", "[" + strings.Join(d.Settings.GetMeasures().GetSlices(), ", ") + "]"},
+		{"drift", workflow.DescribeDrift(d.Settings.GetDrift())},
 		{"notify", notify.Describe(d.Settings.GetNotify())},
 		{"follow", follow},
 		{"resources", resources},
@@ -246,4 +250,14 @@ func resourceSetting(r *weirv1.Resources) string {
 		parts = append(parts, fmt.Sprintf("%s: %d", device, r.Devices[device]))
 	}
 	return "{" + strings.Join(parts, ", ") + "}"
+}
+
+// measuresOf returns what the processes of a deployment measure, or nil for the defaults.
+func measuresOf(d *weirv1.Deployment) *weirv1.Measures {
+	measures := proto.CloneOf(d.Settings.GetMeasures())
+	if drift := d.Settings.GetDrift(); drift != nil {
+		measures = cmp.Or(measures, new(weirv1.Measures))
+		measures.Drift = proto.CloneOf(drift)
+	}
+	return measures
 }

@@ -91,6 +91,22 @@ func TestOnlyNamedSettingsChangeAndEachChangeIsRecorded(t *testing.T) {
 	}
 }
 
+func TestDriftSettingsStayUntilReplaced(t *testing.T) {
+	l := priceCluster(t)
+	for i, c := range []struct{ more, want string }{
+		{`,"drift":{"thresholds":{"age":0.3},"mute":["zip"]}`, "{thresholds: {age: 0.3}, mute: [zip]}"},
+		{"", "{thresholds: {age: 0.3}, mute: [zip]}"},
+		{`,"drift":{}`, "{}"},
+	} {
+		version := 2 + i%2
+		l.mustApply(t, submit(fmt.Sprint("D", i), stepDeploying(version, c.more)))
+		l.serve(t, uint64(version))
+		if got := workflow.DescribeDrift(l.want(t, fmt.Sprint(version)).Settings.Drift); got != c.want {
+			t.Errorf("deploy %d: got %s, want %s", i, got, c.want)
+		}
+	}
+}
+
 func TestFormat5ResetsUnnamedSettings(t *testing.T) {
 	l := newLog()
 	l.format = 5

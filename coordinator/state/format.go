@@ -239,6 +239,8 @@ const (
 	// RuleSkippedRounds: after a restore, the next round of a command gang has a number that no process can have had. It
 	// added Step.skipped_rounds.
 	RuleSkippedRounds Rule = 7
+	// RuleDriftSettings: a deployment can set the drift threshold of a column, or mute it. It added DeploymentSettings.drift.
+	RuleDriftSettings Rule = 7
 	// RuleStragglers: processes report their timing, and replicas and workers move away from slow ones. It added
 	// Entry.straggler and Task.straggler.
 	RuleStragglers Rule = 7

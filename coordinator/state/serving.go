@@ -86,7 +86,7 @@ func (m *Machine) Served(name string) (Served, bool) {
 		s.Loads = append(s.Loads, current)
 	}
 	for i := range s.Loads {
-		s.Loads[i].Measures = proto.CloneOf(d.Settings.GetMeasures())
+		s.Loads[i].Measures = measuresOf(d)
 	}
 	return s, true
 }

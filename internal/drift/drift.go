@@ -1,11 +1,12 @@
-// Package drift compares the inputs that a model receives with its training data.
+// Package drift compares the inputs that a model receives, and its outputs, with those of its training data.
 //
 // Each input is divided into bins. Frequent values have their own, and so do missing values. The remaining values of a
 // number are divided at their quantiles, and those of a category by a hash. The distance is the population stability
 // index (PSI), the sum of (p-q)·ln(p/q) over the bins. One record changes one count, so an outlier cannot move it. PSI
 // is biased upwards in small samples, so a difference is also required to be significant in a G-test.
 //
-// The package is pure. A Sampler builds the Baseline from training records; Column.Compare evaluates served ones.
+// The package is pure. A Sampler builds the Baseline from training records, and NewOutputs that of the model's
+// outputs for them. Column.Compare evaluates served records.
 package drift
 
 import (
@@ -28,10 +29,11 @@ const (
 // Baseline describes a model's training data. It is stored with the model.
 type Baseline struct {
 	Columns []Column `json:"columns,omitempty"`
-	// Label is set if the model predicts a number.
+	// Label is set if the model predicts a number. It scales the histogram of the predictions.
 	Label *Moments `json:"label,omitempty"`
 	// ClassRecords and Typical are set only for an imported model, which has no schema. ClassRecords counts the records
-	// of each class. Typical has the median or the most frequent value of each column, for examples.
+	// of each class, which only earlier releases read. Typical has the median or the most frequent value of each column,
+	// for examples.
 	ClassRecords []int             `json:"class_records,omitempty"`
 	Typical      map[string]string `json:"typical,omitempty"`
 }
@@ -42,7 +44,7 @@ type Moments struct {
 	Deviation float64 `json:"deviation"`
 }
 
-// Column is the training distribution of one input.
+// Column is the training distribution of one input or output.
 type Column struct {
 	Name string `json:"name"`
 	// Category is the expression whose keys are counted, such as "city" or "log(amount)". It is empty for a number.
@@ -55,6 +57,8 @@ type Column struct {
 	// Counts has one entry per edge or key, then one for all other values, then one for missing values. A category can
 	// have several entries for its other values; see KeyBin.
 	Counts []uint64 `json:"counts"`
+	// HeldOut, if set, is Counts for records that the model was not trained on.
+	HeldOut []uint64 `json:"held_out,omitempty"`
 }
 
 // Valid reports whether the counts match the bins. A baseline is read from a file, so check it before use.
@@ -93,6 +97,21 @@ func (c *Column) KeyBin(key uint64) int {
 	return len(c.Keys) + int(uint64(uint32(key)*0x9e3779b1)*uint64(c.OtherBins())>>32)
 }
 
+// Median returns the upper bound of the bin that holds the median of a number, which is a training value close to it.
+// ok is false for a category, and if all values were missing.
+func (c *Column) Median() (median float32, ok bool) {
+	if !c.Valid() || c.Category != "" {
+		return 0, false
+	}
+	half, sum := total(c.Counts[:c.MissingBin()])/2, 0.0
+	for i, edge := range c.Edges {
+		if sum += float64(c.Counts[i]); sum >= half {
+			return edge, true
+		}
+	}
+	return 0, false
+}
+
 // Result is the comparison of served records with one column of the baseline.
 type Result struct {
 	PSI float64
@@ -105,21 +124,38 @@ type Result struct {
 }
 
 // Drifted reports whether the difference is both large enough to matter and unlikely to be chance.
-func (r Result) Drifted() bool { return r.PSI >= Moderate && r.P < maxP }
+func (r Result) Drifted() bool { return r.Exceeds(Moderate) }
 
-// Compare evaluates served records, counted in the column's bins. There must be at least one.
+// Exceeds is Drifted with another threshold for the PSI.
+func (r Result) Exceeds(threshold float64) bool { return r.PSI >= threshold && r.P < maxP }
+
+// Compare evaluates served records, counted in the column's bins. There must be at least one. With held-out counts,
+// the records must differ from both samples, so the result describes the closer one and has the larger p-value.
 func (c *Column) Compare(counts []uint64) Result {
-	n, m := total(counts), total(c.Counts)
+	r := compare(counts, c.Counts)
+	if len(c.HeldOut) != len(c.Counts) || total(c.HeldOut) == 0 {
+		return r
+	}
+	other := compare(counts, c.HeldOut)
+	if other.PSI < r.PSI {
+		r, other = other, r
+	}
+	r.P = max(r.P, other.P)
+	return r
+}
+
+func compare(counts, baseline []uint64) Result {
+	n, m := total(counts), total(baseline)
 	bins := 0 // Bins that are empty in both samples are ignored.
 	for i := range counts {
-		if counts[i]+c.Counts[i] > 0 {
+		if counts[i]+baseline[i] > 0 {
 			bins++
 		}
 	}
 	var r Result
 	var g, maxContribution float64
 	for i := range counts {
-		servedCount, trainingCount := float64(counts[i]), float64(c.Counts[i])
+		servedCount, trainingCount := float64(counts[i]), float64(baseline[i])
 		if servedCount+trainingCount == 0 {
 			continue
 		}

@@ -5,6 +5,8 @@ const (
 	// RecordsOnce makes a stream skip the records that it has already read under another name, as after a file is renamed,
 	// compressed or compacted, and read a removed file again once it is corrected. Earlier editions only report such files.
 	RecordsOnce Edition = 4
+	// OutputBaseline makes a trained model refer to its data, and an export record the distribution of the model's outputs.
+	OutputBaseline Edition = 4
 )
 
 // Features of edition 4.
@@ -13,6 +15,8 @@ const (
 	StreamFormats Edition = 4
 	// SegmentLosses makes workers report the loss of each segment, so that a deployment can hold its checkpoint.
 	SegmentLosses Edition = 4
+	// DriftSettings is the setting drift of a deployment.
+	DriftSettings Edition = 4
 	// Rebalancing is the setting rebalance of a training job.
 	Rebalancing Edition = 4
 	// LabelWatermarks makes agents report up to when they have stored their gateway's label events.

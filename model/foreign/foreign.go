@@ -74,6 +74,8 @@ type Description struct {
 	Declared *model.Signature `json:"declared,omitempty"`
 	// Baseline describes a reference table, against which serving measures drift. It may be nil.
 	Baseline *drift.Baseline `json:"baseline,omitempty"`
+	// OutputBaseline describes the model's outputs for that table. It is nil if an earlier release registered the model.
+	OutputBaseline *drift.Outputs `json:"output_baseline,omitempty"`
 	// Source is the origin of a logged model. It distinguishes versions with identical files from different runs.
 	Source string `json:"source,omitempty"`
 	// Reason explains why a model in a servable format is nevertheless Kept.

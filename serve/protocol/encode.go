@@ -23,6 +23,8 @@ const (
 type Unknown struct {
 	Total      int   // all category values
 	ByCategory []int // unknown values per category
+	// Totals has all values per category. It is empty if each record has one value of each.
+	Totals []int
 }
 
 // Count returns the number of unknown values.

@@ -109,6 +109,17 @@ func TestRedeploy(t *testing.T) {
 		}
 	}
 	must("missing in 100% of records, 0% in training", "deployment", "show", name)
+	if r := c.weir(t, "deploy", name+"@2", "--drift", "{mute: [wieght]}"); r.code == 0 || !strings.Contains(r.stderr, `did you mean "weight"?`) {
+		t.Errorf("a misspelled column: exit code %d: %s", r.code, r.stderr)
+	}
+	must(name+": drift {} -> {thresholds: {distance: 90}, mute: [weight, weir_prediction]}",
+		"deploy", name+"@2", "--drift", "{mute: [weight, weir_prediction], thresholds: {distance: 90}}")
+	for deadline := time.Now().Add(waitTimeout); !strings.Contains(must("Muted: weight", "deployment", "show", name), "No drift detected in 5"); {
+		if time.Now().After(deadline) {
+			t.Fatal("the serving process does not apply the drift settings")
+		}
+		time.Sleep(250 * time.Millisecond)
+	}
 	for deadline := time.Now().Add(waitTimeout); !strings.Contains(must("", "deployment", "show", name), "400 "+refusal.Error); {
 		if time.Now().After(deadline) { // Gateways report once a second.
 			t.Fatal("the 4xx response is not shown")

@@ -4462,7 +4462,9 @@ type DeploymentSettings struct {
 	// Where the deployment's events are sent. Since log format 6, as is the next field.
 	Notify []*Subscription `protobuf:"bytes,915,rep,name=notify,proto3" json:"notify,omitempty"`
 	// The latest alert of each event, without its cause. It suppresses repetitions.
-	Alerts        []*DeploymentCondition `protobuf:"bytes,916,rep,name=alerts,proto3" json:"alerts,omitempty"`
+	Alerts []*DeploymentCondition `protobuf:"bytes,916,rep,name=alerts,proto3" json:"alerts,omitempty"`
+	// Unset for the defaults. Since log format 7.
+	Drift         *DriftSettings `protobuf:"bytes,1140,opt,name=drift,proto3" json:"drift,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4584,6 +4586,13 @@ func (x *DeploymentSettings) GetNotify() []*Subscription {
 func (x *DeploymentSettings) GetAlerts() []*DeploymentCondition {
 	if x != nil {
 		return x.Alerts
+	}
+	return nil
+}
+
+func (x *DeploymentSettings) GetDrift() *DriftSettings {
+	if x != nil {
+		return x.Drift
 	}
 	return nil
 }
@@ -6194,7 +6203,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\x12%\n" +
 	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
 	"\x06closed\x18\xaa\x01 \x01(\bR\x06closed\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xbd\x03\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xec\x03\n" +
 	"\x12DeploymentSettings\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x01R\x03log\x12\x14\n" +
 	"\x05alias\x18\x02 \x01(\tR\x05alias\x12\x16\n" +
@@ -6208,7 +6217,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06labels\x18\xd8\x04 \x03(\v2\x14.weir.v1.LabelWindowR\x06labels\x12\x19\n" +
 	"\alabeled\x18\xd9\x04 \x01(\bR\alabeled\x12.\n" +
 	"\x06notify\x18\x93\a \x03(\v2\x15.weir.v1.SubscriptionR\x06notify\x125\n" +
-	"\x06alerts\x18\x94\a \x03(\v2\x1c.weir.v1.DeploymentConditionR\x06alerts\"\xed\x01\n" +
+	"\x06alerts\x18\x94\a \x03(\v2\x1c.weir.v1.DeploymentConditionR\x06alerts\x12-\n" +
+	"\x05drift\x18\xf4\b \x01(\v2\x16.weir.v1.DriftSettingsR\x05drift\"\xed\x01\n" +
 	"\x0eDeploymentNote\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
 	"\x04what\x18\x02 \x01(\tR\x04what\x12\x12\n" +
@@ -6493,7 +6503,8 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Measures)(nil),              // 85: weir.v1.Measures
 	(*LabelWindow)(nil),           // 86: weir.v1.LabelWindow
 	(*DeploymentCondition)(nil),   // 87: weir.v1.DeploymentCondition
-	(*RemovedRun)(nil),            // 88: weir.v1.RemovedRun
+	(*DriftSettings)(nil),         // 88: weir.v1.DriftSettings
+	(*RemovedRun)(nil),            // 89: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6607,41 +6618,42 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	86,  // 108: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
 	79,  // 109: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
 	87,  // 110: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	58,  // 111: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	83,  // 112: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 113: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 114: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	62,  // 115: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 116: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 117: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 118: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 119: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 120: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 121: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 122: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 123: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 124: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 125: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 126: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 127: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 128: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 129: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 130: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	88,  // 131: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 132: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 133: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 134: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 135: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 136: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 137: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 138: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	78,  // 139: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 140: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	141, // [141:141] is the sub-list for method output_type
-	141, // [141:141] is the sub-list for method input_type
-	141, // [141:141] is the sub-list for extension type_name
-	141, // [141:141] is the sub-list for extension extendee
-	0,   // [0:141] is the sub-list for field type_name
+	88,  // 111: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	58,  // 112: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	83,  // 113: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 114: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 115: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	62,  // 116: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 117: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 118: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 119: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 120: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 121: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 122: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 123: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 124: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 125: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 126: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 127: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 128: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 129: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 130: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 131: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	89,  // 132: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 133: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 134: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 135: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 136: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 137: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 138: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 139: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	78,  // 140: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 141: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	142, // [142:142] is the sub-list for method output_type
+	142, // [142:142] is the sub-list for method input_type
+	142, // [142:142] is the sub-list for extension type_name
+	142, // [142:142] is the sub-list for extension extendee
+	0,   // [0:142] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }

@@ -1220,7 +1220,9 @@ type Measures struct {
 	// Per-record formulas by name. Their means are reported.
 	Metrics map[string]string `protobuf:"bytes,1,rep,name=metrics,proto3" json:"metrics,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Columns to slice by. All statistics are also reported for each column's most frequent values.
-	Slices        []string `protobuf:"bytes,2,rep,name=slices,proto3" json:"slices,omitempty"`
+	Slices []string `protobuf:"bytes,2,rep,name=slices,proto3" json:"slices,omitempty"`
+	// The deployment's drift settings. It is set only in HeldModel.
+	Drift         *DriftSettings `protobuf:"bytes,1140,opt,name=drift,proto3" json:"drift,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1269,6 +1271,68 @@ func (x *Measures) GetSlices() []string {
 	return nil
 }
 
+func (x *Measures) GetDrift() *DriftSettings {
+	if x != nil {
+		return x.Drift
+	}
+	return nil
+}
+
+// DriftSettings adjusts drift detection for single inputs. The name weir_prediction stands for the predictions.
+type DriftSettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The population stability index (PSI) from which a column has drifted, by name. The default is 0.1.
+	Thresholds map[string]float64 `protobuf:"bytes,1,rep,name=thresholds,proto3" json:"thresholds,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
+	// Columns whose drift is not reported.
+	Mute          []string `protobuf:"bytes,2,rep,name=mute,proto3" json:"mute,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DriftSettings) Reset() {
+	*x = DriftSettings{}
+	mi := &file_weir_v1_serving_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DriftSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DriftSettings) ProtoMessage() {}
+
+func (x *DriftSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_serving_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DriftSettings.ProtoReflect.Descriptor instead.
+func (*DriftSettings) Descriptor() ([]byte, []int) {
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *DriftSettings) GetThresholds() map[string]float64 {
+	if x != nil {
+		return x.Thresholds
+	}
+	return nil
+}
+
+func (x *DriftSettings) GetMute() []string {
+	if x != nil {
+		return x.Mute
+	}
+	return nil
+}
+
 // HeldStatus is the load status of one version for one deployment.
 type HeldStatus struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -1291,7 +1355,7 @@ type HeldStatus struct {
 
 func (x *HeldStatus) Reset() {
 	*x = HeldStatus{}
-	mi := &file_weir_v1_serving_proto_msgTypes[14]
+	mi := &file_weir_v1_serving_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1303,7 +1367,7 @@ func (x *HeldStatus) String() string {
 func (*HeldStatus) ProtoMessage() {}
 
 func (x *HeldStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[14]
+	mi := &file_weir_v1_serving_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1316,7 +1380,7 @@ func (x *HeldStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldStatus.ProtoReflect.Descriptor instead.
 func (*HeldStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *HeldStatus) GetDeployment() string {
@@ -1387,7 +1451,7 @@ type ServingLoad struct {
 
 func (x *ServingLoad) Reset() {
 	*x = ServingLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[15]
+	mi := &file_weir_v1_serving_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1399,7 +1463,7 @@ func (x *ServingLoad) String() string {
 func (*ServingLoad) ProtoMessage() {}
 
 func (x *ServingLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[15]
+	mi := &file_weir_v1_serving_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1412,7 +1476,7 @@ func (x *ServingLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingLoad.ProtoReflect.Descriptor instead.
 func (*ServingLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ServingLoad) GetMilliseconds() uint64 {
@@ -1448,7 +1512,7 @@ type DeploymentLoad struct {
 
 func (x *DeploymentLoad) Reset() {
 	*x = DeploymentLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[16]
+	mi := &file_weir_v1_serving_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1460,7 +1524,7 @@ func (x *DeploymentLoad) String() string {
 func (*DeploymentLoad) ProtoMessage() {}
 
 func (x *DeploymentLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[16]
+	mi := &file_weir_v1_serving_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1473,7 +1537,7 @@ func (x *DeploymentLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentLoad.ProtoReflect.Descriptor instead.
 func (*DeploymentLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeploymentLoad) GetName() string {
@@ -1541,7 +1605,7 @@ type VersionLoad struct {
 
 func (x *VersionLoad) Reset() {
 	*x = VersionLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[17]
+	mi := &file_weir_v1_serving_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1553,7 +1617,7 @@ func (x *VersionLoad) String() string {
 func (*VersionLoad) ProtoMessage() {}
 
 func (x *VersionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[17]
+	mi := &file_weir_v1_serving_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1566,7 +1630,7 @@ func (x *VersionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionLoad.ProtoReflect.Descriptor instead.
 func (*VersionLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *VersionLoad) GetVersion() uint64 {
@@ -1645,7 +1709,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_weir_v1_serving_proto_msgTypes[18]
+	mi := &file_weir_v1_serving_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1657,7 +1721,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[18]
+	mi := &file_weir_v1_serving_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1670,7 +1734,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Rejection) GetStatus() uint32 {
@@ -1706,7 +1770,7 @@ type RoutesApplied struct {
 
 func (x *RoutesApplied) Reset() {
 	*x = RoutesApplied{}
-	mi := &file_weir_v1_serving_proto_msgTypes[19]
+	mi := &file_weir_v1_serving_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1718,7 +1782,7 @@ func (x *RoutesApplied) String() string {
 func (*RoutesApplied) ProtoMessage() {}
 
 func (x *RoutesApplied) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[19]
+	mi := &file_weir_v1_serving_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1731,7 +1795,7 @@ func (x *RoutesApplied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesApplied.ProtoReflect.Descriptor instead.
 func (*RoutesApplied) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RoutesApplied) GetIndex() uint64 {
@@ -1850,13 +1914,22 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"deployment\x18\x01 \x01(\tR\n" +
 	"deployment\x122\n" +
 	"\bversions\x18\x02 \x03(\v2\x16.weir.v1.ServedVersionR\bversions\x12-\n" +
-	"\bmeasures\x18\x03 \x01(\v2\x11.weir.v1.MeasuresR\bmeasures\"\x98\x01\n" +
+	"\bmeasures\x18\x03 \x01(\v2\x11.weir.v1.MeasuresR\bmeasures\"\xc7\x01\n" +
 	"\bMeasures\x128\n" +
 	"\ametrics\x18\x01 \x03(\v2\x1e.weir.v1.Measures.MetricsEntryR\ametrics\x12\x16\n" +
-	"\x06slices\x18\x02 \x03(\tR\x06slices\x1a:\n" +
+	"\x06slices\x18\x02 \x03(\tR\x06slices\x12-\n" +
+	"\x05drift\x18\xf4\b \x01(\v2\x16.weir.v1.DriftSettingsR\x05drift\x1a:\n" +
 	"\fMetricsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf4\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaa\x01\n" +
+	"\rDriftSettings\x12F\n" +
+	"\n" +
+	"thresholds\x18\x01 \x03(\v2&.weir.v1.DriftSettings.ThresholdsEntryR\n" +
+	"thresholds\x12\x12\n" +
+	"\x04mute\x18\x02 \x03(\tR\x04mute\x1a=\n" +
+	"\x0fThresholdsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\xf4\x01\n" +
 	"\n" +
 	"HeldStatus\x12\x1e\n" +
 	"\n" +
@@ -1912,7 +1985,7 @@ func file_weir_v1_serving_proto_rawDescGZIP() []byte {
 	return file_weir_v1_serving_proto_rawDescData
 }
 
-var file_weir_v1_serving_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_weir_v1_serving_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_weir_v1_serving_proto_goTypes = []any{
 	(*Routes)(nil),                // 0: weir.v1.Routes
 	(*Doors)(nil),                 // 1: weir.v1.Doors
@@ -1928,16 +2001,18 @@ var file_weir_v1_serving_proto_goTypes = []any{
 	(*HeldModels)(nil),            // 11: weir.v1.HeldModels
 	(*HeldModel)(nil),             // 12: weir.v1.HeldModel
 	(*Measures)(nil),              // 13: weir.v1.Measures
-	(*HeldStatus)(nil),            // 14: weir.v1.HeldStatus
-	(*ServingLoad)(nil),           // 15: weir.v1.ServingLoad
-	(*DeploymentLoad)(nil),        // 16: weir.v1.DeploymentLoad
-	(*VersionLoad)(nil),           // 17: weir.v1.VersionLoad
-	(*Rejection)(nil),             // 18: weir.v1.Rejection
-	(*RoutesApplied)(nil),         // 19: weir.v1.RoutesApplied
-	nil,                           // 20: weir.v1.ServedModel.AliasesEntry
-	nil,                           // 21: weir.v1.Measures.MetricsEntry
-	(*timestamppb.Timestamp)(nil), // 22: google.protobuf.Timestamp
-	(*LabelWindow)(nil),           // 23: weir.v1.LabelWindow
+	(*DriftSettings)(nil),         // 14: weir.v1.DriftSettings
+	(*HeldStatus)(nil),            // 15: weir.v1.HeldStatus
+	(*ServingLoad)(nil),           // 16: weir.v1.ServingLoad
+	(*DeploymentLoad)(nil),        // 17: weir.v1.DeploymentLoad
+	(*VersionLoad)(nil),           // 18: weir.v1.VersionLoad
+	(*Rejection)(nil),             // 19: weir.v1.Rejection
+	(*RoutesApplied)(nil),         // 20: weir.v1.RoutesApplied
+	nil,                           // 21: weir.v1.ServedModel.AliasesEntry
+	nil,                           // 22: weir.v1.Measures.MetricsEntry
+	nil,                           // 23: weir.v1.DriftSettings.ThresholdsEntry
+	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
+	(*LabelWindow)(nil),           // 25: weir.v1.LabelWindow
 }
 var file_weir_v1_serving_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.Routes.gone:type_name -> weir.v1.RoutesGone
@@ -1946,17 +2021,17 @@ var file_weir_v1_serving_proto_depIdxs = []int32{
 	7,  // 3: weir.v1.Routes.models:type_name -> weir.v1.ServedModel
 	1,  // 4: weir.v1.Routes.doors:type_name -> weir.v1.Doors
 	2,  // 5: weir.v1.Doors.visitors:type_name -> weir.v1.Visitor
-	22, // 6: weir.v1.Visitor.expires_at:type_name -> google.protobuf.Timestamp
+	24, // 6: weir.v1.Visitor.expires_at:type_name -> google.protobuf.Timestamp
 	5,  // 7: weir.v1.Route.version:type_name -> weir.v1.ServedVersion
 	8,  // 8: weir.v1.Route.trial:type_name -> weir.v1.Trial
 	5,  // 9: weir.v1.Route.previous:type_name -> weir.v1.ServedVersion
-	23, // 10: weir.v1.Route.labels:type_name -> weir.v1.LabelWindow
+	25, // 10: weir.v1.Route.labels:type_name -> weir.v1.LabelWindow
 	6,  // 11: weir.v1.ServedVersion.layout:type_name -> weir.v1.Layout
 	5,  // 12: weir.v1.ServedModel.versions:type_name -> weir.v1.ServedVersion
-	20, // 13: weir.v1.ServedModel.aliases:type_name -> weir.v1.ServedModel.AliasesEntry
+	21, // 13: weir.v1.ServedModel.aliases:type_name -> weir.v1.ServedModel.AliasesEntry
 	5,  // 14: weir.v1.Trial.version:type_name -> weir.v1.ServedVersion
-	22, // 15: weir.v1.Trial.started_at:type_name -> google.protobuf.Timestamp
-	22, // 16: weir.v1.Trial.share_at:type_name -> google.protobuf.Timestamp
+	24, // 15: weir.v1.Trial.started_at:type_name -> google.protobuf.Timestamp
+	24, // 16: weir.v1.Trial.share_at:type_name -> google.protobuf.Timestamp
 	5,  // 17: weir.v1.Trial.next:type_name -> weir.v1.ServedVersion
 	5,  // 18: weir.v1.Trial.previous:type_name -> weir.v1.ServedVersion
 	10, // 19: weir.v1.Pool.processes:type_name -> weir.v1.ServingProcess
@@ -1964,15 +2039,17 @@ var file_weir_v1_serving_proto_depIdxs = []int32{
 	10, // 21: weir.v1.HeldModels.peers:type_name -> weir.v1.ServingProcess
 	5,  // 22: weir.v1.HeldModel.versions:type_name -> weir.v1.ServedVersion
 	13, // 23: weir.v1.HeldModel.measures:type_name -> weir.v1.Measures
-	21, // 24: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
-	16, // 25: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
-	17, // 26: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
-	18, // 27: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	22, // 24: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
+	14, // 25: weir.v1.Measures.drift:type_name -> weir.v1.DriftSettings
+	23, // 26: weir.v1.DriftSettings.thresholds:type_name -> weir.v1.DriftSettings.ThresholdsEntry
+	17, // 27: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
+	18, // 28: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
+	19, // 29: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
+	30, // [30:30] is the sub-list for method output_type
+	30, // [30:30] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_serving_proto_init() }
@@ -1987,7 +2064,7 @@ func file_weir_v1_serving_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_serving_proto_rawDesc), len(file_weir_v1_serving_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   22,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -983,11 +983,11 @@ type RecordFigures struct {
 	// Inputs whose distribution differs from the training data, largest drift first. Drift is a population stability
 	// index (PSI): below 0.1 is normal, and above 0.25 indicates a change.
 	Drifted []*InputDrift `protobuf:"bytes,4,rep,name=drifted,proto3" json:"drifted,omitempty"`
-	// PSI of the predictions.
+	// PSI of the predictions if they have drifted, and otherwise 0.
 	PredictionDrift float64 `protobuf:"fixed64,5,opt,name=prediction_drift,json=predictionDrift,proto3" json:"prediction_drift,omitempty"`
 	// Share of missing values, by column.
 	Missing map[string]float64 `protobuf:"bytes,6,rep,name=missing,proto3" json:"missing,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
-	// Share of values that did not occur in the training data, by column.
+	// Share of values that were absent or too rare in the training data, by column.
 	Unknown map[string]float64 `protobuf:"bytes,7,rep,name=unknown,proto3" json:"unknown,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
 	// Histogram of the predictions. Each bucket starts above the previous bucket's bound.
 	Scores []*ScoreCount `protobuf:"bytes,8,rep,name=scores,proto3" json:"scores,omitempty"`
@@ -1001,9 +1001,13 @@ type RecordFigures struct {
 	// Inputs that were not compared because the model has no baseline for them; at most 10 are listed.
 	UnmeasuredInputs []string `protobuf:"bytes,12,rep,name=unmeasured_inputs,json=unmeasuredInputs,proto3" json:"unmeasured_inputs,omitempty"`
 	// Number of recent records that the comparison is based on.
-	DriftRecords  uint64 `protobuf:"varint,13,opt,name=drift_records,json=driftRecords,proto3" json:"drift_records,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DriftRecords uint64 `protobuf:"varint,13,opt,name=drift_records,json=driftRecords,proto3" json:"drift_records,omitempty"`
+	// Whether the predictions and the shares of unknown values were compared with a baseline.
+	MeasuredOutputs bool `protobuf:"varint,1140,opt,name=measured_outputs,json=measuredOutputs,proto3" json:"measured_outputs,omitempty"`
+	// Set if the predictions have drifted.
+	DriftedPrediction *InputDrift `protobuf:"bytes,1141,opt,name=drifted_prediction,json=driftedPrediction,proto3" json:"drifted_prediction,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RecordFigures) Reset() {
@@ -1125,6 +1129,20 @@ func (x *RecordFigures) GetDriftRecords() uint64 {
 		return x.DriftRecords
 	}
 	return 0
+}
+
+func (x *RecordFigures) GetMeasuredOutputs() bool {
+	if x != nil {
+		return x.MeasuredOutputs
+	}
+	return false
+}
+
+func (x *RecordFigures) GetDriftedPrediction() *InputDrift {
+	if x != nil {
+		return x.DriftedPrediction
+	}
+	return nil
 }
 
 type InputDrift struct {
@@ -1743,7 +1761,7 @@ const file_weir_v1_traffic_proto_rawDesc = "" +
 	"\x13ShowRecordsResponse\x12\x18\n" +
 	"\asummary\x18\x01 \x01(\tR\asummary\x122\n" +
 	"\bversions\x18\x02 \x03(\v2\x16.weir.v1.RecordFiguresR\bversions\x12\x14\n" +
-	"\x05drift\x18\x03 \x01(\tR\x05drift\"\x8f\x06\n" +
+	"\x05drift\x18\x03 \x01(\tR\x05drift\"\x80\a\n" +
 	"\rRecordFigures\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x18\n" +
@@ -1758,7 +1776,9 @@ const file_weir_v1_traffic_proto_rawDesc = "" +
 	" \x03(\v2\x14.weir.v1.RecordSliceR\x06slices\x12'\n" +
 	"\x0fmeasured_inputs\x18\v \x01(\rR\x0emeasuredInputs\x12+\n" +
 	"\x11unmeasured_inputs\x18\f \x03(\tR\x10unmeasuredInputs\x12#\n" +
-	"\rdrift_records\x18\r \x01(\x04R\fdriftRecords\x1a:\n" +
+	"\rdrift_records\x18\r \x01(\x04R\fdriftRecords\x12*\n" +
+	"\x10measured_outputs\x18\xf4\b \x01(\bR\x0fmeasuredOutputs\x12C\n" +
+	"\x12drifted_prediction\x18\xf5\b \x01(\v2\x13.weir.v1.InputDriftR\x11driftedPrediction\x1a:\n" +
 	"\fMissingEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1a:\n" +
@@ -1877,20 +1897,21 @@ var file_weir_v1_traffic_proto_depIdxs = []int32{
 	14, // 11: weir.v1.RecordFigures.scores:type_name -> weir.v1.ScoreCount
 	22, // 12: weir.v1.RecordFigures.metrics:type_name -> weir.v1.RecordFigures.MetricsEntry
 	16, // 13: weir.v1.RecordFigures.slices:type_name -> weir.v1.RecordSlice
-	15, // 14: weir.v1.RecordSlice.prediction:type_name -> weir.v1.RecordMean
-	23, // 15: weir.v1.RecordSlice.metrics:type_name -> weir.v1.RecordSlice.MetricsEntry
-	18, // 16: weir.v1.LiveFeedback.versions:type_name -> weir.v1.LiveVersion
-	19, // 17: weir.v1.LiveVersion.total:type_name -> weir.v1.LiveMetrics
-	19, // 18: weir.v1.LiveVersion.recent:type_name -> weir.v1.LiveMetrics
-	24, // 19: weir.v1.LiveVersion.values:type_name -> weir.v1.LiveVersion.ValuesEntry
-	15, // 20: weir.v1.RecordFigures.MetricsEntry.value:type_name -> weir.v1.RecordMean
-	15, // 21: weir.v1.RecordSlice.MetricsEntry.value:type_name -> weir.v1.RecordMean
-	15, // 22: weir.v1.LiveVersion.ValuesEntry.value:type_name -> weir.v1.RecordMean
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	13, // 14: weir.v1.RecordFigures.drifted_prediction:type_name -> weir.v1.InputDrift
+	15, // 15: weir.v1.RecordSlice.prediction:type_name -> weir.v1.RecordMean
+	23, // 16: weir.v1.RecordSlice.metrics:type_name -> weir.v1.RecordSlice.MetricsEntry
+	18, // 17: weir.v1.LiveFeedback.versions:type_name -> weir.v1.LiveVersion
+	19, // 18: weir.v1.LiveVersion.total:type_name -> weir.v1.LiveMetrics
+	19, // 19: weir.v1.LiveVersion.recent:type_name -> weir.v1.LiveMetrics
+	24, // 20: weir.v1.LiveVersion.values:type_name -> weir.v1.LiveVersion.ValuesEntry
+	15, // 21: weir.v1.RecordFigures.MetricsEntry.value:type_name -> weir.v1.RecordMean
+	15, // 22: weir.v1.RecordSlice.MetricsEntry.value:type_name -> weir.v1.RecordMean
+	15, // 23: weir.v1.LiveVersion.ValuesEntry.value:type_name -> weir.v1.RecordMean
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_traffic_proto_init() }

@@ -4,7 +4,6 @@ package driftsummary
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -22,16 +21,13 @@ const (
 	Drift       = "drift"
 )
 
-// unknownThreshold is the share of unseen category values above which a column is reported.
-const unknownThreshold = 0.05
-
 // resetNote explains why an earlier alert may be gone: the counts live in the memory of a serving process.
 const resetNote = "Drift statistics and alerts are reset when a serving process restarts or the version moves to another process."
 
 // Summarize summarizes the statistics of a deployment's current version. v is nil if no process has reported any. since
-// is when the count of its records began, or zero if that is unknown. lacksReference is set for an imported model that
-// was registered without a reference table.
-func Summarize(v *weirv1.RecordFigures, since time.Time, lacksReference bool) (status, summary string) {
+// is when the count of its records began, or zero if that is unknown. muted are the columns that the deployment ignores.
+// lacksReference is set for an imported model that was registered without a reference table.
+func Summarize(v *weirv1.RecordFigures, since time.Time, muted []string, lacksReference bool) (status, summary string) {
 	switch {
 	case lacksReference:
 		return NotMeasured, "Drift is not measured: an imported model has no baseline of its training data. To add one, register it with a reference table."
@@ -60,6 +56,12 @@ func Summarize(v *weirv1.RecordFigures, since time.Time, lacksReference bool) (s
 	if len(v.UnmeasuredInputs) > 0 {
 		findings = append(findings, "Distribution drift is not measured for inputs such as "+strings.Join(v.UnmeasuredInputs, ", ")+".")
 	}
+	if !v.MeasuredOutputs {
+		findings = append(findings, fmt.Sprintf("Drift of predictions and of unknown categories is not measured: version %d has no baseline for them.", v.Version))
+	}
+	if len(muted) > 0 {
+		findings = append(findings, "Muted: "+strings.Join(muted, ", ")+".")
+	}
 	return status, strings.Join(findings, " ")
 }
 
@@ -68,8 +70,12 @@ func describeDrift(v *weirv1.RecordFigures) (sentences []string) {
 	if v.Records < drift.MinRecords {
 		return nil
 	}
-	var large, moderate, unknown []string
-	for _, d := range v.Drifted {
+	var large, moderate []string
+	drifted := v.Drifted
+	if v.DriftedPrediction != nil {
+		drifted = append(slices.Clip(drifted), v.DriftedPrediction)
+	}
+	for _, d := range drifted {
 		if v.DriftRecords == 0 { // A process of an earlier release uses moments, which one outlier can move.
 			break
 		}
@@ -80,11 +86,6 @@ func describeDrift(v *weirv1.RecordFigures) (sentences []string) {
 			moderate = append(moderate, text)
 		}
 	}
-	for _, column := range slices.Sorted(maps.Keys(v.Unknown)) {
-		if fraction := v.Unknown[column]; fraction > unknownThreshold {
-			unknown = append(unknown, fmt.Sprintf("%.0f%% of %s", 100*fraction, column))
-		}
-	}
 	add := func(title string, items []string) {
 		if len(items) > 0 {
 			sentences = append(sentences, title+": "+strings.Join(items, ", ")+".")
@@ -92,9 +93,5 @@ func describeDrift(v *weirv1.RecordFigures) (sentences []string) {
 	}
 	add("Drift detected", large)
 	add("Moderate drift", moderate)
-	add("Values not seen in training", unknown)
-	if v.PredictionDrift > drift.Large {
-		sentences = append(sentences, fmt.Sprintf("The predictions differ from the training labels (PSI %.2f).", v.PredictionDrift))
-	}
 	return sentences
 }

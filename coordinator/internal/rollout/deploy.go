@@ -161,7 +161,7 @@ func CheckDeployments(ctx context.Context, t *leader.Term, checks []state.Deploy
 			d.Layout = check.Current.GetLayout() // A comparison replaces it.
 		}
 		shouldCompare := check.Current != nil && !check.Config.ChangeInputs && check.Current.Digest != check.Config.Model.Digest
-		if !shouldCompare && check.Config.Measures() == nil && check.Config.By == "" {
+		if !shouldCompare && check.Config.Measures() == nil && check.Config.Drift == nil && check.Config.By == "" {
 			continue
 		}
 		readers.Go(func() error {
@@ -170,6 +170,9 @@ func CheckDeployments(ctx context.Context, t *leader.Term, checks []state.Deploy
 			}
 			if d.Problem == "" {
 				d.Problem, d.Warning = checkRoutingKey(ctx, t, &check.Config)
+			}
+			if d.Problem == "" {
+				d.Problem = checkDrift(ctx, t, &check.Config)
 			}
 			if d.Problem == "" {
 				d.Problem = checkMeasures(ctx, t, &check.Config)
@@ -269,6 +272,19 @@ func checkMeasures(ctx context.Context, t *leader.Term, config *workflow.DeployC
 		names = append(names, column.Name)
 	}
 	return config.CheckMeasures(names)
+}
+
+// checkDrift returns a problem if the drift setting names a column that the version lacks, or "".
+func checkDrift(ctx context.Context, t *leader.Term, config *workflow.DeployConfig) string {
+	if config.Drift == nil || config.Model.Prefix == "" {
+		return ""
+	}
+	signature, err := readSignature(ctx, t, config.Model.Prefix)
+	if err != nil {
+		t.Logger().Warn("cannot validate the drift settings", "deployment", config.Name, "error", err)
+		return ""
+	}
+	return config.Drift.Check(signature)
 }
 
 // readSignature reads the inputs and outputs of a registered version.

@@ -99,6 +99,7 @@ job's stream whose loss is far above that of its predecessors.
 	flags.Var(&opts.log, "log", "`fraction` of requests and responses to write to the request log; 0 disables logging (default: unchanged)")
 	flags.StringSliceVar(&opts.keep, "keep", nil, "request `columns` to add to the request log although the model does not read them, such as order_id (default: unchanged)")
 	flags.StringVar(&opts.labels, "labels", "", "labels that feedback supplies for logged requests, such as '{click: {window: 1h, otherwise: 0}}'; requires --log (default: unchanged)")
+	flags.StringVar(&opts.drift, "drift", "", "drift settings of columns, such as '{thresholds: {age: 0.3}, mute: [zip]}'; '{}' removes all (default: unchanged)")
 	flags.StringVar(&opts.notify, "notify", "", "`destinations` to notify of drift and decided rollouts, such as oncall,chat or '[{to: oncall, events: [drift]}]'; '' removes all (default: unchanged)")
 	flags.BoolVar(&opts.follow, "follow", false, "redeploy automatically whenever the alias, such as digits@latest, moves to another version")
 	flags.StringVar(&opts.followRun, "follow-run", "", "serve each checkpoint of this run's training job; use RUN/STEP, such as 17/train, if the run has several training jobs")
@@ -114,7 +115,7 @@ type deployOptions struct {
 	noWait, holdOnSpike            bool
 	shards                         int
 	name, replicas, by, followRun  string
-	memory, notify                 string
+	memory, notify, drift          string
 	isolated, changeInputs, follow bool
 	traffic, log                   fractionFlag
 	canary, test, shadow, labels   string
@@ -131,7 +132,9 @@ func (opts *deployOptions) run(cmd *cobra.Command, args []string) error {
 			settings[strings.ReplaceAll(flag, "-", "_")] = value
 		}
 	}
-	for flag, text := range map[string]string{"canary": opts.canary, "test": opts.test, "shadow": opts.shadow, "labels": opts.labels, "replicas": opts.replicas} {
+	for flag, text := range map[string]string{
+		"canary": opts.canary, "test": opts.test, "shadow": opts.shadow, "labels": opts.labels, "replicas": opts.replicas, "drift": opts.drift,
+	} {
 		if !cmd.Flags().Changed(flag) {
 			continue
 		}

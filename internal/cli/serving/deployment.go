@@ -24,6 +24,7 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/login"
 	"github.com/weir-ml/weir/internal/notify"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // NewDeploymentCommand returns the command 'weir deployment'.
@@ -169,6 +170,9 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 	}
 	if columns := d.GetSettings().GetKeepColumns(); len(columns) > 0 {
 		fmt.Fprintf(w, "keep      %s\n", output.OneLine(strings.Join(columns, ", ")))
+	}
+	if settings := d.GetSettings().GetDrift(); settings != nil {
+		fmt.Fprintf(w, "drift     %s\n", output.OneLine(workflow.DescribeDrift(settings)))
 	}
 	if subscriptions := d.GetSettings().GetNotify(); len(subscriptions) > 0 {
 		fmt.Fprintf(w, "notify    %s\n", notify.Describe(subscriptions))

@@ -19,16 +19,8 @@ import (
 // maxCandidates bounds the values of a column among which the most frequent one is chosen.
 const maxCandidates = 1000
 
-// Baseline returns the drift baseline of an imported model with the signature s, given a table like its training data.
-// If the table has the model's label, the baseline also describes that.
-func Baseline(ctx context.Context, s *model.Signature, source dataloader.Source, open dataloader.Opener) (*drift.Baseline, error) {
-	r, err := readReference(ctx, s, source, open)
-	if err != nil {
-		return nil, err
-	}
-	return r.baseline(), nil
-}
-
+// readReference samples a table like the training data of an imported model with the signature s, and its label if the
+// table has it.
 func readReference(ctx context.Context, s *model.Signature, source dataloader.Source, open dataloader.Opener) (*reference, error) {
 	table, err := runtime.TableOf(s)
 	if err != nil {

@@ -75,6 +75,9 @@ func (m *imported) Predict(ctx context.Context, b Batch) (p Predictions, err err
 	}
 	unknown := runtime.CountUnknown(m.model, inputs)
 	p.Categorical, p.Unknown = unknown.Total, unknown.Count()
+	for _, n := range unknown.ByCategory {
+		p.Categories = append(p.Categories, CategoryCount{Values: b.Rows, Unknown: n})
+	}
 	return p, nil
 }
 

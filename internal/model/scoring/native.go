@@ -70,6 +70,17 @@ func (p *Predictions) countUnknown(counts []uint32, unknown []int) {
 		p.Categorical += int(count)
 	}
 	p.Unknown += len(unknown)
+	if len(p.Categories) == 0 {
+		return
+	}
+	end := 0
+	for i, count := range counts {
+		c := &p.Categories[i%len(p.Categories)]
+		c.Values += int(count)
+		for end += int(count); len(unknown) > 0 && unknown[0] < end; unknown = unknown[1:] {
+			c.Unknown++
+		}
+	}
 }
 
 func (n *native) Predict(ctx context.Context, b Batch) (Predictions, error) {
@@ -80,6 +91,9 @@ func (n *native) Predict(ctx context.Context, b Batch) (Predictions, error) {
 	width := n.info.Width()
 	values := make([]float32, b.Rows*width)
 	p := Predictions{Values: make([]float64, len(values))}
+	if categories := len(n.predictor.Categories); categories > 0 && n.predictor.Query == nil {
+		p.Categories = make([]CategoryCount, categories)
+	}
 	if err := n.predictor.Predict(ctx, records, values, p.countUnknown); err != nil {
 		return Predictions{}, err
 	}

@@ -3,14 +3,12 @@ package scoring
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
-	"math/rand/v2"
-	"slices"
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/model"
 )
@@ -18,14 +16,10 @@ import (
 // InvertedAUC is the AUC below which a classifier's classes are probably named in the wrong order.
 const InvertedAUC = 0.4
 
-const (
-	// A model is tested on about sampleRecords records of its reference table, sampleBatch at a time.
-	sampleRecords, sampleBatch = 1000, 32
-	// minDeviations is how many standard errors an AUC must be below 0.5, so that a rare class raises no false alarm.
-	minDeviations = 4
-)
+// minDeviations is how many standard errors an AUC must be below 0.5, so that a rare class raises no false alarm.
+const minDeviations = 4
 
-// UseReference sets the drift baseline of a model from a table like its training data. It fails unless the model can
+// UseReference sets the drift baselines of a model from a table like its training data. It fails unless the model can
 // score a sample of that table, and calls warn if the predictions contradict the table's labels.
 func UseReference(ctx context.Context, found *runtime.Found, source dataloader.Source, open dataloader.Opener, warn func(string)) error {
 	r, err := readReference(ctx, found.Description.Signature, source, open)
@@ -45,12 +39,20 @@ func UseReference(ctx context.Context, found *runtime.Found, source dataloader.S
 	if err != nil || m.Info().TakesFiles { // The table does not have the content of the files.
 		return err
 	}
-	values, labels, err := r.scoreSample(ctx, m, source, open)
+	s, err := scoreSample(ctx, m, source, open, r.records, r.label)
 	if err != nil {
 		return fmt.Errorf("the model cannot score this table: %w", err)
 	}
+	var categories []string
+	for _, p := range found.Description.Signature.Inputs {
+		if p.Datatype == model.DatatypeText {
+			categories = append(categories, p.Name)
+		}
+	}
+	found.Description.OutputBaseline = drift.NewOutputs(predictionNames(m.Info()), categories, s.Scored, drift.Scored{})
+	labels := r.classesOf(s.labels)
 	for class, name := range m.Info().Classes {
-		if auc, deviation := classAUC(values, labels, class); auc < InvertedAUC && 0.5-auc > minDeviations*deviation {
+		if auc, deviation := classAUC(s.values, labels, class); auc < InvertedAUC && 0.5-auc > minDeviations*deviation {
 			warn(fmt.Sprintf("the model is worse than chance on the reference table: its auc for the class %.40q is %.2f; %s", name, auc, ClassOrderAdvice(m)))
 			break
 		}
@@ -67,40 +69,16 @@ func ClassOrderAdvice(m Model) string {
 		"which for an estimator is classes_ and usually sorted", strings.Join(m.Info().Classes, ", "))
 }
 
-// scoreSample returns the predictions for a random sample of the table, and each record's class, or -1 if it has none.
-func (r *reference) scoreSample(ctx context.Context, m Model, source dataloader.Source, open dataloader.Opener) (values []float64, labels []int, err error) {
-	columns := m.Info().Columns()
-	if r.label != "" {
-		columns = slices.Insert(columns, 0, r.label)
+// classesOf returns the class of each label, or -1 if it has none.
+func (r *reference) classesOf(labels []string) []int {
+	classes := make([]int, len(labels))
+	for i, label := range labels {
+		class, known := r.classes[runtime.CategoryKey(label)]
+		if classes[i] = class; !known {
+			classes[i] = -1
+		}
 	}
-	builder, random := NewBatchBuilder(m.Info(), source.Markers()), rand.NewPCG(0, 0)
-	var places []dataloader.RecordPlace // of the builder's records
-	flush := func() error {
-		p, err := m.Predict(ctx, builder.Take())
-		if rejected, ok := errors.AsType[*model.RecordError](err); ok {
-			return fmt.Errorf("%s: %w", places[rejected.Record], rejected)
-		}
-		values, places = append(values, p.Values...), places[:0]
-		return err
-	}
-	err = source.Read(ctx, open, columns, func(fields []string, at *dataloader.Place) error {
-		if random.Uint64()%uint64(r.records) >= sampleRecords {
-			return nil
-		}
-		class, known := r.classes[runtime.CategoryKey(at.Plain(0, fields[0]))]
-		if !known || r.label == "" {
-			class = -1
-		}
-		labels, places = append(labels, class), append(places, at.Later())
-		if err := builder.Add(fields, at); err != nil || builder.Rows() < sampleBatch {
-			return err
-		}
-		return flush()
-	})
-	if err == nil {
-		err = flush()
-	}
-	return values, labels, err
+	return classes
 }
 
 // classAUC returns the AUC of one class against the others, and its standard error for a model without skill. The AUC

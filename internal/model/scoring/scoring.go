@@ -128,4 +128,9 @@ type Predictions struct {
 	// Categorical counts the categorical values in the batch, and Unknown those that the model never saw in training.
 	// Both are 0 if the model does not report them.
 	Categorical, Unknown int
+	// Categories has the same counts for each category. It is nil if there are no such counts, and for a catalog.
+	Categories []CategoryCount
 }
+
+// CategoryCount counts the values of one category, and those that the model does not know.
+type CategoryCount struct{ Values, Unknown int }

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/serve/sample"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -23,6 +24,8 @@ type Endpoint struct {
 	Signature *model.Signature
 	// Schema provides typical values for the examples. It is nil for an imported model.
 	Schema *model.Schema
+	// Baseline provides the medians that are the examples of numbers. It may be nil.
+	Baseline *drift.Baseline
 	// Catalog is the input that names an item of the model's catalog, if it has one.
 	Catalog string
 	// Explains is set if the model supports the parameter explain.
@@ -51,7 +54,7 @@ var kindDescriptions = map[model.Kind]string{
 
 // inputs returns the fields of a record.
 func (e *Endpoint) inputs() []field {
-	examples := sample.Describe(e.Signature, e.Schema, nil).GetTakes()
+	examples := sample.Describe(e.Signature, e.Schema, e.medians()).GetTakes()
 	types, terms := protocol.RecordTypes(e.Signature, e.Schema), protocol.TermsByColumn(e.Schema)
 	fields := make([]field, len(e.Signature.Inputs))
 	for i, p := range e.Signature.Inputs {
@@ -70,6 +73,21 @@ func (e *Endpoint) inputs() []field {
 		fields[i] = f
 	}
 	return fields
+}
+
+// medians returns the median of each numeric input that has a baseline.
+func (e *Endpoint) medians() map[string]string {
+	if e.Baseline == nil {
+		return nil
+	}
+	medians := make(map[string]string)
+	for _, c := range e.Baseline.Columns {
+		isNumber := slices.ContainsFunc(e.Signature.Inputs, func(p model.Port) bool { return p.Name == c.Name && p.Kind == model.KindNumber })
+		if median, ok := c.Median(); ok && isNumber {
+			medians[c.Name] = strconv.FormatFloat(float64(median), 'f', -1, 32)
+		}
+	}
+	return medians
 }
 
 // timeExample returns a date, with a time of day only if one of the column's terms reads it.

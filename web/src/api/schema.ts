@@ -2580,6 +2580,8 @@ export interface components {
             alias?: string;
             /** @description The settings with which new versions are deployed, as JSON. */
             config?: unknown;
+            /** @description Unset for the defaults. Since log format 7. */
+            drift?: components["schemas"]["DriftSettings"];
             /** @description The alias to follow: whenever it moves, its new version is deployed. Empty for none. */
             follow?: string;
             /** @description The version that the followed alias pointed to when it was last checked. */
@@ -2735,6 +2737,15 @@ export interface components {
         DrainNodeResponse: {
             /** @description The node, with its remaining work. */
             node?: components["schemas"]["Node"];
+        };
+        /** @description DriftSettings adjusts drift detection for single inputs. The name weir_prediction stands for the predictions. */
+        DriftSettings: {
+            /** @description Columns whose drift is not reported. */
+            mute?: string[];
+            /** @description The population stability index (PSI) from which a column has drifted, by name. The default is 0.1. */
+            thresholds?: {
+                [key: string]: number | string;
+            };
         };
         /** @description Drop is a range of consecutive scheduled times, or a single other trigger, that started no run. Since log format 7. */
         Drop: {
@@ -4002,6 +4013,8 @@ export interface components {
         };
         /** @description Measures configures custom statistics for the records that a deployment serves. */
         Measures: {
+            /** @description The deployment's drift settings. It is set only in HeldModel. */
+            drift?: components["schemas"]["DriftSettings"];
             /** @description Per-record formulas by name. Their means are reported. */
             metrics?: {
                 [key: string]: string;
@@ -4688,8 +4701,12 @@ export interface components {
             drift_records?: number;
             /** @description Inputs whose distribution differs from the training data, largest drift first. Drift is a population stability index (PSI): below 0.1 is normal, and above 0.25 indicates a change. */
             drifted?: components["schemas"]["InputDrift"][];
+            /** @description Set if the predictions have drifted. */
+            drifted_prediction?: components["schemas"]["InputDrift"];
             /** @description Number of inputs that were compared with the training data. If it is 0, an empty list of drifted inputs means nothing. */
             measured_inputs?: number;
+            /** @description Whether the predictions and the shares of unknown values were compared with a baseline. */
+            measured_outputs?: boolean;
             /** @description Means of the deployment's custom metrics, by name. */
             metrics?: {
                 [key: string]: components["schemas"]["RecordMean"];
@@ -4699,7 +4716,7 @@ export interface components {
                 [key: string]: number | string;
             };
             model?: string;
-            /** @description PSI of the predictions. */
+            /** @description PSI of the predictions if they have drifted, and otherwise 0. */
             prediction_drift?: number | string;
             /** @description Number of records served since the processes loaded the version. */
             records?: number;
@@ -4707,7 +4724,7 @@ export interface components {
             scores?: components["schemas"]["ScoreCount"][];
             /** @description The same means for the most frequent values of each slice column. */
             slices?: components["schemas"]["RecordSlice"][];
-            /** @description Share of values that did not occur in the training data, by column. */
+            /** @description Share of values that were absent or too rare in the training data, by column. */
             unknown?: {
                 [key: string]: number | string;
             };

@@ -59,7 +59,7 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	if trained.IsImported() {
 		return exportCopy(ctx, step, trained, config.Name)
 	}
-	b, _, err := readTrained(ctx, step, trained)
+	b, m, err := readTrained(ctx, step, trained)
 	if err != nil {
 		return nil, err
 	}
@@ -75,9 +75,14 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 			return nil, err
 		}
 	}
+	baseline := outputBaseline(ctx, step, trained, b, m)
+	if err := ctx.Err(); err != nil { // The next attempt records the baseline.
+		return nil, err
+	}
 	prefix, err := writeBundle(ctx, step.Store, dir, model.Bundle{
 		Name: config.Name, Digest: trained.Digest, Decision: trained.Decision, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
 		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters, Rows: b.Rows, RowFiles: b.RowFiles, Catalog: b.Catalog, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
+		OutputBaseline: baseline,
 	})
 	if err != nil {
 		return nil, err

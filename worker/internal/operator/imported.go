@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/runtime"
 	"github.com/weir-ml/weir/internal/model/scoring"
 	"github.com/weir-ml/weir/model"
@@ -116,7 +117,11 @@ func useReference(ctx context.Context, step Step, found *runtime.Found, table st
 	if err != nil {
 		return err
 	}
-	return DataError(scoring.UseReference(ctx, found, records, step.files().Open, func(text string) { step.Notes.Notef("%s", text) }))
+	err = scoring.UseReference(ctx, found, records, step.files().Open, func(text string) { step.Notes.Notef("%s", text) })
+	if !edition.Edition(step.Spec.GetEdition()).Has(edition.OutputBaseline) { // It would change the model's digest.
+		found.Description.OutputBaseline = nil
+	}
+	return DataError(err)
 }
 
 // storeImported writes a model's files, whose local paths are given by name, and its description.

@@ -44,6 +44,8 @@ type DeployConfig struct {
 	// broken down.
 	Metrics map[string]string `json:"metrics,omitempty"`
 	Slices  []string          `json:"slices,omitempty"`
+	// Drift replaces the drift settings of the deployment; nil keeps them.
+	Drift *Drift `json:"drift,omitempty"`
 	// Notify lists where the events of the deployment are sent.
 	Notify []Subscription `json:"notify,omitempty"`
 	// Follow redeploys whenever the alias of the model moves to another version.
@@ -125,6 +127,7 @@ var _ = register(Operator{
 		labelsSetting,
 		Setting{Name: "metrics", Since: edition.Rollouts, Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 20}, Doc: "Per-record formulas whose means are reported. For example, {expensive: price > 100000, age: age} reports the fraction of expensive records and the mean age. Formulas can read the inputs, weir_prediction, and weir_probability_CLASS for each class; see docs/reference/expressions.md. An empty mapping removes all metrics. Default: unchanged."},
 		Setting{Name: "slices", Since: edition.Rollouts, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 5}, Doc: "Inputs, such as city, by which to break down the statistics. The record count, mean prediction and metrics are reported for each of the 20 most frequent values. An empty list removes all slices. Default: unchanged."},
+		driftSetting,
 		deployNotifySetting,
 		Setting{Name: "follow", Since: edition.Rollouts, Early: true, Type: Type{Kind: Boolean}, Doc: "Redeploy with the same settings whenever the alias that 'model' references moves to another version. With digits@latest, every new version is deployed. If 'canary' is set, each new version goes through a canary rollout."},
 		Setting{Name: "await_decision", Since: edition.Rollouts, Type: Type{Kind: Boolean}, Doc: "Keep the step running until the candidate is promoted, and fail the step if the candidate is rolled back. By default, the step finishes when the rollout starts."},

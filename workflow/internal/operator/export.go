@@ -33,7 +33,7 @@ var _ = register(Operator{
 		Setting{Name: "columns", Since: edition.ImportedModels, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "For a model file: names of the columns of its matrix input, or of its inputs, in the order of training."},
 		Setting{Name: "label", Since: edition.ImportedModels, Type: Type{Kind: Text}, Doc: "For a model file: column that the model predicts."},
 		Setting{Name: "classes", Since: edition.ImportedModels, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2}, Doc: "For a model file: values of the label, in the order of the model's probabilities."},
-		Setting{Name: "reference", Since: edition.ReferenceTables, Type: Type{Kind: File, Table: true}, Doc: "For a model file: table like its training data, such as ${steps.split.train}, against which deployments measure drift. Only a summary is stored."},
+		Setting{Name: "reference", Since: edition.ReferenceTables, Type: Type{Kind: File, Table: true}, Doc: "For a model file: table like its training data, preferably held-out records such as ${steps.split.test}, against which deployments measure drift. Only a summary is stored."},
 	),
 	Outputs: []Output{{Name: "model", Kind: Exported, Doc: "Registered model version."}},
 	Gang:    oneWorker, Retries: 1, rule: aliasRule,

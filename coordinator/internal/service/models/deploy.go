@@ -96,6 +96,9 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 			if err == nil && len(check.Config.KeepColumns) > 0 {
 				err = m.CheckFeature("keep", state.RuleLayouts, edition.KeptColumns)
 			}
+			if err == nil && check.Config.Drift != nil {
+				err = m.CheckFeature("drift", state.RuleDriftSettings, edition.DriftSettings)
+			}
 			if err == nil && len(check.Config.Labels) > 0 {
 				err = m.CheckFeature("labels", state.RuleLabels, edition.FeedbackLabels)
 			}

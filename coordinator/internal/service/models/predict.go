@@ -420,24 +420,31 @@ func grpcCode(code int) codes.Code {
 type gatewayStats struct {
 	Count   uint64 `json:"inference_count"`
 	Details struct {
-		Drifted []struct {
-			Input  string  `json:"input"`
-			PSI    float64 `json:"psi"`
-			Detail string  `json:"detail"`
-		} `json:"drifted_inputs"`
-		Records    uint64             `json:"drift_records"`
-		Since      time.Time          `json:"drift_since"`
-		Measured   uint32             `json:"measured_inputs"`
-		Unmeasured []string           `json:"unmeasured_inputs"`
-		Prediction float64            `json:"prediction_drift"`
-		Missing    map[string]float64 `json:"missing_values"`
-		Unknown    map[string]float64 `json:"unknown_values"`
-		Scores     []struct {
+		Drifted         []columnDrift      `json:"drifted_inputs"`
+		Prediction      *columnDrift       `json:"drifted_prediction"`
+		MeasuredOutputs bool               `json:"measured_outputs"`
+		Records         uint64             `json:"drift_records"`
+		Since           time.Time          `json:"drift_since"`
+		Measured        uint32             `json:"measured_inputs"`
+		Unmeasured      []string           `json:"unmeasured_inputs"`
+		Missing         map[string]float64 `json:"missing_values"`
+		Unknown         map[string]float64 `json:"unknown_values"`
+		Scores          []struct {
 			UpTo  float64 `json:"up_to"`
 			Count uint64  `json:"count"`
 		} `json:"scores"`
 		measure.Report
 	} `json:"weir"`
+}
+
+type columnDrift struct {
+	Input  string  `json:"input"`
+	PSI    float64 `json:"psi"`
+	Detail string  `json:"detail"`
+}
+
+func (d columnDrift) proto() *weirv1.InputDrift {
+	return &weirv1.InputDrift{Name: d.Input, Psi: d.PSI, Detail: d.Detail}
 }
 
 // ShowRecords fetches the input and prediction statistics of a deployment through a gateway.
@@ -473,7 +480,8 @@ func (c *call) records(ctx context.Context, d *weirv1.Deployment) (*weirv1.ShowR
 			current, since = response.Versions[0], stats.Models[0].Details.Since
 		}
 	}
-	response.Drift, response.Summary = driftsummary.Summarize(current, since, d.Runtime != "" && c.importedBaseline(ctx, d.Prefix) == nil)
+	lacksReference := d.Runtime != "" && c.importedBaseline(ctx, d.Prefix) == nil
+	response.Drift, response.Summary = driftsummary.Summarize(current, since, d.Settings.GetDrift().GetMute(), lacksReference)
 	if d.Point != "" {
 		response.Summary = "Drift is not measured: the deployment serves checkpoints of a training job."
 	}
@@ -482,12 +490,15 @@ func (c *call) records(ctx context.Context, d *weirv1.Deployment) (*weirv1.ShowR
 
 func statsToProto(v *weirv1.ServedVersion, stats *gatewayStats) *weirv1.RecordFigures {
 	f := &weirv1.RecordFigures{
-		Model: v.Model, Version: v.Version, Records: stats.Count, PredictionDrift: stats.Details.Prediction,
+		Model: v.Model, Version: v.Version, Records: stats.Count, MeasuredOutputs: stats.Details.MeasuredOutputs,
 		Missing: stats.Details.Missing, Unknown: stats.Details.Unknown, Metrics: make(map[string]*weirv1.RecordMean),
 		DriftRecords: stats.Details.Records, MeasuredInputs: stats.Details.Measured, UnmeasuredInputs: stats.Details.Unmeasured,
 	}
 	for _, d := range stats.Details.Drifted {
-		f.Drifted = append(f.Drifted, &weirv1.InputDrift{Name: d.Input, Psi: d.PSI, Detail: d.Detail})
+		f.Drifted = append(f.Drifted, d.proto())
+	}
+	if d := stats.Details.Prediction; d != nil {
+		f.DriftedPrediction, f.PredictionDrift = d.proto(), d.PSI
 	}
 	for _, s := range stats.Details.Scores {
 		f.Scores = append(f.Scores, &weirv1.ScoreCount{UpTo: s.UpTo, Records: s.Count})

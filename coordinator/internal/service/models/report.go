@@ -148,7 +148,7 @@ func unlabeledDigests(d foreign.Description) (digests []string) {
 		}
 	}
 	named := *d.Signature
-	d.Baseline = nil
+	d.Baseline, d.OutputBaseline = nil, nil
 	add(named)
 	if named.Label == "" || d.Declared == nil {
 		return digests

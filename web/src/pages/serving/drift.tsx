@@ -5,7 +5,7 @@ import { rounded, toNumber } from './format'
 
 type Figures = Schemas['RecordFigures']
 
-/** Drift shows how a deployment's inputs differ from the training data. */
+/** Drift shows how a deployment's inputs and predictions differ from the training data. */
 export function Drift({ name }: { name: string }) {
   const query = useGet('/deployments/{name}/records', { name }, { pollMs: 15_000 })
   return (
@@ -34,8 +34,13 @@ function Version({ figures: v, several }: { figures: Figures; several: boolean }
       value: `PSI ${rounded(toNumber(d.psi))}`,
       level: toNumber(d.psi),
     })),
+    ...(v.drifted_prediction ? [v.drifted_prediction] : []).map((d) => ({
+      what: 'Drift detected in the predictions',
+      value: `PSI ${rounded(toNumber(d.psi))}`,
+      level: toNumber(d.psi),
+    })),
     ...shares(v.unknown).map(([column, value]) => ({
-      what: `Values of ${column} not seen in training`,
+      what: `Values of ${column} unknown to the model`,
       value: formatPercent(toNumber(value)),
       level: toNumber(value),
     })),

@@ -1,0 +1,50 @@
+package operator
+
+import (
+	"context"
+	"encoding/json"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/drift"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/model"
+)
+
+// TrainingData returns the value of model.Trained.TrainingData for a model that was trained on data.
+func TrainingData(data dataloader.Dataset) json.RawMessage {
+	if !data.Schema.Edition.Has(edition.OutputBaseline) || data.Stream != nil || len(data.Files) == 0 {
+		return nil
+	}
+	data.Schema = model.Schema{}
+	content, _ := json.Marshal(data) // It was decoded from JSON.
+	return content
+}
+
+// outputBaseline returns the drift baseline of a model's outputs, or nil if it has none. A model serves without one, so
+// a failure is only noted.
+func outputBaseline(ctx context.Context, step Step, t model.Trained, b *model.Bundle, m *model.Model) *drift.Outputs {
+	// The scores of a catalog depend on the candidates of a request. Raw inputs and Python need more resources than an
+	// export has.
+	if t.TrainingData == nil || b.Spec.Catalog != nil || len(b.Schema.Raw) > 0 || b.Spec.Program != nil && b.Network == nil {
+		return b.OutputBaseline
+	}
+	baseline, err := scoreTrainingData(ctx, step, t, b, m)
+	if err != nil {
+		step.Notes.Notef("deployments of this version do not measure prediction drift, because its training data could not be scored: %v", err)
+	}
+	return baseline
+}
+
+func scoreTrainingData(ctx context.Context, step Step, t model.Trained, b *model.Bundle, m *model.Model) (*drift.Outputs, error) {
+	var data dataloader.Dataset
+	if err := json.Unmarshal(t.TrainingData, &data); err != nil {
+		return nil, err
+	}
+	data.Schema = t.Schema
+	p, err := model.NewPredictor(b, m)
+	if err != nil {
+		return nil, err
+	}
+	return scoring.OutputBaseline(ctx, p, data, step.files().Of(data))
+}
