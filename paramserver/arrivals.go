@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/timing/stopwatch"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 )
@@ -15,7 +15,7 @@ type stepTimer struct {
 	mu sync.Mutex // guards the fields below
 	// arrivals has the first frame of each sender for partition 0, in the step that starts from version.
 	version  uint64
-	arrivals []timing.Arrival
+	arrivals []stopwatch.Arrival
 	senders  map[string]bool // tasks in arrivals
 	// numPublished counts the partitions that have published the version latest.
 	latest       uint64
@@ -36,7 +36,7 @@ func (s *host) noteArrival(f *server.Frame) {
 	}
 	if !t.senders[f.Task] {
 		slot, _ := training.TaskIndex(f.Task) // The handshake has validated it.
-		t.senders[f.Task], t.arrivals = true, append(t.arrivals, timing.Arrival{Slot: slot, At: time.Now()})
+		t.senders[f.Task], t.arrivals = true, append(t.arrivals, stopwatch.Arrival{Slot: slot, At: time.Now()})
 	}
 }
 
@@ -69,12 +69,12 @@ func (c *Client) compareResponses() {
 	c.arrivals = c.arrivals[:0]
 	for _, p := range c.peers {
 		slot, _ := training.TaskIndex(p.server.GetTaskId()) // The coordinator has assigned it.
-		if p.isRemote() || p.via != "" { // A server on this machine says nothing about links.
-			c.arrivals = append(c.arrivals, timing.Arrival{Slot: slot, At: p.respondedAt})
+		if p.isRemote() || p.via != "" {                    // A server on this machine says nothing about links.
+			c.arrivals = append(c.arrivals, stopwatch.Arrival{Slot: slot, At: p.respondedAt})
 		}
 		p.respondedAt = time.Time{}
 	}
-	if !slices.ContainsFunc(c.arrivals, func(a timing.Arrival) bool { return a.At.IsZero() }) {
+	if !slices.ContainsFunc(c.arrivals, func(a stopwatch.Arrival) bool { return a.At.IsZero() }) {
 		c.cfg.Meter.Compare(c.arrivals)
 	}
 }

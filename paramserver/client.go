@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
@@ -71,7 +72,7 @@ type ClientConfig struct {
 	// Learned, if not nil, is called with a newer assignment that a server returned.
 	Learned func(a *weirv1.Assignment)
 	// Meter, if not nil, counts the transfers.
-	Meter *timing.Meter
+	Meter *stopwatch.Meter
 }
 
 // Client pushes gradients to, and pulls parameters from, all partitions of a training job. It keeps one connection per
@@ -90,7 +91,7 @@ type Client struct {
 	early         earlyStep
 	contributions []worker.Contribution
 	parts         []partitionView // by partition
-	arrivals      []timing.Arrival
+	arrivals      []stopwatch.Arrival
 
 	relayHost string                    // task that runs the relay of this node, or ""
 	relay     atomic.Pointer[relayHost] // nil unless this worker has been that task

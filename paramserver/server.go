@@ -29,6 +29,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/warmstart"
@@ -113,7 +114,7 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 func newHost(cfg Config, session Session) *host {
 	s := &host{
 		cfg: cfg, session: session, metrics: newMetrics(cfg.Registry), fallbacks: transport.NewFallbacks(cfg.Logger), changed: make(chan struct{}),
-		connected: make(chan struct{}, 1), meter: timing.NewMeter(timing.WaitWorkers), steps: stepTimer{senders: make(map[string]bool)},
+		connected: make(chan struct{}, 1), meter: stopwatch.NewMeter(timing.WaitWorkers), steps: stepTimer{senders: make(map[string]bool)},
 	}
 	s.links = newServerLinks(s)
 	s.send = s.links.send
@@ -126,7 +127,7 @@ type host struct {
 	session          Session
 	metrics          *metrics
 	fallbacks        *transport.Fallbacks // of connections to other servers
-	meter            *timing.Meter
+	meter            *stopwatch.Meter
 	steps            stepTimer
 	isFirstTimingDue atomic.Bool
 	// checkpoints writes all partitions.

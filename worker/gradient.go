@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/model/retrieval"
 	"github.com/weir-ml/weir/internal/stream"
 	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/timing/stopwatch"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/codec"
@@ -64,7 +65,7 @@ type objective struct {
 	end uint64
 	// warmStartSteps is the number of training steps before a warm start. Random streams continue after them.
 	warmStartSteps uint64
-	meter          *timing.Meter // nil outside a gang
+	meter          *stopwatch.Meter // nil outside a gang
 }
 
 // gradientSource computes gradients in a user's program.

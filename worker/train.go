@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
@@ -137,7 +138,7 @@ func (t *trainer) start(ctx context.Context) (map[string]any, error) {
 
 // runJob runs the job, and waits for its background reports.
 func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
-	t.meter = timing.NewMeter(timing.Other)
+	t.meter = stopwatch.NewMeter(timing.Other)
 	goodput := newGoodputRecorder(t)
 	t.progress, t.series = newProgressReporter(t.session, &t.objective, goodput), newMetricWriter(t, goodput)
 	t.progress.faults = t.cfg.Faults

@@ -1,5 +1,4 @@
-// Package timing accounts for the time of a worker or parameter server. Start with Meter. The rules are in
-// training/profile/DESIGN.md.
+// Package timing names the phases into which package stopwatch divides the time of a worker or parameter server.
 package timing
 
 // Phase is what a process is doing. The numbers are stored.
@@ -7,7 +6,7 @@ type Phase uint8
 
 // If several phases are in progress, the time counts for the one that comes first here (TM1).
 const (
-	// Paused is time in which the process did not run at all; see WatchPauses.
+	// Paused is time in which the process did not run at all; see stopwatch.WatchPauses.
 	Paused Phase = iota
 	// Start lasts from joining a job through the first training step after that.
 	Start
@@ -31,3 +30,6 @@ var phaseNames = [NumPhases]string{
 }
 
 func (p Phase) String() string { return phaseNames[min(p, Other)] }
+
+// BlockSteps is the number of consecutive training steps that are traced together (TM5).
+const BlockSteps = 4

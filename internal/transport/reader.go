@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
@@ -18,7 +19,7 @@ const readBufferBytes = 16 << 10
 // of Part, or Discard.
 type Reader struct {
 	// Meter, if not nil, counts the payloads and the time in which they are awaited.
-	Meter *timing.Meter
+	Meter *stopwatch.Meter
 
 	r             *bufio.Reader
 	remaining     int    // unread bytes of the current payload

@@ -6,6 +6,7 @@ import (
 	"net"
 
 	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
@@ -15,7 +16,7 @@ const CopyBytes = 16 << 10
 // Writer batches frames, so that many small frames take one system call and large payloads are not copied.
 type Writer struct {
 	// Meter, if not nil, counts the payloads and the time of Flush.
-	Meter *timing.Meter
+	Meter *stopwatch.Meter
 
 	w       io.Writer
 	socket  *socket // for nonblocking writes to w; nil if unsupported

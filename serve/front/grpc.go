@@ -19,6 +19,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/requestid"
 	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/internal/serve/grpcstatus"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -64,7 +65,7 @@ func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 	header.Set("Grpc-Accept-Encoding", acceptedCodings)
 	var rejection *mux.Answer
 	if c.identity, rejection = s.admitRequest(r); rejection != nil {
-		c.finish(protocol.GRPCCode(rejection.Code), mux.ErrorMessage(rejection))
+		c.finish(grpcstatus.Of(rejection.Code), mux.ErrorMessage(rejection))
 		return
 	}
 	ctx := r.Context()
@@ -94,7 +95,7 @@ func (c *grpcCall) unary(ctx context.Context, method string) {
 	message, release, rejection := c.receive()
 	defer release()
 	if rejection != nil {
-		c.finish(protocol.GRPCCode(rejection.Code), rejection.Message)
+		c.finish(grpcstatus.Of(rejection.Code), rejection.Message)
 		return
 	}
 	r, a := c.handle(ctx, method, message)
@@ -109,7 +110,7 @@ func (c *grpcCall) unary(ctx context.Context, method string) {
 		if a.RetryAfter > 0 {
 			c.w.Header().Set("Retry-After", strconv.Itoa(a.RetryAfter))
 		}
-		c.finish(protocol.GRPCCode(a.Code), mux.ErrorMessage(a))
+		c.finish(grpcstatus.Of(a.Code), mux.ErrorMessage(a))
 		return
 	}
 	setVersionHeaders(c.w.Header().Set, r)

@@ -18,7 +18,8 @@ func traceContext(header http.Header) protocol.TraceContext {
 
 // answer passes an admitted request to the handler, in a span if it is sampled.
 func (s *Server) answer(ctx context.Context, r *mux.Request, isEncrypted bool) *mux.Answer {
-	span := s.cfg.Tracer.StartRequest(r, isEncrypted)
+	span := s.cfg.Tracer.StartRequest(r)
+	span.SetURL(r, isEncrypted)
 	a := s.cfg.Handler.Answer(ctx, r)
 	span.End(r, a, nil)
 	if a.Code >= http.StatusBadRequest && r.IsPrediction() {

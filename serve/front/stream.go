@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weir-ml/weir/internal/serve/grpcstatus"
 	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -50,7 +50,7 @@ func (c *grpcCall) stream(ctx context.Context) {
 		if rejection != nil {
 			release()
 			if rejection != errNoMessage {
-				code, problem = protocol.GRPCCode(rejection.Code), rejection.Message
+				code, problem = grpcstatus.Of(rejection.Code), rejection.Message
 			}
 			break
 		}

@@ -22,7 +22,7 @@ var areas = []area{
 	{"base", `api/... python web examples internal/apijson internal/datetime/... internal/drift internal/edition
 		internal/evaluation internal/formula internal/glob internal/humanize internal/kernel/... internal/linkfail
 		internal/notify internal/overload internal/requestid internal/loops internal/runview internal/shell internal/sparse
-		internal/test/... internal/timing internal/topk internal/wait internal/wording`, ""},
+		internal/test/... internal/timing/... internal/topk internal/wait internal/wording`, ""},
 	// Storage, the operating system, the network and security.
 	{"platform", `internal/blob/... internal/control internal/exitcode internal/fault/... internal/host/... internal/login
 		internal/plugin internal/security/... internal/series/... internal/telemetry internal/transport/...`, ""},
@@ -53,7 +53,7 @@ var areas = []area{
 		coordinator/internal/keyring coordinator/internal/leader coordinator/internal/logarchive
 		coordinator/internal/metrics coordinator/internal/progress`, "platform model state"},
 	{"http", "coordinator/console coordinator/httpapi coordinator/mlflow coordinator/signin", "platform workflow state client"},
-	{"control", "coordinator/internal/... coordinator/backup coordinator/runlog", "platform model data checkpoint slurm inference workflow runtime state consensus http"},
+	{"control", "coordinator/internal/... coordinator/backup coordinator/runlog", "platform model data checkpoint training slurm inference workflow runtime state consensus http"},
 	{"service", "coordinator/internal/service/...", "platform model data training slurm inference workflow runtime state consensus http control"},
 	{"coordinator", "coordinator", "platform data runtime state consensus http control service"},
 

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/series"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training/profile"
 )
@@ -101,7 +101,7 @@ func (p *Profiler) Run(ctx context.Context) {
 			if err := p.tend(ctx, id, j); err != nil && ctx.Err() == nil {
 				p.term.Logger().Warn("cannot update the profile of a training job", "training", id, "error", err)
 			}
-			next = time.Now().Add(timing.ReportInterval)
+			next = time.Now().Add(stopwatch.ReportInterval)
 		}
 		if wait.Until(ctx, p.wake, next); ctx.Err() != nil {
 			return

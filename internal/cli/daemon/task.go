@@ -31,7 +31,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/serve/tracing"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
@@ -143,7 +143,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 	return runInSession(ctx, session, func(ctx context.Context, session *control.Session) error {
 		go reportStoreErrors(ctx, store, session) // exits when ctx is canceled
 		if role != "serve" {
-			go timing.WatchPauses(ctx) // likewise
+			go stopwatch.WatchPauses(ctx) // likewise
 		}
 		switch role {
 		case "worker":

@@ -24,7 +24,7 @@ func BenchmarkRequest(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				r.Trace = protocol.TraceContext{}
-				request := t.StartRequest(r, false)
+				request := t.StartRequest(r)
 				forward := t.StartForward(r, "127.0.0.1:8001")
 				if t.IsSampled(r) {
 					t.Record(r, phase, phase, phase, phase, phase)

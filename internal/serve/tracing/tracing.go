@@ -20,6 +20,7 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/weir-ml/weir/internal/serve/grpcstatus"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -61,7 +62,7 @@ var (
 
 // StartRequest decides whether a client's prediction request is sampled, and starts its span. It sets r.Trace to that
 // span, or clears it, so that the rest of the path spends nothing on a request that is not sampled.
-func (t *Tracer) StartRequest(r *protocol.Request, isEncrypted bool) Span {
+func (t *Tracer) StartRequest(r *protocol.Request) Span {
 	if t == nil || !r.IsPrediction() {
 		return Span{}
 	}
@@ -78,13 +79,24 @@ func (t *Tracer) StartRequest(r *protocol.Request, isEncrypted bool) Span {
 		route := (&protocol.Request{Deployment: "{name}", Path: r.Path}).Place()
 		span.SetName(http.MethodPost + " " + route)
 		span.SetAttributes(attribute.String("http.request.method", r.Method), attribute.String("http.route", route))
-		scheme := "http"
-		if isEncrypted {
-			scheme = "https"
-		}
-		span.SetAttributes(attribute.String("url.scheme", scheme), attribute.String("url.path", pathOf(r)))
 	}
 	return Span{span: span, parent: r.Trace, isServer: true}
+}
+
+// SetURL adds the scheme and the path of an HTTP request to its span.
+func (s Span) SetURL(r *protocol.Request, isEncrypted bool) {
+	if s.span == nil || r.Protocol == protocol.GRPC {
+		return
+	}
+	scheme, name := "http", exportable(r.Deployment)
+	if isEncrypted {
+		scheme = "https"
+	}
+	if r.Named != "" {
+		name += "/versions/" + exportable(r.Named)
+	}
+	path := (&protocol.Request{Deployment: name, Path: r.Path}).Place()
+	s.span.SetAttributes(attribute.String("url.scheme", scheme), attribute.String("url.path", path))
 }
 
 // StartForward starts the span of one attempt to forward a sampled request to the serving process at an address. r.Trace
@@ -117,7 +129,7 @@ func (s Span) End(r *protocol.Request, a *protocol.Answer, err error) {
 	case err != nil:
 		s.span.SetStatus(codes.Error, "no response")
 	case r.Protocol == protocol.GRPC:
-		status := constantName(protocol.GRPCCode(a.Code).String())
+		status := constantName(grpcstatus.Of(a.Code).String())
 		s.span.SetAttributes(attribute.String("rpc.response.status_code", status))
 		if a.Code >= http.StatusInternalServerError || a.Code >= http.StatusBadRequest && !s.isServer {
 			s.span.SetStatus(codes.Error, status)
@@ -149,15 +161,6 @@ func constantName(name string) string {
 		words = append(words, unicode.ToUpper(r))
 	}
 	return string(words)
-}
-
-// pathOf returns the URL path of a prediction request.
-func pathOf(r *protocol.Request) string {
-	name := exportable(r.Deployment)
-	if r.Named != "" {
-		name += "/versions/" + exportable(r.Named)
-	}
-	return (&protocol.Request{Deployment: name, Path: r.Path}).Place()
 }
 
 func modelAttributes(r *protocol.Request) []attribute.KeyValue {

@@ -30,7 +30,9 @@ func TestSpansFollowTheSemanticConventions(t *testing.T) {
 	} {
 		recorder := tracetest.NewSpanRecorder()
 		tracer := New(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder)))
-		tracer.StartRequest(&c.request, true).End(&c.request, &protocol.Answer{Code: http.StatusNotFound}, nil)
+		span := tracer.StartRequest(&c.request)
+		span.SetURL(&c.request, true)
+		span.End(&c.request, &protocol.Answer{Code: http.StatusNotFound}, nil)
 		got := make(map[attribute.Key]string)
 		for _, a := range recorder.Ended()[0].Attributes() {
 			got[a.Key] = a.Value.String()

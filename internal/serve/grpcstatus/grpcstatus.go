@@ -1,4 +1,5 @@
-package protocol
+// Package grpcstatus translates the HTTP status of a response for gRPC clients.
+package grpcstatus
 
 import (
 	"net/http"
@@ -6,8 +7,8 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// grpcCodes maps HTTP statuses to gRPC codes.
-var grpcCodes = map[int]codes.Code{
+// byStatus maps HTTP statuses to gRPC codes.
+var byStatus = map[int]codes.Code{
 	http.StatusOK:                    codes.OK,
 	http.StatusBadRequest:            codes.InvalidArgument,
 	http.StatusUnauthorized:          codes.Unauthenticated,
@@ -24,9 +25,9 @@ var grpcCodes = map[int]codes.Code{
 	http.StatusMethodNotAllowed:      codes.Unimplemented,
 }
 
-// GRPCCode returns an HTTP status as a gRPC client receives it.
-func GRPCCode(status int) codes.Code {
-	if code, known := grpcCodes[status]; known {
+// Of returns an HTTP status as a gRPC client receives it.
+func Of(status int) codes.Code {
+	if code, known := byStatus[status]; known {
 		return code
 	}
 	return codes.Internal

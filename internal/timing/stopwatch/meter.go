@@ -1,4 +1,6 @@
-package timing
+// Package stopwatch measures how a worker or parameter server spends its time. Start with Meter. The rules are in
+// training/profile/DESIGN.md.
+package stopwatch
 
 import (
 	"context"
@@ -8,14 +10,14 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/timing"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
 const (
 	// ReportInterval is the time between two reports.
 	ReportInterval = time.Second
-	// BlockSteps consecutive training steps are traced, about every traceReports reports (TM5).
-	BlockSteps   = 4
+	// A block of training steps is traced about every traceReports reports (TM5).
 	traceReports = 4
 	// maxSpans bounds a traced step. Later time counts for the last span.
 	maxSpans = 256
@@ -26,13 +28,13 @@ type Meter struct {
 	sent, received, network atomic.Uint64
 
 	mu     sync.Mutex // guards the fields below
-	idle   Phase
-	depth  [NumPhases]int
+	idle   timing.Phase
+	depth  [timing.NumPhases]int
 	active uint32 // bit set of the phases in progress
 	// The time up to last is accounted for. It contained the process's pauses up to the length paused.
 	origin       time.Time
 	last, paused time.Duration
-	spent        [NumPhases]time.Duration
+	spent        [timing.NumPhases]time.Duration
 	steps, units uint64
 	lags         map[uint32]time.Duration
 	spread       time.Duration
@@ -43,15 +45,15 @@ type Meter struct {
 }
 
 // NewMeter returns a meter in phase Start, which lasts until the first Step. idle is the phase while no other is in progress.
-func NewMeter(idle Phase) *Meter {
-	m := &Meter{idle: idle, origin: time.Now(), lags: make(map[uint32]time.Duration), stride: 2 * BlockSteps}
+func NewMeter(idle timing.Phase) *Meter {
+	m := &Meter{idle: idle, origin: time.Now(), lags: make(map[uint32]time.Duration), stride: 2 * timing.BlockSteps}
 	m.paused = pausedUntil(m.origin)
-	m.Set(Start, true)
+	m.Set(timing.Start, true)
 	return m
 }
 
 // Begin starts a phase, and returns it for End.
-func (m *Meter) Begin(p Phase) Phase {
+func (m *Meter) Begin(p timing.Phase) timing.Phase {
 	if m != nil {
 		m.count(p, 1)
 	}
@@ -59,13 +61,13 @@ func (m *Meter) Begin(p Phase) Phase {
 }
 
 // End ends a phase.
-func (m *Meter) End(p Phase) {
+func (m *Meter) End(p timing.Phase) {
 	if m != nil {
 		m.count(p, -1)
 	}
 }
 
-func (m *Meter) count(p Phase, delta int) {
+func (m *Meter) count(p timing.Phase, delta int) {
 	m.mu.Lock()
 	m.depth[p] += delta
 	m.setActive(p, m.depth[p] > 0)
@@ -73,7 +75,7 @@ func (m *Meter) count(p Phase, delta int) {
 }
 
 // Set starts or ends a phase that does not nest.
-func (m *Meter) Set(p Phase, isActive bool) {
+func (m *Meter) Set(p timing.Phase, isActive bool) {
 	if m != nil {
 		m.mu.Lock()
 		m.setActive(p, isActive)
@@ -82,7 +84,7 @@ func (m *Meter) Set(p Phase, isActive bool) {
 }
 
 // setActive reads the clock only if the phase that counts changes.
-func (m *Meter) setActive(p Phase, isActive bool) {
+func (m *Meter) setActive(p timing.Phase, isActive bool) {
 	next := m.active &^ (1 << p)
 	if isActive {
 		next |= 1 << p
@@ -98,18 +100,18 @@ func (m *Meter) advance() {
 	now := time.Since(m.origin) // It reads only the monotonic clock.
 	paused, phase := pausedUntil(m.origin.Add(now)), m.idle
 	if m.active != 0 {
-		phase = Phase(bits.TrailingZeros32(m.active))
+		phase = timing.Phase(bits.TrailingZeros32(m.active))
 	}
 	elapsed := now - m.last
-	if pause := min(paused-m.paused, elapsed); pause > 0 && phase != Start {
-		m.spend(Paused, pause)
+	if pause := min(paused-m.paused, elapsed); pause > 0 && phase != timing.Start {
+		m.spend(timing.Paused, pause)
 		elapsed -= pause
 	}
 	m.spend(phase, elapsed)
 	m.last, m.paused = now, max(paused, m.paused)
 }
 
-func (m *Meter) spend(p Phase, elapsed time.Duration) {
+func (m *Meter) spend(p timing.Phase, elapsed time.Duration) {
 	m.spent[p] += elapsed
 	if t := m.tracing; t != nil {
 		if n := len(t.Phases); n == 0 || t.Phases[n-1] != uint32(p) && n < maxSpans {
@@ -120,13 +122,13 @@ func (m *Meter) spend(p Phase, elapsed time.Duration) {
 }
 
 // Shift moves time that another process has measured from one phase to another.
-func (m *Meter) Shift(from, to Phase, elapsed time.Duration) {
+func (m *Meter) Shift(from, to timing.Phase, elapsed time.Duration) {
 	if m == nil || elapsed <= 0 {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.active&(1<<Start) == 0 {
+	if m.active&(1<<timing.Start) == 0 {
 		m.spent[from], m.spent[to] = m.spent[from]-elapsed, m.spent[to]+elapsed
 	}
 }
@@ -138,11 +140,11 @@ func (m *Meter) Step(version uint64, units int) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.active&(1<<Start) == 0 {
+	if m.active&(1<<timing.Start) == 0 {
 		m.steps, m.units = m.steps+1, m.units+uint64(units)
 	}
-	m.setActive(Start, false)
-	isTraced := version%m.stride < BlockSteps
+	m.setActive(timing.Start, false)
+	isTraced := version%m.stride < timing.BlockSteps
 	if isTraced || m.tracing != nil {
 		m.advance()
 	}
@@ -152,8 +154,8 @@ func (m *Meter) Step(version uint64, units int) {
 	if m.tracing = nil; isTraced {
 		m.tracing = &weirv1.TracedStep{Version: version + 1}
 	}
-	if len(m.traced) > 2*BlockSteps { // Until the first report, the rate of steps is unknown.
-		m.traced, m.stride = m.traced[BlockSteps:], 2*m.stride
+	if len(m.traced) > 2*timing.BlockSteps { // Until the first report, the rate of steps is unknown.
+		m.traced, m.stride = m.traced[timing.BlockSteps:], 2*m.stride
 	}
 }
 
@@ -196,7 +198,7 @@ func (m *Meter) Compare(arrivals []Arrival) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.active&(1<<Start) != 0 {
+	if m.active&(1<<timing.Start) != 0 {
 		return
 	}
 	m.spread += last.Sub(first)
@@ -219,7 +221,7 @@ func (m *Meter) Take() *weirv1.TimingReport {
 		r.Lags[slot] = lag.Seconds()
 	}
 	clear(m.lags)
-	m.stride = max(2*BlockSteps, uint64(1)<<bits.Len64(m.steps*traceReports/2))
+	m.stride = max(2*timing.BlockSteps, uint64(1)<<bits.Len64(m.steps*traceReports/2))
 	m.steps, m.units, m.spread, m.traced = 0, 0, 0, nil
 	return r
 }
