@@ -180,6 +180,7 @@ func TestExitDetailsAreReported(t *testing.T) {
 		{"no command", nil, &weirv1.Exit{Code: 127, Message: "command is empty"}},
 		{"a reason", []string{"sh", "-c", `echo "Traceback" >&2; echo "NameError: titel" >&2; echo >&2; echo bye; exit 2`}, &weirv1.Exit{Code: 2, Message: "NameError: titel"}},
 		{"bad outputs", []string{"sh", "-c", `echo '[1]' > "$WEIR_OUTPUTS"`}, &weirv1.Exit{Message: "did not write a JSON object to $WEIR_OUTPUTS", Permanent: true}},
+		{"interrupted", []string{"sh", "-c", `: > "$WEIR_INTERRUPTED"`}, &weirv1.Exit{Message: "stopped before it had finished"}},
 		{"too much memory", []string{self, "hog"}, &weirv1.Exit{Code: 137, Signal: "SIGKILL", OutOfMemory: true, Message: "memory limit of 16 MiB"}},
 	}
 	for i, test := range tests {

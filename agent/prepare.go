@@ -184,5 +184,5 @@ func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *workdir.Dir) []str
 	environment = taskenv.WithThreads(environment, spec.GetResources().GetCpuMillis())
 	run, rest, _ := strings.Cut(spec.GetTaskId(), "/")
 	step, _, _ := strings.Cut(rest, "/")
-	return append(environment, "WEIR_RUN_ID="+run, "WEIR_STEP="+step, "WEIR_OUTPUTS="+w.OutputsPath())
+	return append(environment, "WEIR_RUN_ID="+run, "WEIR_STEP="+step, "WEIR_OUTPUTS="+w.OutputsPath(), "WEIR_INTERRUPTED="+w.InterruptedPath())
 }

@@ -195,7 +195,8 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	checkDisk(exit)
 	r.cfg.Faults.At(fault.TaskEnded, fault.LatestVersion)
 	flushMetrics()
-	stopUploads(exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory(), context.Cause(ctx) != nil)
+	interrupted := w.Interrupted()
+	stopUploads(exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory(), context.Cause(ctx) != nil || interrupted)
 	stdout.Flush()
 	stderr.Flush()
 	shipper.Close() // the log must be complete before the exit is reported
@@ -210,6 +211,8 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		if spec.GetRole() == weirv1.Role_ROLE_PS {
 			exit.Message = strings.Replace(exit.GetMessage(), "resources.memory", "resources.servers.memory", 1)
 		}
+	case exit.GetCode() == 0 && exit.GetSignal() == "" && interrupted:
+		exit.Message = "stopped before it had finished, after a signal that Weir did not send"
 	case exit.GetCode() == 0 && exit.GetSignal() == "" && !isRankZero:
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	case exit.GetCode() == 0 && exit.GetSignal() == "":

@@ -29,22 +29,35 @@ def output(**values: Any) -> None:
     Args:
         **values: The outputs, such as `accuracy=0.9`.
     """
-    path = os.environ.get("WEIR_OUTPUTS")
-    earlier = json.loads(Path(path).read_text("utf-8") or "{}") if path and Path(path).exists() else {}
-    _write("WEIR_OUTPUTS", earlier | {name: _to_builtin(value) for name, value in values.items()}, truncate=True)
+    _write("WEIR_OUTPUTS", _outputs() | {name: _to_builtin(value) for name, value in values.items()}, truncate=True)
 
 
 def should_stop() -> bool:
-    """Report whether the script was asked to stop, because its run was canceled or timed out.
+    """Report whether the script was asked to stop, as when its run is canceled or its node shuts down.
 
     The first call installs a SIGTERM handler, so call this from the main thread. From then on, the script is not
-    terminated immediately, and has the step's `grace` period to save its work.
+    terminated immediately, and has the step's `grace` period to save its work. Once this has returned True, the script
+    counts as interrupted, even if it exits with code 0: its step restarts or fails, and its outputs are discarded.
     """
     global _handler_installed
     if not _handler_installed:
         signal.signal(signal.SIGTERM, _handle_sigterm)
         _handler_installed = True
-    return _stop_requested
+    if stopping := _stop_requested:  # The handler can run at any time, so read the flag once.
+        mark_interrupted()
+    return stopping
+
+
+def mark_interrupted() -> None:
+    """Tell Weir that this process is stopping before the end of its work, whatever its exit code."""
+    if path := os.environ.get("WEIR_INTERRUPTED"):
+        Path(path).touch()
+
+
+def note(text: str) -> None:
+    """Add a warning to the notes of the current step."""
+    if isinstance(notes := _outputs().get("notes", []), list):  # A script may have an unrelated output of that name.
+        output(notes=[*notes, text])
 
 
 def stop_requested() -> bool:
@@ -55,6 +68,11 @@ def stop_requested() -> bool:
 def _handle_sigterm(_signal: int, _frame: FrameType | None) -> None:
     global _stop_requested
     _stop_requested = True
+
+
+def _outputs() -> dict[str, Any]:
+    path = os.environ.get("WEIR_OUTPUTS")
+    return json.loads(Path(path).read_text("utf-8") or "{}") if path and Path(path).exists() else {}
 
 
 def _write(variable: str, values: dict[str, Any], truncate: bool = False) -> None:

@@ -25,18 +25,20 @@ kind: Workflow
 name: taught
 inputs: {package: {type: string}}
 steps:
-  fit: {operator: command, with: {command: [python3, -c, "${inputs.package}"]}}
+  fit: {operator: command, restarts: 1, with: {command: [python3, -c, "${inputs.package}"]}}
 `
 
-// reportingProgram reports metrics until it receives SIGTERM, and then writes its outputs.
+// reportingProgram reports metrics and writes its outputs. After its second step, a SIGTERM interrupts it once.
 const reportingProgram = `
 import sys; sys.path.insert(0, %q)
 import os, signal, weir
-step = 0
-while not weir.should_stop():
+checkpoint = weir.checkpoint()
+step = checkpoint.load(0)
+while step < 3 and not weir.should_stop():
     step += 1
     weir.report(step, loss=6 / step)
-    if step == 3: os.kill(os.getpid(), signal.SIGTERM)
+    checkpoint.save(step)
+    if step == 2: os.kill(os.getpid(), signal.SIGTERM)
 weir.output(steps=step)
 weir.output(names=["a"])
 `

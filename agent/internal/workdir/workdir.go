@@ -239,3 +239,16 @@ func (l *Lazy) Ensure(dir string, fill func() error) error {
 
 // OutputsPath returns the value of $WEIR_OUTPUTS.
 func (w *Dir) OutputsPath() string { return w.outputs.file }
+
+// InterruptedPath returns the value of $WEIR_INTERRUPTED, the file that a command creates if it stops before the end of
+// its work.
+func (w *Dir) InterruptedPath() string { return filepath.Join(w.Path, "interrupted") }
+
+// Interrupted reports whether the command has created $WEIR_INTERRUPTED.
+func (w *Dir) Interrupted() bool {
+	if w.Path == "" {
+		return false
+	}
+	_, err := os.Lstat(w.InterruptedPath())
+	return err == nil
+}

@@ -17,6 +17,14 @@ def require_stored(setting: str, directory: str | os.PathLike[str]) -> None:
         raise ValueError(f"{setting}: {directory} is outside $WEIR_CHECKPOINTS and would be lost; use weir.checkpoint().folder")
 
 
+def warn_differs(cause: str, remedy: str) -> None:
+    """Warn, in the log and the notes of the run, that a restart has changed the training."""
+    if commits.rank_and_size()[0] == 0:
+        text = f"{cause}, so the result can differ from an uninterrupted run; {remedy}"
+        print(f"weir: warning: {text}", flush=True)
+        task.note(text)
+
+
 def scalars(values: Mapping[str, Any]) -> dict[str, float]:
     """Return the values that are numbers or one-element tensors, except those whose names the metrics file reserves."""
     return {
