@@ -1,6 +1,7 @@
 package state
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -44,6 +45,31 @@ func startRound(step *weirv1.Step, id TaskID) {
 	if step.Gang != nil && (step.Gang.Attempt != id.Attempt || step.Gang.Round != id.Incarnation || id.Index == 0) {
 		step.Gang = &weirv1.CommandGang{Attempt: id.Attempt, Round: id.Incarnation, Saved: step.Checkpoint.GetVersion()}
 	}
+}
+
+// noteRestart records where a command gang that has run before resumes, and what that means for its result.
+func (c change) noteRestart(run *weirv1.Run, step *weirv1.Step) {
+	if step.Gang == nil || step.Job != nil || !c.Has(RuleRestartNotes) {
+		return
+	}
+	saved, skipped := c.checkpointsFor(run.Id+"/"+step.Name), step.CommandProgress.GetSkipped()
+	usable := slices.DeleteFunc(saved, func(known *weirv1.Checkpoint) bool { return known.Version == skipped })
+	note := "started over, because nothing was saved in $WEIR_CHECKPOINTS; the result is the same if the script is deterministic; " +
+		"to resume instead, save there, since each start has a new work directory"
+	switch {
+	case len(usable) > 0:
+		newest := usable[len(usable)-1]
+		origin := fmt.Sprintf("checkpoint %d", newest.Version)
+		if newest.CommittedStep != nil {
+			origin += fmt.Sprintf(" (step %d)", *newest.CommittedStep)
+		}
+		note = "restarted from " + origin + "; the result can differ from an uninterrupted run, unless the script restores its " +
+			"optimizer, data position and random state, and uses weir.ordered with DDP; 'weir drill' tests that"
+	case skipped > 0:
+		note = "started over, because its only checkpoint may be incomplete; the result is the same if the script is deterministic; " +
+			"to store only complete checkpoints, commit after each save"
+	}
+	c.addStepNote(run, step, weirv1.EventKind_EVENT_KIND_RESTARTED, note)
 }
 
 // abortRound stops the remaining processes of a command gang that has lost one, so that all restart together.

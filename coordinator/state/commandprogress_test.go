@@ -2,6 +2,7 @@ package state_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -126,5 +127,23 @@ func TestPossiblyIncompleteCheckpointIsSkippedOnce(t *testing.T) {
 	g.runRound(nil, nil)
 	if spec := g.runRound(nil, nil); spec.SkippedCheckpoint != 0 {
 		t.Error("a committed checkpoint was skipped")
+	}
+}
+
+func TestEveryRestartOfGangIsNoted(t *testing.T) {
+	for want, saves := range map[string][]*weirv1.Checkpoint{
+		"started over, because nothing was saved in $WEIR_CHECKPOINTS": {nil},
+		"restarted from checkpoint 1 (step 10); the result can differ": {{CommittedStep: proto.Uint64(10)}},
+		"started over, because its only checkpoint may be incomplete":  {{Shared: true}, nil},
+		"restarted from checkpoint 1; the result can differ":           {{Shared: true}, {Shared: true, ModelDigest: "b"}, nil},
+	} {
+		g := newFailingGang(t)
+		for _, saved := range saves {
+			g.runRound(saved, nil)
+		}
+		g.place()
+		if notes := g.step().Notes; len(notes) != len(saves) || !strings.HasPrefix(notes[len(notes)-1], want) {
+			t.Errorf("notes = %q, want %d, the last of which starts with %q", notes, len(saves), want)
+		}
 	}
 }

@@ -242,6 +242,8 @@ const (
 	// RuleStragglers: processes report their timing, and replicas and workers move away from slow ones. It added
 	// Entry.straggler and Task.straggler.
 	RuleStragglers Rule = 7
+	// RuleRestartNotes: every restart of a command gang adds a note to its step. It added EVENT_KIND_RESTARTED.
+	RuleRestartNotes Rule = 7
 )
 
 // Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.

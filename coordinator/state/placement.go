@@ -358,6 +358,9 @@ func (c change) addTask(p *weirv1.Placement) {
 		}
 	}
 	first, end := slotRange(step.Tasks, id)
+	if id.Index == 0 && first < end && step.Tasks[first].StartedAt != nil {
+		c.noteRestart(run, step)
+	}
 	slot := []*weirv1.Task{task}
 	for _, other := range step.Tasks[first:end] {
 		if len(step.Assignment.GetCopies()) > 0 {

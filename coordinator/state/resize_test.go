@@ -91,7 +91,8 @@ func TestElasticCommandShrinksAndGrows(t *testing.T) {
 	l.settle(3) // An hour of work would be lost.
 	l.saveAfter(0)
 	l.settle(6)
-	if notes := l.step().Notes; len(notes) != 2 || !strings.HasPrefix(notes[0], "changed from 5 to 3") || !strings.HasPrefix(notes[1], "changed from 3 to 6") {
+	notes := slices.DeleteFunc(slices.Clone(l.step().Notes), func(note string) bool { return strings.HasPrefix(note, "restarted from") })
+	if len(notes) != 2 || !strings.HasPrefix(notes[0], "changed from 5 to 3") || !strings.HasPrefix(notes[1], "changed from 3 to 6") {
 		t.Errorf("notes = %q", notes)
 	}
 }

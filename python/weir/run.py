@@ -518,7 +518,8 @@ class _ProgressPrinter:
             print(file=self._stream)
         for step in run.content["steps"] if self._stream else ():
             notes = step["outputs"].get("notes")
-            for note in notes if isinstance(notes, list) else ():  # A command may have an unrelated output named "notes".
+            notes = notes if isinstance(notes, list) else []  # A command may have an unrelated output named "notes".
+            for note in (*step.get("notes", ()), *notes):
                 print(f"note: {step['name']}: {note}", file=self._stream)
 
     def _print(self, text: str) -> None:

@@ -340,6 +340,8 @@ const (
 	EventKind_EVENT_KIND_RESIZED EventKind = 621
 	// A process of a training job is steadily slow, or no longer.
 	EventKind_EVENT_KIND_STRAGGLER EventKind = 1000
+	// A command gang restarts, from a checkpoint or from the beginning.
+	EventKind_EVENT_KIND_RESTARTED EventKind = 1100
 )
 
 // Enum value maps for EventKind.
@@ -357,6 +359,7 @@ var (
 		620:  "EVENT_KIND_STALLED",
 		621:  "EVENT_KIND_RESIZED",
 		1000: "EVENT_KIND_STRAGGLER",
+		1100: "EVENT_KIND_RESTARTED",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":  0,
@@ -371,6 +374,7 @@ var (
 		"EVENT_KIND_STALLED":      620,
 		"EVENT_KIND_RESIZED":      621,
 		"EVENT_KIND_STRAGGLER":    1000,
+		"EVENT_KIND_RESTARTED":    1100,
 	}
 )
 
@@ -1271,7 +1275,7 @@ type Step struct {
 	Image string `protobuf:"bytes,610,opt,name=image,proto3" json:"image,omitempty"`
 	// A command is restarted after this long without activity; 0 means never. Since log format 6, as is the next field.
 	StallMs uint64 `protobuf:"varint,620,opt,name=stall_ms,json=stallMs,proto3" json:"stall_ms,omitempty"`
-	// The latest stalls and size changes of a command, oldest first. They outlast the run's events.
+	// The latest stalls, restarts and size changes of a command, oldest first. They outlast the run's events.
 	Notes []string `protobuf:"bytes,621,rep,name=notes,proto3" json:"notes,omitempty"`
 	// The files that a streaming training job reads.
 	Stream        *Stream `protobuf:"bytes,810,opt,name=stream,proto3" json:"stream,omitempty"`
@@ -6375,7 +6379,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x14PRIORITY_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fPRIORITY_LOW\x10\x01\x12\x13\n" +
 	"\x0fPRIORITY_NORMAL\x10\x02\x12\x11\n" +
-	"\rPRIORITY_HIGH\x10\x03*\xbe\x02\n" +
+	"\rPRIORITY_HIGH\x10\x03*\xd9\x02\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eEVENT_KIND_RUN\x10\x01\x12\x13\n" +
@@ -6388,7 +6392,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x14EVENT_KIND_PREEMPTED\x10\xc8\x01\x12\x17\n" +
 	"\x12EVENT_KIND_STALLED\x10\xec\x04\x12\x17\n" +
 	"\x12EVENT_KIND_RESIZED\x10\xed\x04\x12\x19\n" +
-	"\x14EVENT_KIND_STRAGGLER\x10\xe8\aB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x14EVENT_KIND_STRAGGLER\x10\xe8\a\x12\x19\n" +
+	"\x14EVENT_KIND_RESTARTED\x10\xcc\bB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_run_proto_rawDescOnce sync.Once
