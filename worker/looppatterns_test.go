@@ -231,6 +231,25 @@ func TestPythonLoopPatterns(t *testing.T) {
 	})
 }
 
+func TestPythonEpochLoopsTrainLikeOneLoop(t *testing.T) {
+	f := startForkServer(t)
+	want, states := f.replicate(t, "OneLoop", edition.Newest, nil)
+	for name, fault := range map[string]func(*gang){
+		"no fault":                      nil,
+		"lost worker of replica 0":      func(g *gang) { g.replaceWorker(0) },
+		"rollback to a checkpoint":      func(g *gang) { g.replaceServer(1) },
+		"lost worker of other replicas": func(g *gang) { g.replaceWorker(1) },
+	} {
+		got, after := f.replicate(t, "EpochLoops", edition.Newest, fault)
+		if fault == nil && got.Notes != "" || fault != nil && !strings.Contains(got.Notes, "reran the code between the finished loops") {
+			t.Errorf("%s: notes: %s", name, got.Notes)
+		}
+		if got.Notes = want.Notes; got != want || !reflect.DeepEqual(after, states) {
+			t.Errorf("%s: got %+v, want %+v; the state_dict differs by %g", name, got, want, after[0].maxDiff(states[0]))
+		}
+	}
+}
+
 // storedState returns the tensors of a finished job's output model, after a round trip through the export format.
 func storedState(t *testing.T, g *gang) stateDict {
 	t.Helper()

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // script is the process that runs one replica of a custom training loop; see scriptPool. It is not safe for concurrent
@@ -29,13 +30,15 @@ type script struct {
 	// If hasGradient is set, the shared memory holds the gradient of this training step.
 	step        uint64
 	hasGradient bool
-	done        bool // The script has left its training loop.
+	hasLoss     bool // The latest gradient came with a loss.
+	done        bool // The script has left its last training loop.
 }
 
 // scriptRequest is one JSON line sent by a script.
 type scriptRequest struct {
 	Verb string `json:"verb"`
-	// For "join": the model and optimizer, and the location of values and gradients in the shared memory.
+	// For "join": the model and optimizer, and the location of values and gradients in the shared memory. Steps is the
+	// version at which the script's current loop ends; "extend" raises it.
 	Tensors   []model.TensorShape `json:"tensors"`
 	Optimizer optim.Spec          `json:"optimizer"`
 	Steps     int                 `json:"steps"`
@@ -63,7 +66,8 @@ func (s *scriptPool) start(replica int) (*script, error) {
 	if err != nil {
 		return nil, fmt.Errorf("allocate shared memory for the script: %w", err)
 	}
-	environment := append(slices.Clone(s.environment), "WEIR_RANK="+strconv.Itoa(replica))
+	environment := append(slices.Clone(s.environment), "WEIR_RANK="+strconv.Itoa(replica), "WEIR_INTERRUPTED="+s.interruptedFile(replica))
+	_ = s.user.Do(func() error { return os.Remove(s.interruptedFile(replica)) }) // It exists only if the previous script was interrupted.
 	if replica == 0 {
 		environment = append(environment, "WEIR_OUTPUTS="+s.outputsFile(), "WEIR_NOTES="+s.notesFile())
 	}
@@ -110,18 +114,39 @@ func (s *scriptPool) sendVersion(p *script, version uint64, parameters []float32
 // exitSuccess is the exit description of a process that succeeded.
 const exitSuccess = "exit status 0"
 
-// receive waits for the next request of a script.
+// hasFinished reports whether a script that has exited did so successfully and without being interrupted.
+func (s *scriptPool) hasFinished(p *script) bool {
+	return p.process.ExitStatus() == exitSuccess && !s.isInterrupted(p)
+}
+
+func (s *scriptPool) isInterrupted(p *script) bool {
+	_, err := os.Lstat(s.interruptedFile(p.replica))
+	return err == nil
+}
+
+// errScriptExited is wrapped by the error for a script that has exited successfully after joining.
+var errScriptExited = errors.New("exited")
+
+// receive waits for the next request of a script that needs a response.
 func (s *scriptPool) receive(p *script) error {
 	defer context.AfterFunc(s.ctx, p.process.Kill)()
-	p.request.Verb, p.request.Records, p.request.Loss, p.request.Control, p.request.Loading = "", 0, nil, nil, 0
-	if err := p.process.Receive(&p.request, 0); err != nil {
-		return s.scriptError(p, err)
+	for {
+		end := p.request.Steps
+		p.request.Verb, p.request.Records, p.request.Loss, p.request.Control, p.request.Loading = "", 0, nil, nil, 0
+		if err := p.process.Receive(&p.request, 0); err != nil {
+			return s.scriptError(p, err)
+		}
+		if p.request.Verb != "extend" || !p.joined || !s.isExtensible() {
+			return nil
+		}
+		if p.request.Steps < end || p.request.Steps > workflow.MaxLoopSteps {
+			return Permanent(fmt.Errorf("%s extends its %d training steps to %d; the total cannot shrink or exceed 2^40", p.title(), end, p.request.Steps))
+		}
 	}
-	return nil
 }
 
 // scriptError explains why communication with a script failed. A protocol violation or a voluntary exit is permanent,
-// because a restarted script would repeat it; death by a signal is not.
+// because a restarted script would repeat it; death or interruption by a signal is not.
 func (s *scriptPool) scriptError(p *script, err error) error {
 	if s.ctx.Err() != nil {
 		return context.Cause(s.ctx)
@@ -135,10 +160,12 @@ func (s *scriptPool) scriptError(p *script, err error) error {
 		return context.Cause(s.ctx)
 	}
 	switch exitStatus := p.process.ExitStatus(); {
+	case exitStatus == exitSuccess && s.isInterrupted(p):
+		return fmt.Errorf("%s stopped before it had finished, after a signal", p.title())
 	case exitStatus == exitSuccess && !p.joined:
 		return Permanent(fmt.Errorf("%s exited without training; it needs a loop such as 'for step in opt.steps(1000)' (see docs/guides/custom-loops.md)", p.title()))
 	case exitStatus == exitSuccess:
-		return Permanent(fmt.Errorf("%s exited before its last step (%d); all replicas must run the same number of steps", p.title(), p.request.Steps))
+		return Permanent(fmt.Errorf("%s %w before its last step (%d); all replicas must run the same number of steps", p.title(), errScriptExited, p.request.Steps))
 	case strings.HasPrefix(exitStatus, "exit status"):
 		return Permanent(fmt.Errorf("%s failed (%s): %s", p.title(), exitStatus, p.process.LastOutput()))
 	}

@@ -47,6 +47,7 @@ type scriptPool struct {
 	notes        *Notes
 	numTrainable int // number of tensors that the optimizer updates
 	rates        *loggedRates
+	key          string // blob key of the job's description
 	stop         uint64 // step at which successive halving pauses the loop; 0 runs it to its end
 
 	mu      sync.Mutex // guards running
@@ -138,6 +139,7 @@ func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, replic
 	if err != nil {
 		return config, Permanent(err)
 	}
+	s.key = key
 	d, err := modelspec.Read(ctx, cfg.Store, key)
 	if errors.Is(err, blob.ErrNotFound) {
 		var p *script
@@ -226,6 +228,11 @@ func (s *scriptPool) notesFile() string {
 	return filepath.Join(filepath.Dir(s.outputsFile()), "notes.json")
 }
 
+// interruptedFile is the file that the script of a replica creates if it stops before the end of its work.
+func (s *scriptPool) interruptedFile(replica int) string {
+	return filepath.Join(filepath.Dir(s.outputsFile()), "interrupted-"+strconv.Itoa(replica))
+}
+
 // check returns an error if a script's declarations differ from the job's. s.mu must be held.
 func (s *scriptPool) check(p *script) error {
 	if s.layout == nil || !p.joined {
@@ -267,15 +274,33 @@ func sizeOf(l *model.Layout) (size int) {
 // maxScriptCrashes is how often the script of a replica may be killed within one training step.
 const maxScriptCrashes = 3
 
-// gradient implements gradientSource. It restarts a script that was killed.
-func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) (err error) {
-	for range maxScriptCrashes {
-		if err = s.fetchGradient(r, t, parameters); err == nil || IsPermanent(err) || s.ctx.Err() != nil {
-			return err
-		}
-		s.stopScript(r.index)
+// gradient implements gradientSource.
+func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) error {
+	p, err := s.awaitGradient(r.index, t, parameters)
+	if err != nil {
+		return err
 	}
-	return err
+	copy(r.gradient, p.gradient())
+	r.loss, r.count, r.control = 0, p.request.Records, p.request.Control
+	if r.index == 0 {
+		s.rates.record(t+1, r.control)
+	}
+	if p.hasLoss {
+		r.loss = *p.request.Loss
+	}
+	return nil
+}
+
+// awaitGradient returns the script of a replica once it has submitted the gradient of training step t. It restarts a
+// script that was killed. If the error wraps errScriptExited, it also returns the script.
+func (s *scriptPool) awaitGradient(replica int, t uint64, parameters []float32) (p *script, err error) {
+	for range maxScriptCrashes {
+		if p, err = s.fetchGradient(replica, t, parameters); err == nil || IsPermanent(err) || s.ctx.Err() != nil {
+			return p, err
+		}
+		s.stopScript(replica)
+	}
+	return nil, err
 }
 
 // takeLoadTime returns the time that all scripts have waited for data since the last call.
@@ -296,40 +321,34 @@ func (s *scriptPool) stopScript(replica int) {
 	}
 }
 
-func (s *scriptPool) fetchGradient(r *replica, t uint64, parameters []float32) error {
-	p, err := s.scriptFor(r.index)
-	if err == nil && p.done { // The job rolled back to a checkpoint after its last step.
-		s.stopScript(r.index)
-		p, err = s.scriptFor(r.index)
+func (s *scriptPool) fetchGradient(replica int, t uint64, parameters []float32) (*script, error) {
+	p, err := s.scriptFor(replica)
+	// After a rollback, a script cannot return to a loop that it has left.
+	if err == nil && (p.done || t < p.step && p.request.Steps > s.loop.Steps) {
+		s.stopScript(replica)
+		p, err = s.scriptFor(replica)
 	}
-	if err != nil {
-		return err
+	if err != nil || p.hasGradient && p.step == t { // The script has submitted this gradient and awaits the next version.
+		return p, err
 	}
-	if !p.hasGradient || p.step != t { // Otherwise the script has submitted this gradient and awaits the next version.
-		if err := s.sendVersion(p, t, parameters); err != nil {
-			return err
-		}
-		if err := s.receive(p); err != nil {
-			return err
-		}
-		if p.request.Verb != "step" || p.request.Records < 0 {
-			return Permanent(fmt.Errorf("%s sent %q in training step %d, expected a gradient", p.title(), p.request.Verb, t))
-		}
-		if err := s.takeControl(p); err != nil {
-			return Permanent(fmt.Errorf("%s: invalid optimizer control in training step %d: %w", p.title(), t, err))
-		}
-		p.step, p.hasGradient = t, true
-		s.loadTime.Add(int64(p.request.Loading * float64(time.Second)))
+	if err := s.sendVersion(p, t, parameters); err != nil {
+		return nil, err
 	}
-	copy(r.gradient, p.gradient())
-	r.loss, r.count, r.control = 0, p.request.Records, p.request.Control
-	if r.index == 0 {
-		s.rates.record(t+1, r.control)
+	if err := s.receive(p); err != nil {
+		return p, err
 	}
-	if p.request.Loss != nil {
-		r.loss = *p.request.Loss
+	if p.request.Verb != "step" || p.request.Records < 0 {
+		return nil, Permanent(fmt.Errorf("%s sent %q in training step %d, expected a gradient", p.title(), p.request.Verb, t))
 	}
-	return nil
+	if t >= uint64(p.request.Steps) {
+		return nil, Permanent(fmt.Errorf("%s continued after its last step (%d); write one loop with the total number of steps", p.title(), p.request.Steps))
+	}
+	if err := s.takeControl(p); err != nil {
+		return nil, Permanent(fmt.Errorf("%s: invalid optimizer control in training step %d: %w", p.title(), t, err))
+	}
+	p.step, p.hasGradient, p.hasLoss = t, true, p.request.Loss != nil
+	s.loadTime.Add(int64(p.request.Loading * float64(time.Second)))
+	return p, nil
 }
 
 // finish sends the final version to the scripts of the given replicas and waits for them to exit. It returns the
@@ -365,7 +384,7 @@ func (s *scriptPool) finish(replicas []*replica, version uint64, parameters []fl
 		case <-s.ctx.Done():
 			return nil, context.Cause(s.ctx)
 		}
-		if p.process.ExitStatus() != exitSuccess {
+		if !s.hasFinished(p) {
 			return nil, s.scriptError(p, errors.New("the script failed"))
 		}
 	}
@@ -431,7 +450,7 @@ func (s *scriptPool) mergeOutputs(scriptOutputs, outputs map[string]any) {
 	delete(outputs, "lost")
 	delete(outputs, "rows")
 	s.mu.Lock()
-	if p := s.running[0]; p != nil && p.request.Loss == nil && outputs["loss"] == 0.0 { // A nonzero loss came from another replica.
+	if p := s.running[0]; p != nil && !p.hasLoss && outputs["loss"] == 0.0 { // A nonzero loss came from another replica.
 		delete(outputs, "loss")
 	}
 	s.mu.Unlock()

@@ -18,7 +18,8 @@ import (
 
 // fakeScript is a training script that implements the protocol of docs/guides/plugins.md. Its gradients depend on the
 // values, the step and the replica. failure is the step in which it exits with an error, "nan" to send invalid JSON, or
-// "no stop" to ignore the stop field.
+// "no stop" to ignore the stop field. With "epochs", it has loops of five steps. "uneven" also does, but only replica 0
+// runs the last. "interrupted" also does, but is interrupted at the end of the second, unless it has started there.
 func fakeScript(failure string) {
 	const steps, first, second = 40, 0, 4096
 	responses, output, memory := bufio.NewScanner(os.NewFile(3, "")), os.NewFile(4, ""), os.NewFile(5, "")
@@ -34,9 +35,13 @@ func fakeScript(failure string) {
 	}
 	_, err := memory.WriteAt(raw.Bytes(values), first)
 	must(err)
+	end, isFirst := steps, true
+	if failure == "epochs" || failure == "uneven" || failure == "interrupted" {
+		end = 5
+	}
 	index := func(offset int) map[string]int { return map[string]int{"offset": offset, "bytes": 4 * len(values)} }
 	must(lines.Encode(map[string]any{
-		"verb": "join", "steps": steps, "optimizer": optim.Spec{Name: "adam", Rate: 0.1}, "values": index(first), "gradient": index(second),
+		"verb": "join", "steps": end, "optimizer": optim.Spec{Name: "adam", Rate: 0.1}, "values": index(first), "gradient": index(second),
 		"tensors": []any{map[string]any{"name": "bias", "shape": []int{3}}, map[string]any{"name": "weight", "shape": []int{5, 3}}},
 	}))
 	rank := float64(os.Getenv("WEIR_RANK")[0])
@@ -50,6 +55,17 @@ func fakeScript(failure string) {
 		if failure == "nan" {
 			fmt.Fprintln(output, `{"verb": "step", "records": 1, "loss": NaN}`)
 			continue
+		}
+		if failure == "uneven" && a.Version == steps-5 && rank != '0' {
+			return
+		}
+		if failure == "interrupted" && a.Version == 10 && !isFirst {
+			must(os.WriteFile(os.Getenv("WEIR_INTERRUPTED"), nil, 0o600))
+			return
+		}
+		for isFirst = false; end <= a.Version && end < steps; {
+			end += 5
+			must(lines.Encode(map[string]any{"verb": "extend", "steps": end}))
 		}
 		if a.Version == steps || a.Stop > 0 && a.Version == a.Stop && failure != "no stop" {
 			if path := os.Getenv("WEIR_OUTPUTS"); path != "" {
@@ -97,19 +113,21 @@ func TestScriptsAreDeterministicUnderFaults(t *testing.T) {
 			g.replaceWorker(1)
 		},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			g := newScriptGang(t)
-			g.begin(2, 2)
-			injectFault(g)
-			got := g.wait()
-			if g.allOutputs["said"] != `"done"` || got.Versions != "40" || got.Digest == "" {
-				t.Errorf("%s: got outputs %v", name, g.allOutputs)
-			}
-			if want.Digest != "" && got != want {
-				t.Errorf("got %+v, want %+v", got, want)
-			}
-			want = got
-		})
+		for _, form := range []string{"one loop", "epochs", "interrupted"} {
+			synctest.Test(t, func(t *testing.T) {
+				g := newScriptGang(t, form)
+				g.begin(2, 2)
+				injectFault(g)
+				got := g.wait()
+				if g.allOutputs["said"] != `"done"` || got.Versions != "40" || got.Digest == "" {
+					t.Errorf("%s, %s: got outputs %v", form, name, g.allOutputs)
+				}
+				if want.Digest != "" && got != want {
+					t.Errorf("%s, %s: got %+v, want %+v", form, name, got, want)
+				}
+				want = got
+			})
+		}
 	}
 }
 
@@ -138,6 +156,7 @@ func TestHalvingPausesCustomLoop(t *testing.T) {
 func TestScriptFailureIncludesItsOutput(t *testing.T) {
 	for fails, want := range map[string]string{
 		"12": "failed (exit status 3): nothing left to learn", "nan": `": invalid character 'N'`,
+		"uneven": "all replicas must run the same loops",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			g := newScriptGang(t, fails)

@@ -121,6 +121,18 @@ func newTrainer(cfg Config, step Step, session Session, o *orderState) *trainer 
 
 // start warns of ineffective settings and runs the job, once t.config and t.objective are set.
 func (t *trainer) start(ctx context.Context) (map[string]any, error) {
+	if t.scripts == nil { // Otherwise the number of steps is known only at the end.
+		t.checkSchedule()
+		if t.config.Batch == 1 && len(t.config.Model.Image) == 0 && t.model.NumAverages() > 0 {
+			t.step.Notes.Notef("with a batch size of 1, batch_norm maps all records to the same value and the model cannot learn; increase 'batch', or use layer_norm")
+		}
+	}
+	t.scoreEvery = t.config.ScoreEvery()
+	return t.runJob(ctx)
+}
+
+// checkSchedule warns of a learning rate schedule that does not fit the number of training steps.
+func (t *trainer) checkSchedule() {
 	step := t.step
 	if end, ok := t.config.Optimizer.Schedule.End(); ok && end < t.plan.Steps() {
 		step.Notes.Notef("the learning rate is 0 from training step %d of %d; remove 'steps' from the cosine schedule to decay over the whole training job", end, t.plan.Steps())
@@ -128,11 +140,6 @@ func (t *trainer) start(ctx context.Context) (map[string]any, error) {
 	if warmUp, steps := uint64(t.config.Optimizer.Schedule.WarmUp), t.config.Optimizer.Schedule.Elapsed+t.plan.Steps(); warmUp > steps {
 		step.Notes.Notef("the learning rate reaches only %.2g of its full value: warm_up lasts %d training steps, but there are only %d", float64(steps)/float64(warmUp), warmUp, steps)
 	}
-	if t.scripts == nil && t.config.Batch == 1 && len(t.config.Model.Image) == 0 && t.model.NumAverages() > 0 {
-		step.Notes.Notef("with a batch size of 1, batch_norm maps all records to the same value and the model cannot learn; increase 'batch', or use layer_norm")
-	}
-	t.scoreEvery = t.config.ScoreEvery()
-	return t.runJob(ctx)
 }
 
 // runJob runs the job, and waits for its background reports.
@@ -196,6 +203,9 @@ func (t *trainer) complete(ctx, taskCtx context.Context, client *paramserver.Cli
 		if err != nil {
 			return nil, err
 		}
+		if t.scripts != nil {
+			t.checkSchedule()
+		}
 		scriptOutputs, err := t.scripts.finish(s.replicas, t.last, t.parameters)
 		t.scripts.mergeOutputs(scriptOutputs, outputs)
 		return outputs, err
@@ -242,6 +252,7 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 	if err != nil {
 		return err
 	}
+	t.resetLoops(version)
 	t.cfg.Faults.At(fault.VersionRead, version)
 	if s.isLead() {
 		if err := t.storeModelSpec(ctx); err != nil {
@@ -254,7 +265,12 @@ func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Clie
 	t.cfg.Faults.At(fault.Published, version)
 	isLeadWorker, moves, joined := s.isLead(), client.Moves(), version
 	start := time.Now()
-	for t.last = t.versions(); version < t.last; version++ {
+	for t.last = t.versions(); ; version++ {
+		if err := t.followLoops(ctx, client, s, version); err != nil {
+			return err
+		} else if version >= t.last {
+			break
+		}
 		if err := t.awaitRecords(ctx, taskCtx, client, s, version, joined); err != nil {
 			return err
 		} else if version == t.last {

@@ -90,6 +90,8 @@ const (
 	Latest = operator.Latest
 	// DefaultCheckpointEvery is the default number of training steps between checkpoints.
 	DefaultCheckpointEvery = operator.DefaultCheckpointEvery
+	// MaxLoopSteps bounds the training steps of a custom loop.
+	MaxLoopSteps = operator.MaxLoopSteps
 	// UnusedGPUs is the warning for a train step that reserves GPUs.
 	UnusedGPUs = operator.UnusedGPUs
 	// UniqueBeforeSort is the warning for a transform whose sort does not affect which duplicates are kept.

@@ -17,4 +17,6 @@ const (
 	Rebalancing Edition = 4
 	// LabelWatermarks makes agents report up to when they have stored their gateway's label events.
 	LabelWatermarks Edition = 4
+	// SeveralLoops lets the script of a replicate step extend its job with further training loops.
+	SeveralLoops Edition = 4
 )

@@ -23,6 +23,7 @@ RESPONSES, REQUESTS, MEMORY = 3, 4, 5
 PAGE = 4096
 AVERAGE_RATE = 0.1  # The servers move a running average by this fraction of the mean distance that the replicas send.
 CONTROL_EDITION = 3
+EXTEND_EDITION = 4
 
 
 @dataclass(frozen=True)
@@ -49,6 +50,7 @@ class Gang:
     numerics = ""  # the numerics class of the GPU that computes the gradients, on which all replicas must agree
     loading = 0.0  # seconds that the current step has waited for its batch
     controls = True  # whether step accepts a control message; false in editions 1 and 2
+    extensible = True  # whether extend may be called; false before edition 4
 
     def join(self, tensors: Sequence[Tensor], start: Values, optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
         """Join the job at its current step and adopt its parameters. The first replica to join supplies the initial values.
@@ -57,6 +59,9 @@ class Gang:
         state.
         """
         raise NotImplementedError
+
+    def extend(self, steps: int) -> None:
+        """Announce a further loop, after which the job has `steps` steps."""
 
     def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
         """Send the gradient, summed over `records` records, and receive the updated parameters."""
@@ -70,7 +75,7 @@ class LocalGang(Gang):
         self.rank, self.size, self.version = 0, 1, 0
 
     def join(self, tensors: Sequence[Tensor], start: Values, optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
-        self.values, self.gradient = start, np.zeros_like(start)
+        self.version, self.values, self.gradient = 0, start, np.zeros_like(start)
         ends = [0, *itertools.accumulate(tensor.size for tensor in tensors)]
         self._trained = ends[-1] - averages
         self._tensors = [
@@ -98,11 +103,15 @@ class ClusterGang(Gang):
 
     def __init__(self) -> None:
         self.rank, self.size, self.version = int(os.environ["WEIR_RANK"]), int(os.environ["WEIR_WORLD_SIZE"]), 0
-        self.controls = int(os.environ.get("WEIR_EDITION", "0")) >= CONTROL_EDITION
+        edition = int(os.environ.get("WEIR_EDITION", "0"))
+        self.controls, self.extensible = edition >= CONTROL_EDITION, edition >= EXTEND_EDITION
         self._responses: TextIO = os.fdopen(RESPONSES, encoding="utf-8")
         self._requests: TextIO = os.fdopen(REQUESTS, "w", encoding="utf-8", buffering=1)
+        os.set_inheritable(REQUESTS, False)  # The worker learns from the end of this pipe that the script has exited.
 
     def join(self, tensors: Sequence[Tensor], start: Values, optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
+        if hasattr(self, "values"):
+            raise RuntimeError("a second optimizer began a training loop; use one optimizer with several parameter groups, or two steps")
         gradient_offset = -(-start.nbytes // PAGE) * PAGE  # The gradient starts on a page boundary.
         memory = mmap.mmap(MEMORY, gradient_offset + start.nbytes)
         self.values = np.frombuffer(memory, np.float32, start.size)
@@ -120,6 +129,9 @@ class ClusterGang(Gang):
             gradient={"offset": gradient_offset, "bytes": start.nbytes},
         )
         self.version, self.stop = response["version"], response.get("stop", math.inf)
+
+    def extend(self, steps: int) -> None:
+        self._requests.write(json.dumps({"verb": "extend", "steps": steps}) + "\n")
 
     def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
         loading, self.loading = self.loading, 0.0

@@ -31,6 +31,7 @@ class KeyValue:
         self._gang: Gang = gang()
         self._initial: dict[str, Values] = {}
         self._spans: dict[str, slice] = {}  # each key's range in the gang's vector; empty before the first step
+        self._exhausted = False  # whether a loop has ended without a break
         self._pushed: set[str] = set()
         self._exchanged = False  # whether this step's pushes have been sent
         self._optimizer: dict[str, Any] = {"name": REPLACE, "rate": 1.0}
@@ -82,10 +83,13 @@ class KeyValue:
         """Yield the numbers of the remaining steps, up to `count`. Within a step, push before pulling the new values."""
         if not self._spans:
             self._join(count)
+        elif count <= self._gang.version and self._exhausted:
+            raise RuntimeError(f"kv.steps: a second loop began after all {count} steps had run; write one loop with the total number")
         while self._gang.version < min(count, self._gang.stop):
             self._exchanged = False
             yield self._gang.version
             self.barrier()
+        self._exhausted = True
 
     def push(self, key: Key | Sequence[Key], value: Any, priority: int = 0) -> None:
         """Add a value to this step's sum for a key. Several arrays for one key are summed.

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 import pickle
+import warnings
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
@@ -15,6 +17,7 @@ from weir.optimizers import COMMON, TORCH_SLOTS, check
 from weir.replica import find, groups, optimizer_state, state
 from weir.replica.batches import Batches, derive_seed, seed_all
 from weir.replica.gradients import CarryDetector, ChangeDetector
+from weir.replica.loops import Loop, were_written
 from weir.replica.lost_state import LostStateDetector
 from weir.replica.notes import FLAGS, Note, Notes
 from weir.replica.vector import Vector
@@ -89,6 +92,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._watch_states()  # The script may keep a reference to a state, so replace it before the loop starts.
         self._kept: dict[str, Any] = {}
         self._joined = False
+        self._loop = Loop(0, 0, 0, 0)  # the latest loop, once the replica has joined
         self._calls = 0  # calls of step in this iteration
         self._needs_restore = False  # whether a restart or rollback has changed the version since the last iteration
         self._replaying = False  # whether this iteration replays the one that produced the current version
@@ -138,15 +142,20 @@ class DistributedOptimizer(torch.optim.Optimizer):
     def steps(self, count: int, *, seed: int | None = None) -> Iterator[int]:
         """Yield the numbers of the remaining training steps. After a failure, numbers may repeat.
 
+        A script can run several loops, one after another. Each continues the numbering of the previous one.
+
         Args:
-            count: The total number of steps.
+            count: The number of steps of this loop.
             seed: If set, each step seeds PyTorch, NumPy and `random` from (seed, step, rank), so that dropout is
                 reproducible after a failure.
 
         Raises:
             RuntimeError: An iteration did not call `step`.
         """
-        for step in self._iterations(count, seeded=seed is not None):
+        loop = self._enter(count, 0)
+        if 0 < loop.first < count and not isinstance(self._gang, ClusterGang):
+            warnings.warn(f"opt.steps: this loop runs {count} steps in addition to the {loop.first} of earlier loops", stacklevel=2)
+        for step in self._iterations(loop, seeded=seed is not None):
             if seed is not None:
                 seed_all(derive_seed(seed, step, self.rank))
             yield step
@@ -154,18 +163,20 @@ class DistributedOptimizer(torch.optim.Optimizer):
     def batches(self, loader: torch.utils.data.DataLoader, epochs: int = 1, *, seed: int = 0) -> Batches:
         """Shard a loader's batches across the replicas, and resume at the same batch after a failure.
 
+        Each loop over the result runs further epochs, so ten loops of one epoch train like one loop of ten.
+
         Args:
             loader: A `DataLoader` of a map-style dataset.
             epochs: The number of passes over the dataset.
             seed: The seed for shuffling, random transforms and each step, as in `steps`.
 
         Returns:
-            An iterable of `(step, batch)` whose `len()` is the total number of steps.
+            An iterable of `(step, batch)` whose `len()` is the number of steps in its epochs.
 
         Raises:
             TypeError: The loader is not a `DataLoader` of a map-style dataset.
         """
-        return Batches(loader, epochs, seed, self._gang, lambda count: self._iterations(count, seeded=True))
+        return Batches(loader, epochs, seed, self._gang, self._enter, lambda loop: self._iterations(loop, seeded=True))
 
     def zero_grad(self, set_to_none: bool = True) -> None:
         """Reset the gradients."""
@@ -208,6 +219,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         if self._wrapped is not None:
             self._wrapped._opt_called = True  # Otherwise its schedulers warn that they were called before the optimizer.
         self._calls += 1
+        self._loop.stepped = True
         if self.state is not self._states[0] or self._wrapped is not None and self._wrapped.state is not self._states[1]:
             self._state_used()  # The attribute was reassigned, as load_state_dict does.
         if self._calls > 1 and self._lost_state:
@@ -245,22 +257,56 @@ class DistributedOptimizer(torch.optim.Optimizer):
         for group, saved in zip(self.param_groups, state_dict["param_groups"], strict=True):
             group.update({key: value for key, value in saved.items() if key != "params"})
 
-    def _iterations(self, count: int, seeded: bool) -> Iterator[int]:
+    def _enter(self, count: int, epochs: int) -> Loop:
+        """Begin a loop of `count` steps."""
+        if not self._joined:
+            self._loop = Loop(0, count, 0, epochs)
+            with torch.no_grad():
+                self._join(count)
+            return self._loop
+        if (loop := self._loop.following(count, epochs)) is self._loop:
+            if loop.reentered:
+                self._notes.add(Note.REENTERED)
+            self._replaying &= self._calls == 0
+            return loop
+        self._check_extensible()
+        self._gang.extend(loop.end)
+        if min(self._gang.version, loop.end) > loop.first:  # This replica has restarted, and is catching up with the job.
+            self._needs_restore = True
+            self._notes.add(Note.LOOPS)
+        if self._change_detector:
+            self._change_detector.start()
+        self._loop = loop
+        return loop
+
+    def _check_extensible(self) -> None:
+        """Refuse a further loop if the first one had to state the length of the whole job."""
+        schedule = self._spec.get("schedule") or {}
+        if schedule.get("name") == "cosine" and not schedule.get("steps"):
+            problem = "the cosine schedule has decayed to 0 in the first; set the schedule's 'steps', or"
+        elif self._gang.stop < math.inf:
+            problem = "successive halving needs the total number of steps at the start;"
+        elif not self._gang.extensible:
+            problem = "this run uses the training rules of an older release; upgrade the cluster, or"
+        else:
+            return
+        raise RuntimeError(f"a second training loop began, but {problem} write one loop, such as opt.batches(loader, epochs=10)")
+
+    def _iterations(self, loop: Loop, seeded: bool) -> Iterator[int]:
         """Yield step numbers.
 
         A parameter version holds the state at the end of opt.step(), before the rest of that iteration
         (scheduler.step(), clamping and so on). A replica that resumes at version n therefore replays iteration n-1, in
-        which opt.step() only restores version n.
+        which opt.step() only restores version n. It also replays the last iteration of each earlier loop, because the
+        code between loops may use the variables that an iteration sets.
         """
-        with torch.no_grad():
-            self._join(count)
-        while self._needs_restore or self._gang.version < min(count, self._gang.stop):
+        while self._needs_restore or self._replaying or self._gang.version < min(loop.end, self._gang.stop):
             if self._needs_restore:
                 with torch.no_grad():
                     self._restore()
                 self._needs_restore, self._replaying = False, self._gang.version > 0
                 self._lost_state = LostStateDetector(self._positions.keys(), self._state.keys, seeded)
-            step, self._calls = self._gang.version - self._replaying, 0
+            step, self._calls = min(self._gang.version, loop.end) - self._replaying, 0
             yield step
             if self._calls == 0:
                 raise RuntimeError(
@@ -271,12 +317,13 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 self._replaying = False
                 self._check_lost_state()
                 self._lost_state.scan()  # The first iteration may have created an iterator.
+        loop.exhausted = True
         self._check_lost_state()
         if sum(p.nbytes for p in self._parameters.values() if not p.requires_grad) >= _MAX_FROZEN_BYTES:
             self._notes.add(Note.FROZEN)
         if self._change_detector:
             self._change_detector.stop()
-        if isinstance(self._gang, ClusterGang) and self._vector.take_writes()[0]:
+        if isinstance(self._gang, ClusterGang) and were_written(self._parameters.values(), self._vector.values):
             self._notes.add(Note.LAST_WRITE if self._gang.controls else Note.EDITION)
 
     def _watch_states(self) -> None:
@@ -292,9 +339,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         return {name: p for name, p in named.items() if p.requires_grad or self._gang.controls and p.is_floating_point()}
 
     def _join(self, steps: int) -> None:
-        if self._joined:
-            return
-        self._steps, self._first_settings = steps, self._settings()
+        self._first_settings = self._settings()
         if self._wrapped is not None:
             self._parameters = self._wrapped_parameters()
             if self._gang.controls:
@@ -419,7 +464,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         if self._lost_state:
             if not complete:
                 self._notes.add(Note.MODULE)
-            if self._lost_state.is_due() or expected == self._steps:
+            if self._lost_state.is_due() or expected == self._loop.end:
                 self._check_lost_state()
         self._notes.send(vector.flag_distances)
         if self.rank == 0:

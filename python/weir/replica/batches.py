@@ -13,6 +13,7 @@ import torch
 from torch.utils.data import DataLoader, IterableDataset
 
 from weir.gang import Gang
+from weir.replica.loops import Loop
 
 
 def derive_seed(*parts: object) -> int:
@@ -64,7 +65,16 @@ def _identity(batch: Any) -> Any:
 class Batches:
     """The result of `opt.batches`: an iterable of (step, batch) whose length is the number of steps in all epochs."""
 
-    def __init__(self, loader: DataLoader, epochs: int, seed: int, gang: Gang, steps: Callable[[int], Iterator[int]]) -> None:
+    def __init__(
+        self,
+        loader: DataLoader,
+        epochs: int,
+        seed: int,
+        gang: Gang,
+        enter: Callable[[int, int], Loop],
+        steps: Callable[[Loop], Iterator[int]],
+    ) -> None:
+        """`enter` begins a loop with the given numbers of steps and epochs, and `steps` yields its step numbers."""
         self._gang, rank, size = gang, gang.rank, gang.size
         if not isinstance(loader, DataLoader) or isinstance(loader.dataset, IterableDataset):
             raise TypeError(
@@ -72,7 +82,7 @@ class Batches:
             )
         if epochs < 1:
             raise ValueError(f"opt.batches: epochs must be at least 1, got {epochs}")
-        self._loader, self._epochs, self._seed, self._rank, self._steps = loader, epochs, seed, rank, steps
+        self._loader, self._epochs, self._seed, self._rank, self._enter, self._steps = loader, epochs, seed, rank, enter, steps
         self._sampler = loader.sampler if loader.batch_sampler is None else loader.batch_sampler
         self._samplers = [self._sampler]  # the sampler and the samplers that it wraps
         while (inner := getattr(self._samplers[-1], "sampler", None)) is not None and inner is not self._samplers[-1]:
@@ -99,32 +109,32 @@ class Batches:
 
     def __iter__(self) -> Iterator[tuple[int, Any]]:
         batches: Iterator[Any] = iter(())
-        expected = None
-        for step in self._steps(len(self)):
+        loop, expected = self._enter(len(self), self._epochs), None
+        for step in self._steps(loop):
             start = time.monotonic()
             if step != expected:
-                batches = self._load(step)
+                batches = self._load(loop, step)
             batch, expected = next(batches), step + 1
             self._gang.loading = time.monotonic() - start
             seed_all(derive_seed(self._seed, step, self._rank))  # Loading a batch also seeds, so this must come after it.
             yield step, batch
 
-    def _load(self, first: int) -> Iterator[Any]:
+    def _load(self, loop: Loop, first: int) -> Iterator[Any]:
         """Return the batches from step `first` onward, without loading the earlier ones."""
         loader = self._loader
         inherited = ("num_workers", "pin_memory", "timeout", "multiprocessing_context", "prefetch_factor")
         resumed = DataLoader(
-            SeededDataset(loader), batch_size=None, sampler=self._keys(first), collate_fn=_identity, worker_init_fn=_InitWorker(loader),
-            generator=torch.Generator(), **{name: getattr(loader, name) for name in inherited},
+            SeededDataset(loader), batch_size=None, sampler=self._keys(loop, first), collate_fn=_identity,
+            worker_init_fn=_InitWorker(loader), generator=torch.Generator(), **{name: getattr(loader, name) for name in inherited},
         )  # fmt: skip
         yield from resumed
 
-    def _keys(self, first: int) -> Iterator[tuple[int, Any]]:
+    def _keys(self, loop: Loop, first: int) -> Iterator[tuple[int, Any]]:
         order: list[Any] = []
-        for step in range(first, len(self)):
-            epoch, position = divmod(step, self.steps_per_epoch)
+        for step in range(first, loop.end):
+            epoch, position = divmod(step - loop.first, self.steps_per_epoch)
             if position == 0 or step == first:
-                order = self._order(epoch)
+                order = self._order(loop.first_epoch + epoch)
             # If the batches do not divide evenly, the last step of an epoch repeats the first ones, as DistributedSampler does.
             yield (
                 derive_seed("batch", self._seed, step, self._rank),

@@ -80,6 +80,15 @@ class Note(enum.Enum):
         "the optimizer's groups contain frozen parameters, which are exchanged in every step in case the loop unfreezes them; "
         "if it does not, pass only the trainable ones, as in AdamW(p for p in net.parameters() if p.requires_grad)"
     )
+    LOOPS = (
+        "a replica was restarted after its first loop, and reran the code between the finished loops with the newest parameters; if that "
+        "code keeps a history or a best model, stops early, or creates a scheduler, the result can differ from that of a run without "
+        "the failure; keep such state in an object that is passed to opt.keep before the first loop"
+    )
+    REENTERED = (
+        "a loop was left early and entered again, so it continued where it had stopped and ran its steps only once in all; "
+        "to run all steps each time, let the loop end without break, zip or islice"
+    )
 
 
 FLAGS = 32  # elements of the parameter vector that are reserved for flags

@@ -2,7 +2,8 @@
 
 import copy
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from itertools import islice
 from typing import Any
 
 import torch
@@ -165,6 +166,48 @@ def batches(net: nn.Module, loader: DataLoader) -> None:
     weir.DistributedOptimizer(net, "sgd", rate=0.1).batches(loader)
 
 
+def train(net: nn.Module, opt: Any, steps: Iterable[Any]) -> list[Any]:
+    seen = []
+    for step in steps:
+        opt.zero_grad()
+        opt.step(lambda: net(torch.ones(2)).sum().backward())
+        seen.append(step)
+    return seen
+
+
+def phases(net: nn.Module) -> None:
+    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    assert [train(net, opt, opt.steps(count)) for count in (3, 0, 2)] == [[0, 1, 2], [], [3, 4]]
+    other = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    assert train(net, other, other.steps(2)) == [0, 1]
+
+
+def peek(net: nn.Module) -> None:
+    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    epoch = opt.batches(DataLoader(range(2)))
+    next(iter(epoch))
+    assert [step for _ in range(2) for step, _ in train(net, opt, epoch)] == [0, 1, 2, 3]
+
+
+def reenter(net: nn.Module, count: int = 3) -> None:
+    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    train(net, opt, islice(opt.steps(3), 2))
+    assert [train(net, opt, opt.steps(count)) for _ in range(2)] == [[2], []]
+
+
+def outlast_schedule(net: nn.Module) -> None:
+    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1, schedule={"name": "cosine"})
+    loop(net, opt)
+    loop(net, opt)
+
+
+def repeat_kv(_: nn.Module) -> None:
+    kv = weir.kv()
+    kv.init("w", torch.zeros(1))
+    for _ in range(2):
+        list(kv.steps(2))
+
+
 WARNED: dict[Callable[[nn.Module], None], list[Note]] = {
     unfreeze_without_group: [Note.UNTRAINED],
     large_frozen_group: [Note.FROZEN],
@@ -178,6 +221,9 @@ WARNED: dict[Callable[[nn.Module], None], list[Note]] = {
     double: [Note.PRECISION],
     half: [Note.PRECISION],
     autocast: [],
+    phases: [],
+    peek: [],
+    reenter: [Note.REENTERED],
     reset_without_effect: [],
     preset_sums: [Note.OPTIMIZER_STATE],
     **{use_state(action, wrapped): [Note.OPTIMIZER_STATE] for action in STATE_USES for wrapped in (True, False)},
@@ -189,6 +235,9 @@ REJECTED: dict[str, Callable[[nn.Module], Any]] = {
     "accumulate gradients within one iteration": step_rarely,
     "the training loop has already started": keep_late,
     "the saved state grew": grow,
+    "the previous loop of 3 steps was left early": lambda net: reenter(net, 2),
+    "the cosine schedule has decayed to 0": outlast_schedule,
+    "kv.steps: a second loop began": repeat_kv,
     "map-style": lambda net: batches(net, DataLoader(torch.utils.data.ChainDataset([]))),
     "does not match this replica": lambda net: batches(net, DataLoader(range(8), sampler=DistributedSampler(range(8), 2, 0))),
 }

@@ -38,6 +38,7 @@ class Pattern:
     set_to_none = True
     scheduler: Any = None
     loader: Any = None
+    epochs = (6,)  # of each loop over the loader
 
     def __init__(self, rank: int, size: int) -> None:
         torch.manual_seed(3)
@@ -82,6 +83,9 @@ class Pattern:
 
     def reduced(self) -> None:
         """Runs only with plain PyTorch, when the gradients have been averaged."""
+
+    def between(self) -> None:
+        """Runs between two loops."""
 
     def after(self, step: int) -> None:
         """Runs after opt.step()."""
@@ -302,6 +306,35 @@ class ShardedLoader(Dropout):
     def prepare(self, opt: Any) -> None:
         data = Augmented()
         self.loader = DataLoader(data, 4, sampler=DistributedSampler(data, self.size, self.rank))
+
+
+class OneLoop(Dropout):
+    """Decays the learning rate and the weights after some of its epochs, which have four steps."""
+
+    def prepare(self, opt: Any) -> None:
+        self.loader = DataLoader(Augmented(), 4, shuffle=True)
+        self.decay = lr_scheduler.StepLR(opt, 1, 0.8)
+
+    def after(self, step: int) -> None:
+        if step in (3, 7, 15):
+            self.between()
+
+    def between(self) -> None:
+        self.decay.step()
+        self.net.heads[0].weight.data.mul_(0.9)
+
+
+class EpochLoops(OneLoop):
+    """OneLoop as a script with several loops."""
+
+    epochs = (1, 1, 2, 2)
+
+    def after(self, step: int) -> None:
+        self.last = step
+
+    def between(self) -> None:
+        del self.last  # Scripts use variables of the last iteration, such as the loss.
+        super().between()
 
 
 # Loops whose result changes after a restart. Each must produce a note.

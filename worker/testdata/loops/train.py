@@ -12,7 +12,6 @@ import weir
 from weir.replica.batches import derive_seed, seed_all
 
 FAULT_STEP = 20
-EPOCHS = 6
 
 
 def state_of(pattern: patterns.Pattern) -> dict[str, list[float]]:
@@ -25,17 +24,20 @@ def with_weir(name: str, rank: int, size: int) -> dict[str, list[float]]:
     opt = pattern.wrap(weir.DistributedOptimizer)
     pattern.prepare(opt)
     _generator = getattr(pattern, "generator", None)  # Scripts usually hold a generator in a variable, where Weir looks for it.
-    if pattern.loader:
-        loop = opt.batches(pattern.loader, EPOCHS, seed=pattern.seed)
-    else:
-        loop = ((step, pattern.batch(step)) for step in opt.steps(patterns.STEPS, seed=pattern.seed))
-    for step, batch in loop:
-        if step == FAULT_STEP and rank == 0:
-            await_fault()
-        pattern.before(step)
-        pattern.zero_grad(step, opt)
-        pattern.step(opt, pattern.backward(step, batch))
-        pattern.after(step)
+    for i, epochs in enumerate(pattern.epochs):
+        if i > 0:
+            pattern.between()
+        if pattern.loader:
+            loop = opt.batches(pattern.loader, epochs, seed=pattern.seed)
+        else:
+            loop = ((step, pattern.batch(step)) for step in opt.steps(patterns.STEPS, seed=pattern.seed))
+        for step, batch in loop:
+            if step == FAULT_STEP and rank == 0:
+                await_fault()
+            pattern.before(step)
+            pattern.zero_grad(step, opt)
+            pattern.step(opt, pattern.backward(step, batch))
+            pattern.after(step)
     return state_of(pattern)
 
 
@@ -59,7 +61,7 @@ def load(pattern: patterns.Pattern, step: int) -> tuple[int, Any]:
         loader.generator.manual_seed(derive_seed("epoch", pattern.seed, epoch))
     order = list(loader.batch_sampler) * 2
     seed_all(derive_seed("batch", pattern.seed, step, pattern.rank))
-    return EPOCHS * per_epoch, loader.collate_fn([loader.dataset[i] for i in order[position * shares + pattern.rank % shares]])
+    return sum(pattern.epochs) * per_epoch, loader.collate_fn([loader.dataset[i] for i in order[position * shares + pattern.rank % shares]])
 
 
 def with_torch(name: str, size: int) -> dict[str, list[float]]:

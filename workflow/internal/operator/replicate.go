@@ -41,13 +41,13 @@ type Loop struct {
 	Steps int `json:"steps"`
 }
 
-// maxLoopSteps bounds Loop.Steps, so that the number of records, steps times replicas, fits in an int.
-const maxLoopSteps = 1 << 40
+// MaxLoopSteps bounds Loop.Steps, so that the number of records, steps times replicas, fits in an int.
+const MaxLoopSteps = 1 << 40
 
 // Training returns the settings of the equivalent training job. Each step of a replica counts as one record, regardless
 // of its real batch size.
 func (c *ReplicateConfig) Training(l Loop, layout *model.Layout, by edition.Edition) (training.Config, error) {
-	if l.Steps < 1 || l.Steps > maxLoopSteps {
+	if l.Steps < 1 || l.Steps > MaxLoopSteps {
 		return training.Config{}, fmt.Errorf("the script declares %d training steps; the step count must be between 1 and 2^40", l.Steps)
 	}
 	if err := l.Optimizer.Validate(); err != nil {
