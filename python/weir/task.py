@@ -56,7 +56,8 @@ def mark_interrupted() -> None:
 
 def note(text: str) -> None:
     """Add a warning to the notes of the current step."""
-    if isinstance(notes := _outputs().get("notes", []), list):  # A script may have an unrelated output of that name.
+    notes = _outputs().get("notes", [])
+    if os.environ.get("WEIR_OUTPUTS") and isinstance(notes, list):  # A script may have an unrelated output of that name.
         output(notes=[*notes, text])
 
 

@@ -18,7 +18,7 @@ def require_stored(setting: str, directory: str | os.PathLike[str]) -> None:
 
 
 def warn_differs(cause: str, remedy: str) -> None:
-    """Warn, in the log and the notes of the run, that a restart has changed the training."""
+    """Warn, in the log and the notes of the run, that a restart may have changed the training."""
     if commits.rank_and_size()[0] == 0:
         text = f"{cause}, so the result can differ from an uninterrupted run; {remedy}"
         print(f"weir: warning: {text}", flush=True)

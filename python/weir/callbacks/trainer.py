@@ -9,7 +9,7 @@ import torch
 import transformers
 
 from weir import commits, reduction
-from weir.callbacks.common import report, require_stored, scalars
+from weir.callbacks.common import report, require_stored, scalars, warn_differs
 
 
 class TrainerCallback(transformers.TrainerCallback):
@@ -30,6 +30,11 @@ class TrainerCallback(transformers.TrainerCallback):
         if args.save_strategy != "no":
             require_stored("output_dir", args.output_dir)
         self._find_wrapper = self._ordered
+        if (state.epoch or 0) % 1:
+            warn_differs(
+                "Trainer has resumed within an epoch, where it does not repeat the random numbers that a dataset or collator draws",
+                'if yours draws any, set save_strategy="epoch"',
+            )
 
     def on_step_begin(self, args: Any, state: Any, control: Any, model: Any = None, **_: Any) -> None:
         if not self._find_wrapper:

@@ -2781,7 +2781,7 @@ export interface components {
             fence?: components["schemas"]["Fence"];
             index?: number;
             /** @enum {string} */
-            kind?: "unspecified" | "run" | "step" | "task_started" | "task_lost" | "assigned" | "checkpoint" | "task_late" | "preempted" | "stalled" | "resized" | "straggler";
+            kind?: "unspecified" | "run" | "step" | "task_started" | "task_lost" | "assigned" | "checkpoint" | "task_late" | "preempted" | "stalled" | "resized" | "straggler" | "restarted";
             /** @description Human-readable description. */
             message?: string;
             pid?: number;
@@ -5549,7 +5549,7 @@ export interface components {
              * @description The step is not queued again before this time (backoff after a failed attempt).
              */
             not_before?: string;
-            /** @description The latest stalls and size changes of a command, oldest first. They outlast the run's events. */
+            /** @description The latest stalls, restarts and size changes of a command, oldest first. They outlast the run's events. */
             notes?: string[];
             /** @description "split", "train", "evaluate", "export", "deploy" or "command". */
             operator?: string;
