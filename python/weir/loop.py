@@ -176,7 +176,16 @@ class DistributedOptimizer(torch.optim.Optimizer):
         Raises:
             TypeError: The loader is not a `DataLoader` of a map-style dataset.
         """
-        return Batches(loader, epochs, seed, self._gang, self._enter, lambda loop: self._iterations(loop, seeded=True))
+        return Batches(
+            loader,
+            epochs,
+            seed,
+            self.rank,
+            self.size,
+            lambda _: self._iterations(self._loop, seeded=True),
+            enter=self._enter,
+            gang=self._gang,
+        )
 
     def zero_grad(self, set_to_none: bool = True) -> None:
         """Reset the gradients."""

@@ -70,12 +70,15 @@ class Batches:
         loader: DataLoader,
         epochs: int,
         seed: int,
-        gang: Gang,
-        enter: Callable[[int, int], Loop],
-        steps: Callable[[Loop], Iterator[int]],
+        rank: int,
+        size: int,
+        steps: Callable[[int], Iterator[int]],
+        *,
+        enter: Callable[[int, int], Loop] = lambda count, epochs: Loop(0, count, 0, epochs),
+        gang: Gang | None = None,
     ) -> None:
-        """`enter` begins a loop with the given numbers of steps and epochs, and `steps` yields its step numbers."""
-        self._gang, rank, size = gang, gang.rank, gang.size
+        """`enter` begins a loop with the given numbers of steps and epochs, and `steps` then yields its step numbers."""
+        self._gang = gang
         if not isinstance(loader, DataLoader) or isinstance(loader.dataset, IterableDataset):
             raise TypeError(
                 "opt.batches: expected a DataLoader over a map-style dataset; otherwise use opt.steps(n, seed=0) and select data by step"
@@ -110,12 +113,13 @@ class Batches:
     def __iter__(self) -> Iterator[tuple[int, Any]]:
         batches: Iterator[Any] = iter(())
         loop, expected = self._enter(len(self), self._epochs), None
-        for step in self._steps(loop):
+        for step in self._steps(len(self)):
             start = time.monotonic()
             if step != expected:
                 batches = self._load(loop, step)
             batch, expected = next(batches), step + 1
-            self._gang.loading = time.monotonic() - start
+            if self._gang:
+                self._gang.loading = time.monotonic() - start
             seed_all(derive_seed(self._seed, step, self._rank))  # Loading a batch also seeds, so this must come after it.
             yield step, batch
 
