@@ -84,6 +84,15 @@ class Note(enum.Enum):
         "the script uses a GPU operation for which PyTorch has no deterministic algorithm, so the result is not bit-for-bit "
         "reproducible; PyTorch's warning in the log names the operation"
     )
+    LOOPS = (
+        "a replica was restarted after its first loop, and reran the code between the finished loops with the newest parameters; if that "
+        "code keeps a history or a best model, stops early, or creates a scheduler, the result can differ from that of a run without "
+        "the failure; keep such state in an object that is passed to opt.keep before the first loop"
+    )
+    REENTERED = (
+        "a loop was left early and entered again, so it continued where it had stopped and ran its steps only once in all; "
+        "to run all steps each time, let the loop end without break, zip or islice"
+    )
 
 
 FLAGS = 32  # elements of the parameter vector that are reserved for flags
