@@ -140,7 +140,7 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	loops = append(loops,
 		l.leadership.Run, l.auditor.Run, l.liveness.Run, l.checkpoints.Run, l.routing.Run, l.rollout.Run, l.owners.Run,
 		queue.Run, tracker.Settle, retentionManager.Run, rotator.Run, workflows.NewRunner(t, l.workflowService).Run,
-		notifier.New(t, l.runService.RootCause).Run, func(ctx context.Context) { l.modelService.NotifyOfDrift(ctx, t) },
+		notifier.New(t, l.runService.RootCause).Run, func(ctx context.Context) { l.modelService.WatchDrift(ctx, t) },
 		func(ctx context.Context) { c.feed.Run(ctx, l) },
 	)
 	if shipper := t.LogArchive(); shipper != nil {

@@ -320,6 +320,12 @@ if TYPE_CHECKING:
         otherwise: float
         """Label of a record that receives no feedback. Default: missing; a record without any label is left out."""
 
+    class DeployDrift(TypedDict, total=False):
+        thresholds: Mapping[str, float]
+        """Population stability index (PSI) from which a column has drifted, such as {age: 0.3}. Other columns have the threshold 0.1."""
+        mute: Sequence[str]
+        """Columns whose drift is not reported."""
+
     class DeployNotify(TypedDict, total=False):
         to: str
         """Name of a destination that an admin has created with 'weir notify add'."""
@@ -746,7 +752,7 @@ def export(
     columns: For a model file: names of the columns of its matrix input, or of its inputs, in the order of training.
     label: For a model file: column that the model predicts.
     classes: For a model file: values of the label, in the order of the model's probabilities.
-    reference: For a model file: table like its training data, such as ${steps.split.train}, against which deployments measure drift. Only a summary is stored.
+    reference: For a model file: table like its training data, preferably held-out records such as ${steps.split.test}, against which deployments measure drift. Only a summary is stored.
     zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
     """
     return _add(Export, "export", locals())
@@ -783,6 +789,7 @@ def deploy(
     labels: Mapping[str, DeployLabels] | None = None,
     metrics: Mapping[str, str] | None = None,
     slices: Sequence[str] | None = None,
+    drift: DeployDrift | None = None,
     notify: Sequence[DeployNotify] | None = None,
     follow: bool | None = None,
     await_decision: bool | None = None,
@@ -808,6 +815,7 @@ def deploy(
     labels: Labels that feedback supplies, by name, such as {click: {window: 1h, otherwise: 0}}. Logged requests are joined with their feedback, and 'data: deployment:NAME' reads the result. Requires 'log'. An empty mapping removes all labels. Default: unchanged.
     metrics: Per-record formulas whose means are reported. For example, {expensive: price > 100000, age: age} reports the fraction of expensive records and the mean age. Formulas can read the inputs, weir_prediction, and weir_probability_CLASS for each class; see docs/reference/expressions.md. An empty mapping removes all metrics. Default: unchanged.
     slices: Inputs, such as city, by which to break down the statistics. The record count, mean prediction and metrics are reported for each of the 20 most frequent values. An empty list removes all slices. Default: unchanged.
+    drift: Drift detection for single inputs, or for the predictions as weir_prediction. An empty mapping removes all settings. Default: unchanged.
     notify: Webhooks to notify of the deployment's events, such as [{to: oncall}]. An empty list removes all. Default: unchanged.
     follow: Redeploy with the same settings whenever the alias that 'model' references moves to another version. With digits@latest, every new version is deployed. If 'canary' is set, each new version goes through a canary rollout.
     await_decision: Keep the step running until the candidate is promoted, and fail the step if the candidate is rolled back. By default, the step finishes when the rollout starts.

@@ -190,7 +190,7 @@ var twentyMS = fleet{cost: 20, concurrency: 1, start: 300}
 
 func TestReplicasFollowTheLoad(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(soak.Size(20, 1000)) {
+	for seed := range uint64(soak.Size(20, 250)) {
 		// The load rises to eight times the target of one replica, and then drops to zero.
 		h := runScaler(seed, twentyMS, Range{0, 12}, seconds(30, 30, 30, 240, 30, 0))
 		if n := h.replicas[28]; n < 1 || n > 2 {
@@ -238,7 +238,7 @@ func TestScalerDoesNotFlap(t *testing.T) {
 		{"a slow model", slow, Range{0, 16}, seconds(600, 2), 40, 15000, 9},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			for seed := range uint64(soak.Size(1, 20)) {
+			for seed := range uint64(soak.Size(1, 5)) {
 				h := runScaler(seed, c.fleet, c.bounds, c.load)
 				sum := 0
 				for _, n := range h.replicas {

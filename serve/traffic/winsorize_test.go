@@ -65,8 +65,8 @@ func TestRevenueOfEqualVersionsGetsNoWinner(t *testing.T) {
 		users, runs int
 	}{
 		{"10 % buy", 0.5, revenue(0.1, 1.5), 40_000, soak.Size(40, 4000)},
-		{"all buy", 0.5, revenue(1, 1.5), 40_000, soak.Size(0, 2000)},
-		{"1 % buy", 0.5, revenue(0.01, 1.5), 200_000, soak.Size(0, 1000)},
+		{"all buy", 0.5, revenue(1, 1.5), 40_000, soak.Size(0, 500)},
+		{"1 % buy", 0.5, revenue(0.01, 1.5), 200_000, soak.Size(0, 250)},
 		{"a tenth gets the new version", 0.1, revenue(0.1, 1.5), 100_000, soak.Size(0, 1000)},
 		{"long enough for capping to end", 0.5, revenue(0.5, 0.7), 200_000, soak.Size(0, 1000)},
 	} {

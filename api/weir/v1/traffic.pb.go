@@ -159,7 +159,9 @@ type VersionLoads struct {
 	// p99 latency in seconds.
 	P99Seconds []float64 `protobuf:"fixed64,9,rep,packed,name=p99_seconds,json=p99Seconds,proto3" json:"p99_seconds,omitempty"`
 	// Share of the requests that were rejected as invalid: status 4xx other than 429.
-	Rejected      []float64 `protobuf:"fixed64,10,rep,packed,name=rejected,proto3" json:"rejected,omitempty"`
+	Rejected []float64 `protobuf:"fixed64,10,rep,packed,name=rejected,proto3" json:"rejected,omitempty"`
+	// The checks for drift, about two per minute of traffic, oldest first.
+	Drift         []*DriftCheck `protobuf:"bytes,11,rep,name=drift,proto3" json:"drift,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -264,6 +266,77 @@ func (x *VersionLoads) GetRejected() []float64 {
 	return nil
 }
 
+func (x *VersionLoads) GetDrift() []*DriftCheck {
+	if x != nil {
+		return x.Drift
+	}
+	return nil
+}
+
+// DriftCheck is the result of comparing a version's records of the last one to two hours with its baselines.
+type DriftCheck struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unix time in seconds.
+	Time uint64 `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"`
+	// The largest PSI among the inputs that have drifted, or 0.
+	Inputs float64 `protobuf:"fixed64,2,opt,name=inputs,proto3" json:"inputs,omitempty"`
+	// The PSI of the predictions if they have drifted, or 0.
+	Predictions   float64 `protobuf:"fixed64,3,opt,name=predictions,proto3" json:"predictions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DriftCheck) Reset() {
+	*x = DriftCheck{}
+	mi := &file_weir_v1_traffic_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DriftCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DriftCheck) ProtoMessage() {}
+
+func (x *DriftCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_traffic_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DriftCheck.ProtoReflect.Descriptor instead.
+func (*DriftCheck) Descriptor() ([]byte, []int) {
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *DriftCheck) GetTime() uint64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *DriftCheck) GetInputs() float64 {
+	if x != nil {
+		return x.Inputs
+	}
+	return 0
+}
+
+func (x *DriftCheck) GetPredictions() float64 {
+	if x != nil {
+		return x.Predictions
+	}
+	return 0
+}
+
 // LoadBlock is the stored form of a few minutes of gateway reports that one leader received.
 type LoadBlock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -274,7 +347,7 @@ type LoadBlock struct {
 
 func (x *LoadBlock) Reset() {
 	*x = LoadBlock{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[3]
+	mi := &file_weir_v1_traffic_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -286,7 +359,7 @@ func (x *LoadBlock) String() string {
 func (*LoadBlock) ProtoMessage() {}
 
 func (x *LoadBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[3]
+	mi := &file_weir_v1_traffic_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -299,7 +372,7 @@ func (x *LoadBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadBlock.ProtoReflect.Descriptor instead.
 func (*LoadBlock) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LoadBlock) GetSeries() []*LoadSeries {
@@ -321,7 +394,7 @@ type LoadSeries struct {
 
 func (x *LoadSeries) Reset() {
 	*x = LoadSeries{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[4]
+	mi := &file_weir_v1_traffic_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -333,7 +406,7 @@ func (x *LoadSeries) String() string {
 func (*LoadSeries) ProtoMessage() {}
 
 func (x *LoadSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[4]
+	mi := &file_weir_v1_traffic_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -346,7 +419,7 @@ func (x *LoadSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadSeries.ProtoReflect.Descriptor instead.
 func (*LoadSeries) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *LoadSeries) GetDeployment() string {
@@ -385,16 +458,17 @@ type LoadPoint struct {
 	Failed   uint64 `protobuf:"varint,3,opt,name=failed,proto3" json:"failed,omitempty"`
 	Refused  uint64 `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"`
 	// Latency in microseconds, as is p99.
-	Median        uint64 `protobuf:"varint,5,opt,name=median,proto3" json:"median,omitempty"`
-	P99           uint64 `protobuf:"varint,6,opt,name=p99,proto3" json:"p99,omitempty"`
-	Rejected      uint64 `protobuf:"varint,7,opt,name=rejected,proto3" json:"rejected,omitempty"`
+	Median        uint64      `protobuf:"varint,5,opt,name=median,proto3" json:"median,omitempty"`
+	P99           uint64      `protobuf:"varint,6,opt,name=p99,proto3" json:"p99,omitempty"`
+	Rejected      uint64      `protobuf:"varint,7,opt,name=rejected,proto3" json:"rejected,omitempty"`
+	Drift         *DriftCheck `protobuf:"bytes,8,opt,name=drift,proto3" json:"drift,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LoadPoint) Reset() {
 	*x = LoadPoint{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[5]
+	mi := &file_weir_v1_traffic_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -406,7 +480,7 @@ func (x *LoadPoint) String() string {
 func (*LoadPoint) ProtoMessage() {}
 
 func (x *LoadPoint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[5]
+	mi := &file_weir_v1_traffic_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -419,7 +493,7 @@ func (x *LoadPoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadPoint.ProtoReflect.Descriptor instead.
 func (*LoadPoint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LoadPoint) GetInterval() uint64 {
@@ -471,6 +545,13 @@ func (x *LoadPoint) GetRejected() uint64 {
 	return 0
 }
 
+func (x *LoadPoint) GetDrift() *DriftCheck {
+	if x != nil {
+		return x.Drift
+	}
+	return nil
+}
+
 // TrialStatus is the structured status of a rollout. ShowDeploymentResponse has the human-readable summary.
 type TrialStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -494,7 +575,7 @@ type TrialStatus struct {
 
 func (x *TrialStatus) Reset() {
 	*x = TrialStatus{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[6]
+	mi := &file_weir_v1_traffic_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -506,7 +587,7 @@ func (x *TrialStatus) String() string {
 func (*TrialStatus) ProtoMessage() {}
 
 func (x *TrialStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[6]
+	mi := &file_weir_v1_traffic_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -519,7 +600,7 @@ func (x *TrialStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialStatus.ProtoReflect.Descriptor instead.
 func (*TrialStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TrialStatus) GetKind() string {
@@ -583,7 +664,7 @@ type TrialCondition struct {
 
 func (x *TrialCondition) Reset() {
 	*x = TrialCondition{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[7]
+	mi := &file_weir_v1_traffic_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +676,7 @@ func (x *TrialCondition) String() string {
 func (*TrialCondition) ProtoMessage() {}
 
 func (x *TrialCondition) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[7]
+	mi := &file_weir_v1_traffic_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -608,7 +689,7 @@ func (x *TrialCondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialCondition.ProtoReflect.Descriptor instead.
 func (*TrialCondition) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TrialCondition) GetText() string {
@@ -659,7 +740,7 @@ type TrialComparison struct {
 
 func (x *TrialComparison) Reset() {
 	*x = TrialComparison{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[8]
+	mi := &file_weir_v1_traffic_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -671,7 +752,7 @@ func (x *TrialComparison) String() string {
 func (*TrialComparison) ProtoMessage() {}
 
 func (x *TrialComparison) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[8]
+	mi := &file_weir_v1_traffic_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -684,7 +765,7 @@ func (x *TrialComparison) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialComparison.ProtoReflect.Descriptor instead.
 func (*TrialComparison) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TrialComparison) GetMetric() string {
@@ -801,7 +882,7 @@ type WinsorizedMeans struct {
 
 func (x *WinsorizedMeans) Reset() {
 	*x = WinsorizedMeans{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[9]
+	mi := &file_weir_v1_traffic_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -813,7 +894,7 @@ func (x *WinsorizedMeans) String() string {
 func (*WinsorizedMeans) ProtoMessage() {}
 
 func (x *WinsorizedMeans) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[9]
+	mi := &file_weir_v1_traffic_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -826,7 +907,7 @@ func (x *WinsorizedMeans) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WinsorizedMeans.ProtoReflect.Descriptor instead.
 func (*WinsorizedMeans) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WinsorizedMeans) GetLowerCap() float64 {
@@ -874,7 +955,7 @@ type ShowRecordsRequest struct {
 
 func (x *ShowRecordsRequest) Reset() {
 	*x = ShowRecordsRequest{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[10]
+	mi := &file_weir_v1_traffic_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -886,7 +967,7 @@ func (x *ShowRecordsRequest) String() string {
 func (*ShowRecordsRequest) ProtoMessage() {}
 
 func (x *ShowRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[10]
+	mi := &file_weir_v1_traffic_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -899,7 +980,7 @@ func (x *ShowRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowRecordsRequest.ProtoReflect.Descriptor instead.
 func (*ShowRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ShowRecordsRequest) GetName() string {
@@ -925,7 +1006,7 @@ type ShowRecordsResponse struct {
 
 func (x *ShowRecordsResponse) Reset() {
 	*x = ShowRecordsResponse{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[11]
+	mi := &file_weir_v1_traffic_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -937,7 +1018,7 @@ func (x *ShowRecordsResponse) String() string {
 func (*ShowRecordsResponse) ProtoMessage() {}
 
 func (x *ShowRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[11]
+	mi := &file_weir_v1_traffic_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -950,7 +1031,7 @@ func (x *ShowRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowRecordsResponse.ProtoReflect.Descriptor instead.
 func (*ShowRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ShowRecordsResponse) GetSummary() string {
@@ -1012,7 +1093,7 @@ type RecordFigures struct {
 
 func (x *RecordFigures) Reset() {
 	*x = RecordFigures{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[12]
+	mi := &file_weir_v1_traffic_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1024,7 +1105,7 @@ func (x *RecordFigures) String() string {
 func (*RecordFigures) ProtoMessage() {}
 
 func (x *RecordFigures) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[12]
+	mi := &file_weir_v1_traffic_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1037,7 +1118,7 @@ func (x *RecordFigures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordFigures.ProtoReflect.Descriptor instead.
 func (*RecordFigures) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RecordFigures) GetModel() string {
@@ -1158,7 +1239,7 @@ type InputDrift struct {
 
 func (x *InputDrift) Reset() {
 	*x = InputDrift{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[13]
+	mi := &file_weir_v1_traffic_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1251,7 @@ func (x *InputDrift) String() string {
 func (*InputDrift) ProtoMessage() {}
 
 func (x *InputDrift) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[13]
+	mi := &file_weir_v1_traffic_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1264,7 @@ func (x *InputDrift) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputDrift.ProtoReflect.Descriptor instead.
 func (*InputDrift) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *InputDrift) GetName() string {
@@ -1217,7 +1298,7 @@ type ScoreCount struct {
 
 func (x *ScoreCount) Reset() {
 	*x = ScoreCount{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[14]
+	mi := &file_weir_v1_traffic_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1310,7 @@ func (x *ScoreCount) String() string {
 func (*ScoreCount) ProtoMessage() {}
 
 func (x *ScoreCount) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[14]
+	mi := &file_weir_v1_traffic_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1323,7 @@ func (x *ScoreCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScoreCount.ProtoReflect.Descriptor instead.
 func (*ScoreCount) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ScoreCount) GetUpTo() float64 {
@@ -1270,7 +1351,7 @@ type RecordMean struct {
 
 func (x *RecordMean) Reset() {
 	*x = RecordMean{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[15]
+	mi := &file_weir_v1_traffic_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1282,7 +1363,7 @@ func (x *RecordMean) String() string {
 func (*RecordMean) ProtoMessage() {}
 
 func (x *RecordMean) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[15]
+	mi := &file_weir_v1_traffic_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1295,7 +1376,7 @@ func (x *RecordMean) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMean.ProtoReflect.Descriptor instead.
 func (*RecordMean) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RecordMean) GetRecords() uint64 {
@@ -1326,7 +1407,7 @@ type RecordSlice struct {
 
 func (x *RecordSlice) Reset() {
 	*x = RecordSlice{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[16]
+	mi := &file_weir_v1_traffic_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1419,7 @@ func (x *RecordSlice) String() string {
 func (*RecordSlice) ProtoMessage() {}
 
 func (x *RecordSlice) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[16]
+	mi := &file_weir_v1_traffic_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1432,7 @@ func (x *RecordSlice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordSlice.ProtoReflect.Descriptor instead.
 func (*RecordSlice) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RecordSlice) GetColumn() string {
@@ -1419,7 +1500,7 @@ type LiveFeedback struct {
 
 func (x *LiveFeedback) Reset() {
 	*x = LiveFeedback{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[17]
+	mi := &file_weir_v1_traffic_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1431,7 +1512,7 @@ func (x *LiveFeedback) String() string {
 func (*LiveFeedback) ProtoMessage() {}
 
 func (x *LiveFeedback) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[17]
+	mi := &file_weir_v1_traffic_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1444,7 +1525,7 @@ func (x *LiveFeedback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveFeedback.ProtoReflect.Descriptor instead.
 func (*LiveFeedback) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LiveFeedback) GetVersions() []*LiveVersion {
@@ -1538,7 +1619,7 @@ type LiveComparison struct {
 
 func (x *LiveComparison) Reset() {
 	*x = LiveComparison{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[18]
+	mi := &file_weir_v1_traffic_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1550,7 +1631,7 @@ func (x *LiveComparison) String() string {
 func (*LiveComparison) ProtoMessage() {}
 
 func (x *LiveComparison) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[18]
+	mi := &file_weir_v1_traffic_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1563,7 +1644,7 @@ func (x *LiveComparison) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveComparison.ProtoReflect.Descriptor instead.
 func (*LiveComparison) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LiveComparison) GetPaired() bool {
@@ -1634,7 +1715,7 @@ type LiveVersion struct {
 
 func (x *LiveVersion) Reset() {
 	*x = LiveVersion{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[19]
+	mi := &file_weir_v1_traffic_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1646,7 +1727,7 @@ func (x *LiveVersion) String() string {
 func (*LiveVersion) ProtoMessage() {}
 
 func (x *LiveVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[19]
+	mi := &file_weir_v1_traffic_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1659,7 +1740,7 @@ func (x *LiveVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveVersion.ProtoReflect.Descriptor instead.
 func (*LiveVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LiveVersion) GetModel() string {
@@ -1716,7 +1797,7 @@ type LivePeriod struct {
 
 func (x *LivePeriod) Reset() {
 	*x = LivePeriod{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[20]
+	mi := &file_weir_v1_traffic_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1728,7 +1809,7 @@ func (x *LivePeriod) String() string {
 func (*LivePeriod) ProtoMessage() {}
 
 func (x *LivePeriod) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[20]
+	mi := &file_weir_v1_traffic_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1741,7 +1822,7 @@ func (x *LivePeriod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LivePeriod.ProtoReflect.Descriptor instead.
 func (*LivePeriod) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LivePeriod) GetStart() uint64 {
@@ -1774,7 +1855,7 @@ type LiveClass struct {
 
 func (x *LiveClass) Reset() {
 	*x = LiveClass{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[21]
+	mi := &file_weir_v1_traffic_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1786,7 +1867,7 @@ func (x *LiveClass) String() string {
 func (*LiveClass) ProtoMessage() {}
 
 func (x *LiveClass) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[21]
+	mi := &file_weir_v1_traffic_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1799,7 +1880,7 @@ func (x *LiveClass) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveClass.ProtoReflect.Descriptor instead.
 func (*LiveClass) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LiveClass) GetName() string {
@@ -1852,7 +1933,7 @@ type LiveMetrics struct {
 
 func (x *LiveMetrics) Reset() {
 	*x = LiveMetrics{}
-	mi := &file_weir_v1_traffic_proto_msgTypes[22]
+	mi := &file_weir_v1_traffic_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1864,7 +1945,7 @@ func (x *LiveMetrics) String() string {
 func (*LiveMetrics) ProtoMessage() {}
 
 func (x *LiveMetrics) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_traffic_proto_msgTypes[22]
+	mi := &file_weir_v1_traffic_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1877,7 +1958,7 @@ func (x *LiveMetrics) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveMetrics.ProtoReflect.Descriptor instead.
 func (*LiveMetrics) Descriptor() ([]byte, []int) {
-	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_traffic_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LiveMetrics) GetRecords() uint64 {
@@ -1933,7 +2014,7 @@ const file_weir_v1_traffic_proto_rawDesc = "" +
 	"\x10ListLoadResponse\x12\x14\n" +
 	"\x05times\x18\x01 \x03(\x04R\x05times\x12\x1a\n" +
 	"\binterval\x18\x02 \x01(\rR\binterval\x121\n" +
-	"\bversions\x18\x03 \x03(\v2\x15.weir.v1.VersionLoadsR\bversions\"\xb4\x02\n" +
+	"\bversions\x18\x03 \x03(\v2\x15.weir.v1.VersionLoadsR\bversions\"\xdf\x02\n" +
 	"\fVersionLoads\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
@@ -1946,7 +2027,13 @@ const file_weir_v1_traffic_proto_rawDesc = "" +
 	"\vp99_seconds\x18\t \x03(\x01R\n" +
 	"p99Seconds\x12\x1a\n" +
 	"\brejected\x18\n" +
-	" \x03(\x01R\brejected\"8\n" +
+	" \x03(\x01R\brejected\x12)\n" +
+	"\x05drift\x18\v \x03(\v2\x13.weir.v1.DriftCheckR\x05drift\"Z\n" +
+	"\n" +
+	"DriftCheck\x12\x12\n" +
+	"\x04time\x18\x01 \x01(\x04R\x04time\x12\x16\n" +
+	"\x06inputs\x18\x02 \x01(\x01R\x06inputs\x12 \n" +
+	"\vpredictions\x18\x03 \x01(\x01R\vpredictions\"8\n" +
 	"\tLoadBlock\x12+\n" +
 	"\x06series\x18\x01 \x03(\v2\x13.weir.v1.LoadSeriesR\x06series\"\xa2\x01\n" +
 	"\n" +
@@ -1956,7 +2043,7 @@ const file_weir_v1_traffic_proto_rawDesc = "" +
 	"deployment\x120\n" +
 	"\aversion\x18\x02 \x01(\v2\x16.weir.v1.ServedVersionR\aversion\x12\x16\n" +
 	"\x06shadow\x18\x03 \x01(\bR\x06shadow\x12*\n" +
-	"\x06points\x18\x04 \x03(\v2\x12.weir.v1.LoadPointR\x06points\"\xbb\x01\n" +
+	"\x06points\x18\x04 \x03(\v2\x12.weir.v1.LoadPointR\x06points\"\xe6\x01\n" +
 	"\tLoadPoint\x12\x1a\n" +
 	"\binterval\x18\x01 \x01(\x04R\binterval\x12\x1a\n" +
 	"\banswered\x18\x02 \x01(\x04R\banswered\x12\x16\n" +
@@ -1964,7 +2051,8 @@ const file_weir_v1_traffic_proto_rawDesc = "" +
 	"\arefused\x18\x04 \x01(\x04R\arefused\x12\x16\n" +
 	"\x06median\x18\x05 \x01(\x04R\x06median\x12\x10\n" +
 	"\x03p99\x18\x06 \x01(\x04R\x03p99\x12\x1a\n" +
-	"\brejected\x18\a \x01(\x04R\brejected\"\xf7\x01\n" +
+	"\brejected\x18\a \x01(\x04R\brejected\x12)\n" +
+	"\x05drift\x18\b \x01(\v2\x13.weir.v1.DriftCheckR\x05drift\"\xf7\x01\n" +
 	"\vTrialStatus\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
 	"\x05steps\x18\x02 \x03(\x01R\x05steps\x12\x12\n" +
@@ -2145,74 +2233,77 @@ func file_weir_v1_traffic_proto_rawDescGZIP() []byte {
 	return file_weir_v1_traffic_proto_rawDescData
 }
 
-var file_weir_v1_traffic_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_weir_v1_traffic_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_weir_v1_traffic_proto_goTypes = []any{
 	(*ListLoadRequest)(nil),     // 0: weir.v1.ListLoadRequest
 	(*ListLoadResponse)(nil),    // 1: weir.v1.ListLoadResponse
 	(*VersionLoads)(nil),        // 2: weir.v1.VersionLoads
-	(*LoadBlock)(nil),           // 3: weir.v1.LoadBlock
-	(*LoadSeries)(nil),          // 4: weir.v1.LoadSeries
-	(*LoadPoint)(nil),           // 5: weir.v1.LoadPoint
-	(*TrialStatus)(nil),         // 6: weir.v1.TrialStatus
-	(*TrialCondition)(nil),      // 7: weir.v1.TrialCondition
-	(*TrialComparison)(nil),     // 8: weir.v1.TrialComparison
-	(*WinsorizedMeans)(nil),     // 9: weir.v1.WinsorizedMeans
-	(*ShowRecordsRequest)(nil),  // 10: weir.v1.ShowRecordsRequest
-	(*ShowRecordsResponse)(nil), // 11: weir.v1.ShowRecordsResponse
-	(*RecordFigures)(nil),       // 12: weir.v1.RecordFigures
-	(*InputDrift)(nil),          // 13: weir.v1.InputDrift
-	(*ScoreCount)(nil),          // 14: weir.v1.ScoreCount
-	(*RecordMean)(nil),          // 15: weir.v1.RecordMean
-	(*RecordSlice)(nil),         // 16: weir.v1.RecordSlice
-	(*LiveFeedback)(nil),        // 17: weir.v1.LiveFeedback
-	(*LiveComparison)(nil),      // 18: weir.v1.LiveComparison
-	(*LiveVersion)(nil),         // 19: weir.v1.LiveVersion
-	(*LivePeriod)(nil),          // 20: weir.v1.LivePeriod
-	(*LiveClass)(nil),           // 21: weir.v1.LiveClass
-	(*LiveMetrics)(nil),         // 22: weir.v1.LiveMetrics
-	nil,                         // 23: weir.v1.RecordFigures.MissingEntry
-	nil,                         // 24: weir.v1.RecordFigures.UnknownEntry
-	nil,                         // 25: weir.v1.RecordFigures.MetricsEntry
-	nil,                         // 26: weir.v1.RecordSlice.MetricsEntry
-	nil,                         // 27: weir.v1.LiveVersion.ValuesEntry
-	(*ServedVersion)(nil),       // 28: weir.v1.ServedVersion
+	(*DriftCheck)(nil),          // 3: weir.v1.DriftCheck
+	(*LoadBlock)(nil),           // 4: weir.v1.LoadBlock
+	(*LoadSeries)(nil),          // 5: weir.v1.LoadSeries
+	(*LoadPoint)(nil),           // 6: weir.v1.LoadPoint
+	(*TrialStatus)(nil),         // 7: weir.v1.TrialStatus
+	(*TrialCondition)(nil),      // 8: weir.v1.TrialCondition
+	(*TrialComparison)(nil),     // 9: weir.v1.TrialComparison
+	(*WinsorizedMeans)(nil),     // 10: weir.v1.WinsorizedMeans
+	(*ShowRecordsRequest)(nil),  // 11: weir.v1.ShowRecordsRequest
+	(*ShowRecordsResponse)(nil), // 12: weir.v1.ShowRecordsResponse
+	(*RecordFigures)(nil),       // 13: weir.v1.RecordFigures
+	(*InputDrift)(nil),          // 14: weir.v1.InputDrift
+	(*ScoreCount)(nil),          // 15: weir.v1.ScoreCount
+	(*RecordMean)(nil),          // 16: weir.v1.RecordMean
+	(*RecordSlice)(nil),         // 17: weir.v1.RecordSlice
+	(*LiveFeedback)(nil),        // 18: weir.v1.LiveFeedback
+	(*LiveComparison)(nil),      // 19: weir.v1.LiveComparison
+	(*LiveVersion)(nil),         // 20: weir.v1.LiveVersion
+	(*LivePeriod)(nil),          // 21: weir.v1.LivePeriod
+	(*LiveClass)(nil),           // 22: weir.v1.LiveClass
+	(*LiveMetrics)(nil),         // 23: weir.v1.LiveMetrics
+	nil,                         // 24: weir.v1.RecordFigures.MissingEntry
+	nil,                         // 25: weir.v1.RecordFigures.UnknownEntry
+	nil,                         // 26: weir.v1.RecordFigures.MetricsEntry
+	nil,                         // 27: weir.v1.RecordSlice.MetricsEntry
+	nil,                         // 28: weir.v1.LiveVersion.ValuesEntry
+	(*ServedVersion)(nil),       // 29: weir.v1.ServedVersion
 }
 var file_weir_v1_traffic_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.ListLoadResponse.versions:type_name -> weir.v1.VersionLoads
-	4,  // 1: weir.v1.LoadBlock.series:type_name -> weir.v1.LoadSeries
-	28, // 2: weir.v1.LoadSeries.version:type_name -> weir.v1.ServedVersion
-	5,  // 3: weir.v1.LoadSeries.points:type_name -> weir.v1.LoadPoint
-	7,  // 4: weir.v1.TrialStatus.conditions:type_name -> weir.v1.TrialCondition
-	8,  // 5: weir.v1.TrialStatus.comparison:type_name -> weir.v1.TrialComparison
-	9,  // 6: weir.v1.TrialComparison.winsorized:type_name -> weir.v1.WinsorizedMeans
-	12, // 7: weir.v1.ShowRecordsResponse.versions:type_name -> weir.v1.RecordFigures
-	13, // 8: weir.v1.RecordFigures.drifted:type_name -> weir.v1.InputDrift
-	23, // 9: weir.v1.RecordFigures.missing:type_name -> weir.v1.RecordFigures.MissingEntry
-	24, // 10: weir.v1.RecordFigures.unknown:type_name -> weir.v1.RecordFigures.UnknownEntry
-	14, // 11: weir.v1.RecordFigures.scores:type_name -> weir.v1.ScoreCount
-	25, // 12: weir.v1.RecordFigures.metrics:type_name -> weir.v1.RecordFigures.MetricsEntry
-	16, // 13: weir.v1.RecordFigures.slices:type_name -> weir.v1.RecordSlice
-	13, // 14: weir.v1.RecordFigures.drifted_prediction:type_name -> weir.v1.InputDrift
-	15, // 15: weir.v1.RecordSlice.prediction:type_name -> weir.v1.RecordMean
-	26, // 16: weir.v1.RecordSlice.metrics:type_name -> weir.v1.RecordSlice.MetricsEntry
-	19, // 17: weir.v1.LiveFeedback.versions:type_name -> weir.v1.LiveVersion
-	18, // 18: weir.v1.LiveFeedback.comparison:type_name -> weir.v1.LiveComparison
-	22, // 19: weir.v1.LiveComparison.current:type_name -> weir.v1.LiveMetrics
-	22, // 20: weir.v1.LiveComparison.candidate:type_name -> weir.v1.LiveMetrics
-	22, // 21: weir.v1.LiveVersion.total:type_name -> weir.v1.LiveMetrics
-	22, // 22: weir.v1.LiveVersion.recent:type_name -> weir.v1.LiveMetrics
-	27, // 23: weir.v1.LiveVersion.values:type_name -> weir.v1.LiveVersion.ValuesEntry
-	20, // 24: weir.v1.LiveVersion.history:type_name -> weir.v1.LivePeriod
-	22, // 25: weir.v1.LivePeriod.metrics:type_name -> weir.v1.LiveMetrics
-	21, // 26: weir.v1.LiveMetrics.classes:type_name -> weir.v1.LiveClass
-	15, // 27: weir.v1.RecordFigures.MetricsEntry.value:type_name -> weir.v1.RecordMean
-	15, // 28: weir.v1.RecordSlice.MetricsEntry.value:type_name -> weir.v1.RecordMean
-	15, // 29: weir.v1.LiveVersion.ValuesEntry.value:type_name -> weir.v1.RecordMean
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	3,  // 1: weir.v1.VersionLoads.drift:type_name -> weir.v1.DriftCheck
+	5,  // 2: weir.v1.LoadBlock.series:type_name -> weir.v1.LoadSeries
+	29, // 3: weir.v1.LoadSeries.version:type_name -> weir.v1.ServedVersion
+	6,  // 4: weir.v1.LoadSeries.points:type_name -> weir.v1.LoadPoint
+	3,  // 5: weir.v1.LoadPoint.drift:type_name -> weir.v1.DriftCheck
+	8,  // 6: weir.v1.TrialStatus.conditions:type_name -> weir.v1.TrialCondition
+	9,  // 7: weir.v1.TrialStatus.comparison:type_name -> weir.v1.TrialComparison
+	10, // 8: weir.v1.TrialComparison.winsorized:type_name -> weir.v1.WinsorizedMeans
+	13, // 9: weir.v1.ShowRecordsResponse.versions:type_name -> weir.v1.RecordFigures
+	14, // 10: weir.v1.RecordFigures.drifted:type_name -> weir.v1.InputDrift
+	24, // 11: weir.v1.RecordFigures.missing:type_name -> weir.v1.RecordFigures.MissingEntry
+	25, // 12: weir.v1.RecordFigures.unknown:type_name -> weir.v1.RecordFigures.UnknownEntry
+	15, // 13: weir.v1.RecordFigures.scores:type_name -> weir.v1.ScoreCount
+	26, // 14: weir.v1.RecordFigures.metrics:type_name -> weir.v1.RecordFigures.MetricsEntry
+	17, // 15: weir.v1.RecordFigures.slices:type_name -> weir.v1.RecordSlice
+	14, // 16: weir.v1.RecordFigures.drifted_prediction:type_name -> weir.v1.InputDrift
+	16, // 17: weir.v1.RecordSlice.prediction:type_name -> weir.v1.RecordMean
+	27, // 18: weir.v1.RecordSlice.metrics:type_name -> weir.v1.RecordSlice.MetricsEntry
+	20, // 19: weir.v1.LiveFeedback.versions:type_name -> weir.v1.LiveVersion
+	19, // 20: weir.v1.LiveFeedback.comparison:type_name -> weir.v1.LiveComparison
+	23, // 21: weir.v1.LiveComparison.current:type_name -> weir.v1.LiveMetrics
+	23, // 22: weir.v1.LiveComparison.candidate:type_name -> weir.v1.LiveMetrics
+	23, // 23: weir.v1.LiveVersion.total:type_name -> weir.v1.LiveMetrics
+	23, // 24: weir.v1.LiveVersion.recent:type_name -> weir.v1.LiveMetrics
+	28, // 25: weir.v1.LiveVersion.values:type_name -> weir.v1.LiveVersion.ValuesEntry
+	21, // 26: weir.v1.LiveVersion.history:type_name -> weir.v1.LivePeriod
+	23, // 27: weir.v1.LivePeriod.metrics:type_name -> weir.v1.LiveMetrics
+	22, // 28: weir.v1.LiveMetrics.classes:type_name -> weir.v1.LiveClass
+	16, // 29: weir.v1.RecordFigures.MetricsEntry.value:type_name -> weir.v1.RecordMean
+	16, // 30: weir.v1.RecordSlice.MetricsEntry.value:type_name -> weir.v1.RecordMean
+	16, // 31: weir.v1.LiveVersion.ValuesEntry.value:type_name -> weir.v1.RecordMean
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_traffic_proto_init() }
@@ -2221,18 +2312,18 @@ func file_weir_v1_traffic_proto_init() {
 		return
 	}
 	file_weir_v1_serving_proto_init()
-	file_weir_v1_traffic_proto_msgTypes[9].OneofWrappers = []any{}
-	file_weir_v1_traffic_proto_msgTypes[15].OneofWrappers = []any{}
-	file_weir_v1_traffic_proto_msgTypes[18].OneofWrappers = []any{}
-	file_weir_v1_traffic_proto_msgTypes[21].OneofWrappers = []any{}
+	file_weir_v1_traffic_proto_msgTypes[10].OneofWrappers = []any{}
+	file_weir_v1_traffic_proto_msgTypes[16].OneofWrappers = []any{}
+	file_weir_v1_traffic_proto_msgTypes[19].OneofWrappers = []any{}
 	file_weir_v1_traffic_proto_msgTypes[22].OneofWrappers = []any{}
+	file_weir_v1_traffic_proto_msgTypes[23].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_traffic_proto_rawDesc), len(file_weir_v1_traffic_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

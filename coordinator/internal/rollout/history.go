@@ -140,7 +140,7 @@ func (s *loadSeries) add(p *weirv1.LoadPoint) {
 	known := s.points[i]
 	s.points[i] = &weirv1.LoadPoint{
 		Interval: p.Interval, Answered: known.Answered + p.Answered, Failed: known.Failed + p.Failed, Refused: known.Refused + p.Refused,
-		Rejected: known.Rejected + p.Rejected, Median: max(known.Median, p.Median), P99: max(known.P99, p.P99),
+		Rejected: known.Rejected + p.Rejected, Median: max(known.Median, p.Median), P99: max(known.P99, p.P99), Drift: cmp.Or(p.Drift, known.Drift),
 	}
 }
 
@@ -227,6 +227,9 @@ func (h *loadHistory) curves(deployment string, from, until time.Time) (times []
 			c.RequestsPerSecond[i] = float64(requests) / float64(seconds)
 			c.Failed[i], c.Refused[i], c.Rejected[i] = float64(p.Failed)/all, float64(p.Refused)/all, float64(p.Rejected)/all
 			c.MedianSeconds[i], c.P99Seconds[i] = float64(p.Median)/1e6, float64(p.P99)/1e6
+			if p.Drift != nil {
+				c.Drift = append(c.Drift, p.Drift)
+			}
 		}
 		curves[key] = c
 	}
@@ -311,7 +314,6 @@ func (ctl *Controller) deleteOldLoad(ctx context.Context, now time.Time) error {
 	return nil
 }
 
-// modelOf returns the model name of a deployed version. Gateways report only its number and digest.
 // modelOf returns the model of a curve, and reports whether the deployment still lists its version.
 func modelOf(d *weirv1.Deployment, curve *weirv1.VersionLoads) (model string, isListed bool) {
 	for _, v := range append([]*weirv1.ServedVersion{state.CurrentVersion(d), d.GetTrial().GetVersion()}, d.Earlier...) {

@@ -88,3 +88,21 @@ func TestActiveSeriesAreNotEvicted(t *testing.T) {
 		t.Errorf("%d series for the new deployment, %d in total", len(curves), len(h.series))
 	}
 }
+
+func TestDriftHistorySurvivesLeaderChange(t *testing.T) {
+	ctl, start := new(Controller), time.Unix(1_000_000_200, 0)
+	ctl.history.record(loadReport("flats", 1, 1, 0), start)
+	ctl.history.record(loadReport("idle", 1, 1, 0), start.Add(-time.Hour))
+	now := start.Add(2 * loadInterval)
+	if used := ctl.UsedSince(now.Add(-time.Minute), now); len(used) != 1 || used[0] != "flats" {
+		t.Fatalf("used %q, want flats", used)
+	}
+	ctl.RecordDrift("flats", &weirv1.RecordFigures{Version: 1, DriftRecords: 3, MeasuredInputs: 2}, now) // too few to tell
+	ctl.RecordDrift("flats", &weirv1.RecordFigures{Version: 1, DriftRecords: 5000, MeasuredInputs: 2, Drifted: []*weirv1.InputDrift{{Psi: 0.4}}}, now)
+	next := new(loadHistory)
+	next.restore(ctl.history.block(intervalOf(start)/blockIntervals), now)
+	_, curves := next.curves("flats", start, now)
+	if checks := curves[versionKey{"d", 1, false}].GetDrift(); len(checks) != 1 || checks[0].Inputs != 0.4 {
+		t.Errorf("checks %v, want one with a PSI of 0.4", checks)
+	}
+}

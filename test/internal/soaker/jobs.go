@@ -29,7 +29,7 @@ var jobs = []job{
 		"training":          "TestArrangeConvergesUnderRandomChanges",
 		"worker":            "TestChainedJobsEqualOneJob",
 	}},
-	{name: "statistics", minutes: 7, contents: "error rates of rollout verdicts, and autoscaling", tests: map[string]string{
+	{name: "statistics", minutes: 6, contents: "error rates of rollout verdicts, and autoscaling", tests: map[string]string{
 		"serve/traffic": `TestCanaries TestFalsePositiveRateIsBounded TestHalvedConversionIsRolledBack TestOnePointImprovementIsDetected
 			TestReplicasFollowTheLoad TestRevenueOfEqualVersionsGetsNoWinner TestSampleRatioMismatchIsDetected TestScalerDoesNotFlap
 			TestVersionWithLargeOrdersDoesNotLose`,
@@ -77,13 +77,12 @@ var jobs = []job{
 	{name: "online-learning", minutes: 3, contents: "the recommender example, and a counted closed loop, with kills", tests: e2e(`
 		TestRecommenderLearnsOnlineDespiteKills TestClosedLoopAccountsForEveryRecord`)},
 	{name: "cpu-levels", minutes: 5, contents: "the same digest from a build for GOAMD64=v3", tests: e2e("TestCPUDoesNotChangeResult")},
-	{name: "torch-loops", minutes: 2, contents: "every pattern of PyTorch loop with every fault", tests: map[string]string{
-		"worker": "TestPythonLoopPatterns",
+	{name: "torch-loops", minutes: 3, contents: "every pattern of PyTorch loop, a module and DDP, with faults", tests: map[string]string{
+		"test/e2e": "TestPythonDrillOfTheDDPExample TestPythonModuleTrainsDeterministically",
+		"worker":   "TestPythonLoopPatterns",
 	}},
 	{name: "torch-gangs", minutes: 5, contents: "Accelerate, FSDP, Lightning and Transformers with kills", tests: e2e(`
 		TestPythonFrameworksEndWithTheSameWeightsAfterKills`)},
-	{name: "torch-modules", minutes: 2, contents: "a PyTorch module and DDP with kills", tests: e2e(`TestPythonDrillOfTheDDPExample
-		TestPythonModuleTrainsDeterministically`)},
 	{name: "fine-tuning", minutes: 4, contents: "pretrained models, which it downloads", tests: e2e(`TestPythonExamplesFineTune
 		TestPythonLargeModelsNeedNoResources`)},
 	{name: "python-tools", minutes: 4, contents: "MLflow, environments, the wheel and fitted models", tests: e2e(`TestPythonMLflowFullAPI

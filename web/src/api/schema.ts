@@ -2738,6 +2738,15 @@ export interface components {
             /** @description The node, with its remaining work. */
             node?: components["schemas"]["Node"];
         };
+        /** @description DriftCheck is the result of comparing a version's records of the last one to two hours with its baselines. */
+        DriftCheck: {
+            /** @description The largest PSI among the inputs that have drifted, or 0. */
+            inputs?: number | string;
+            /** @description The PSI of the predictions if they have drifted, or 0. */
+            predictions?: number | string;
+            /** @description Unix time in seconds. */
+            time?: number;
+        };
         /** @description DriftSettings adjusts drift detection for single inputs. The name weir_prediction stands for the predictions. */
         DriftSettings: {
             /** @description Columns whose drift is not reported. */
@@ -6091,6 +6100,8 @@ export interface components {
         /** @description VersionLoads has one value per interval. All values are 0 for an interval without requests. */
         VersionLoads: {
             digest?: string;
+            /** @description The checks for drift, about two per minute of traffic, oldest first. */
+            drift?: components["schemas"]["DriftCheck"][];
             /** @description Share of the requests that failed with a server error. */
             failed?: (number | string)[];
             /** @description Median (p50) latency in seconds. */

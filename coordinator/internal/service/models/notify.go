@@ -17,38 +17,52 @@ import (
 )
 
 const (
-	// driftInterval is the pause between two checks of the deployments that subscribe to drift.
+	// driftInterval is the pause between two checks for drift.
 	driftInterval = 30 * time.Second
 	// maxDriftChecks limits concurrent requests for statistics.
 	maxDriftChecks = 4
 )
 
-// NotifyOfDrift raises an alert for each subscribed deployment that shows drift, until ctx is canceled. The statistics are
-// in the memory of serving processes, so the leader has to poll.
-func (s *Service) NotifyOfDrift(ctx context.Context, t *leader.Term) {
+// WatchDrift records the drift of the deployments that have traffic, and raises an alert for each subscribed one that
+// shows drift, until ctx is canceled. The statistics are in the memory of serving processes, so the leader has to poll.
+func (s *Service) WatchDrift(ctx context.Context, t *leader.Term) {
 	c := &call{t, s}
-	for wait.Sleep(ctx, driftInterval) {
-		var alerts []*weirv1.DeploymentCondition
-		t.View(func(m *state.Machine) { alerts = m.DriftAlerts(time.Now()) })
+	for last := time.Now(); wait.Sleep(ctx, driftInterval); {
+		now := time.Now()
+		alerts := make(map[string]*weirv1.DeploymentCondition) // by deployment; nil without a subscription
+		for _, name := range c.rollout.UsedSince(last, now) {
+			alerts[name] = nil
+		}
+		t.View(func(m *state.Machine) {
+			for _, alert := range m.DriftAlerts(now) {
+				alerts[alert.Deployment] = alert
+			}
+		})
 		var checks errgroup.Group
 		checks.SetLimit(maxDriftChecks)
-		for _, alert := range alerts {
-			checks.Go(func() error { c.raiseIfDrifted(ctx, alert); return nil })
+		for name, alert := range alerts {
+			checks.Go(func() error { c.checkDrift(ctx, name, alert); return nil })
 		}
 		_ = checks.Wait() // The goroutines return no errors.
+		last = now
 	}
 }
 
-func (c *call) raiseIfDrifted(ctx context.Context, alert *weirv1.DeploymentCondition) {
+func (c *call) checkDrift(ctx context.Context, name string, alert *weirv1.DeploymentCondition) {
 	var d *weirv1.Deployment
 	var records *weirv1.ShowRecordsResponse
 	var err error
-	if c.View(func(m *state.Machine) { d, err = m.FindDeployment(alert.Deployment) }); err == nil {
+	if c.View(func(m *state.Machine) { d, err = m.FindDeployment(name) }); err == nil {
 		records, err = c.records(ctx, d)
 	}
 	if err != nil {
-		c.Logger().Debug("cannot check for drift", "deployment", alert.Deployment, "error", err)
-	} else if records.Drift == driftsummary.Drift {
+		c.Logger().Debug("cannot check for drift", "deployment", name, "error", err)
+		return
+	}
+	for _, figures := range records.Versions {
+		c.rollout.RecordDrift(name, figures, time.Now())
+	}
+	if alert != nil && records.Drift == driftsummary.Drift {
 		alert.Cause = records.Summary
 		notifier.Alert(ctx, c.Term, alert)
 	}

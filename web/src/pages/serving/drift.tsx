@@ -1,7 +1,7 @@
 import { type Schemas, useGet } from '../../api'
-import { Histogram } from '../../chart'
+import { Curves, Histogram } from '../../chart'
 import { formatNumber, formatPercent, QueryView } from '../../ui'
-import { rounded, toNumber } from './format'
+import { keyOf, paintsFor, rounded, toNumber, versionName } from './format'
 
 type Figures = Schemas['RecordFigures']
 
@@ -21,7 +21,40 @@ export function Drift({ name }: { name: string }) {
           </>
         )}
       </QueryView>
+      <History name={name} />
     </section>
+  )
+}
+
+/** History plots the checks for drift of the last six hours. */
+function History({ name }: { name: string }) {
+  const { data } = useGet('/deployments/{name}/load', { name }, { pollMs: 30_000 })
+  const paints = paintsFor(data?.versions ?? [])
+  const versions = (data?.versions ?? []).filter((v) => v.drift?.length)
+  if (versions.length === 0) return null
+  return (
+    <div className="serving-charts">
+      {(['inputs', 'predictions'] as const).map((part) => (
+        <Curves
+          key={part}
+          title={`Largest drift of the ${part}`}
+          unit="PSI"
+          series={versions.map((v) => ({
+            key: keyOf(v),
+            paint: paints.get(keyOf(v)),
+            name: versionName(v, name),
+            x: (v.drift ?? []).map((check) => 1000 * toNumber(check.time)),
+            y: (v.drift ?? []).map((check) => toNumber(check[part])),
+          }))}
+          x="time"
+          zero
+          peaks
+          height={180}
+          group="drift"
+          legend={part === 'inputs'}
+        />
+      ))}
+    </div>
   )
 }
 
