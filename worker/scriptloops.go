@@ -68,7 +68,11 @@ func (t *trainer) followLoops(ctx context.Context, client *paramserver.Client, s
 	return nil
 }
 
-const sameLoopsAdvice = "all replicas must run the same loops, also after a restart, so decide only from state that they share and that opt.keep stores"
+const (
+	sameLoopsAdvice = "all replicas must run the same loops, also after a restart, so decide only from state that they share and that opt.keep stores"
+	replayAdvice    = "a restart reruns the code between finished loops, so skip early stopping for the epochs that it has already seen " +
+		"(see 'Run one loop per epoch' in docs/guides/custom-loops.md)"
+)
 
 // commitLoop waits until version, which ends a loop, is in a committed checkpoint.
 func (t *trainer) commitLoop(ctx context.Context, client *paramserver.Client, s *replicaSet, version uint64) error {
@@ -98,9 +102,6 @@ func (s *scriptPool) loopEnd(replica int, version uint64, parameters []float32) 
 	case err == nil:
 	case !errors.Is(err, errScriptExited) || uint64(p.request.Steps) > version:
 		return 0, err
-	case uint64(p.request.Steps) < version:
-		return 0, Permanent(fmt.Errorf("%s was restarted at step %d, but exited after the loop that ends at step %d; %s",
-			p.title(), version, p.request.Steps, sameLoopsAdvice))
 	default:
 		p.done = true
 	}

@@ -32,7 +32,8 @@ import (
 // gradient of a step and receives the next version. A script that starts late therefore continues at the job's current
 // version.
 type scriptPool struct {
-	loadTime atomic.Int64 // see takeLoadTime
+	loadTime    atomic.Int64 // see takeLoadTime
+	restartTime atomic.Int64 // see takeRestartTime
 
 	ctx          context.Context // of the task
 	store        blob.Store
@@ -294,8 +295,16 @@ func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) error 
 // awaitGradient returns the script of a replica once it has submitted the gradient of training step t. It restarts a
 // script that was killed. If the error wraps errScriptExited, it also returns the script.
 func (s *scriptPool) awaitGradient(replica int, t uint64, parameters []float32) (p *script, err error) {
-	for range maxScriptCrashes {
-		if p, err = s.fetchGradient(replica, t, parameters); err == nil || IsPermanent(err) || s.ctx.Err() != nil {
+	start := time.Now()
+	for crashes := range maxScriptCrashes {
+		if p, err = s.fetchGradient(replica, t, parameters); crashes > 0 {
+			s.restartTime.Store(int64(time.Since(start)))
+		}
+		if errors.Is(err, errScriptExited) && p != nil && uint64(p.request.Steps) < t {
+			return nil, Permanent(fmt.Errorf("%s was restarted at step %d, but exited after the loop that ends at step %d; %s",
+				p.title(), t, p.request.Steps, replayAdvice))
+		}
+		if err == nil || IsPermanent(err) || s.ctx.Err() != nil {
 			return p, err
 		}
 		s.stopScript(replica)
@@ -309,6 +318,14 @@ func (s *scriptPool) takeLoadTime() time.Duration {
 		return 0
 	}
 	return time.Duration(s.loadTime.Swap(0))
+}
+
+// takeRestartTime returns how long the latest restart of a script took, if there was one since the last call.
+func (s *scriptPool) takeRestartTime() time.Duration {
+	if s == nil {
+		return 0
+	}
+	return time.Duration(s.restartTime.Swap(0))
 }
 
 // stopScript stops the script of a replica.

@@ -396,6 +396,7 @@ func (t *trainer) computeStep(ctx context.Context, s *replicaSet, version uint64
 		return nil, false, err
 	}
 	t.cfg.Faults.At(fault.Computed, version)
+	t.meter.Shift(timing.Compute, timing.Start, t.scripts.takeRestartTime())
 	t.meter.Shift(timing.Compute, timing.Data, t.scripts.takeLoadTime()/time.Duration(len(s.replicas)))
 	if t.feed != nil {
 		if _, err := t.loadRecords(ctx, version+1); err != nil {

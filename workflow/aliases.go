@@ -3,6 +3,7 @@ package workflow
 import (
 	"time"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow/internal/operator"
@@ -117,6 +118,14 @@ func OperatorNamed(name string) *Operator { return operator.Named(name) }
 
 // TraitsOf returns the traits of a built-in operator. Any other name has none.
 func TraitsOf(name string) Traits { return operator.TraitsOf(name) }
+
+// ThroughputUnit returns the unit of Progress.examples_per_second for a step. Weir does not know a script's batch size.
+func ThroughputUnit(step *weirv1.Step) string {
+	if traits := TraitsOf(step.GetOperator()); traits.Trains && !traits.BuiltInLoop() {
+		return "batches/s"
+	}
+	return "examples/s"
+}
 
 // ParseName parses a name such as clicks@3. ok is false for any other string, such as a file path.
 func ParseName(text string) (name Name, ok bool) { return operator.ParseName(text) }

@@ -54,7 +54,7 @@ func (f Facts) progress() []*weirv1.Headway {
 				if p.GetTotalRounds() > 0 {
 					h.Done, h.Total, h.Unit = uint64(p.GetRound()), uint64(p.GetTotalRounds()), "rounds"
 				}
-				h.Speed, h.SpeedUnit = p.GetExamplesPerSecond(), "examples/s"
+				h.Speed, h.SpeedUnit = p.GetExamplesPerSecond(), workflow.ThroughputUnit(step)
 				h.ScoreName, h.Score, h.BestScore = p.GetScoreName(), p.GetScore(), p.GetBestScore()
 				if h.Done > 0 {
 					h.Loss = proto.Float64(p.GetLoss())

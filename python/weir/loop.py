@@ -215,7 +215,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
         """
         if not self._joined:
             raise RuntimeError(
-                "opt.step: called outside a loop, so the number of steps is unknown; write the loop as 'for step in opt.steps(1000):'"
+                "opt.step: called outside a loop, so the number of steps is unknown; "
+                "write the loop as 'for step in opt.steps(1000):' or 'for step, batch in opt.batches(loader):'"
             )
         if self._vector.values is not self._gang.values:
             raise RuntimeError("opt.step: another optimizer has started its own loop; use one optimizer with several parameter groups")

@@ -79,7 +79,7 @@ def resolve(environment: Mapping[str, Any], directory: Path, programs: Sequence[
         elif path.name == "uv.lock":
             command = ["export", "--project", str(folder), "--frozen", "--no-header", "--no-default-groups", "--no-emit-project"]
             command += ["--format", "pylock.toml", *(f"--prune={name}" for name in provided)]
-            key, text = "pylock", _capture(command, scratch, programs, [])
+            key, text = "pylock", _capture(command, folder, programs, [])
             warnings += _check_current(path, scratch, programs)
         else:
             settings = _uv_settings(folder)

@@ -183,7 +183,7 @@ func (a *Analysis) Response() *weirv1.GetProfileResponse {
 		}
 		for i, elapsed := range s.process.Elapsed {
 			if elapsed > 0 {
-				p.Busy[i] = math.Round(100*float64(s.process.Busy[i]/elapsed)) / 100
+				p.Busy[i] = max(math.Round(100*float64(s.process.Busy[i]/elapsed))/100, 0)
 			}
 		}
 		r.Processes = append(r.Processes, p)

@@ -203,7 +203,7 @@ func (a *Analysis) data() finding {
 	case a.job.IsStream:
 		f.remedy = "the stream has caught up with its source, so fewer 'workers' would do"
 	case a.job.IsScript:
-		f.remedy = "raise 'num_workers' in the script's DataLoader, or prepare the data in an earlier step"
+		f.remedy = "raise 'num_workers' in the script's DataLoader and 'resources.cpu' with it, or prepare the data in an earlier step"
 	default:
 		f.remedy = "raise 'resources.memory' so that the dataset stays in memory, or raise 'workers'"
 	}

@@ -17,8 +17,8 @@ test('a sweep marks its best run and links to the editor for the settings of chi
 
 test('a pruned trial is shown as pruned, with the reason', async ({ page, weir }) => {
   await weir('submit', 'web/test/sweep/pruned.yaml', '--watch')
-  await page.goto('/runs/last?step=trial')
-  const trial = page.locator('.run-child').filter({ hasText: 'loss=3' })
+  await page.goto('/runs/last') // A search opens on its trials.
+  const trial = page.getByRole('region', { name: 'Trials of trial' }).locator('.run-child').filter({ hasText: 'loss=3' })
   await expect(trial.getByRole('img', { name: 'pruned' })).toBeVisible()
   await trial.getByRole('link').click()
   await expect(page.getByRole('heading', { level: 1 })).toContainText('pruned at step 1, loss 3 ranks 2 of 2')

@@ -49,8 +49,8 @@ func Round(value string) string {
 }
 
 // Training describes a running training job, most important facts first, because a narrow terminal cuts off the end of
-// the line. eta is zero if it is unknown.
-func Training(p *weirv1.Progress, eta time.Duration) string {
+// the line. unit is that of the throughput. eta is zero if it is unknown.
+func Training(p *weirv1.Progress, unit string, eta time.Duration) string {
 	parts := []string{fmt.Sprintf("step %d/%d", p.GetVersion(), p.GetTotalVersions()), fmt.Sprintf("loss %.4f", p.GetLoss())}
 	if p.GetTotalRounds() > 0 {
 		parts[0] = fmt.Sprintf("round %d/%d", p.GetRound(), p.GetTotalRounds())
@@ -62,7 +62,7 @@ func Training(p *weirv1.Progress, eta time.Duration) string {
 		parts = append(parts, "ETA "+Duration(max(eta, 100*time.Millisecond).Round(100*time.Millisecond)))
 	}
 	if rate := p.GetExamplesPerSecond(); rate > 0 {
-		parts = append(parts, formatThroughput(rate)+" examples/s")
+		parts = append(parts, formatThroughput(rate)+" "+unit)
 	}
 	if p.GetTotalRounds() == 0 {
 		parts = append(parts, fmt.Sprintf("epoch %d", p.GetEpoch()))

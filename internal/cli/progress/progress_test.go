@@ -39,7 +39,7 @@ func TestTraining(t *testing.T) {
 			"████████", "step 10/9  loss 0.0000  val_auc 0.7000  0.50 examples/s  epoch 2  best val_auc 0.8000",
 		},
 	} {
-		if bar, got := Bar(c.p), Training(c.p, c.eta); bar != c.bar || got != c.want {
+		if bar, got := Bar(c.p), Training(c.p, "examples/s", c.eta); bar != c.bar || got != c.want {
 			t.Errorf("got %s %q, want %s %q", bar, got, c.bar, c.want)
 		}
 	}

@@ -300,7 +300,7 @@ func describeStep(step *weirv1.Step, reports []*weirv1.Progress, m meters, failu
 	} else if step.GetStartedAt() == nil {
 		words = append(words, output.Enum(step.GetState()))
 	} else if p := reportOf(step, reports); p != nil {
-		words = append(words, progress.Bar(p)+" "+progress.Training(p, m.eta(step, p, now)))
+		words = append(words, progress.Bar(p)+" "+progress.Training(p, workflow.ThroughputUnit(step), m.eta(step, p, now)))
 	} else {
 		words = append(words, fmt.Sprintf("%5s", output.Duration(workflow.Worked(step, now))))
 	}

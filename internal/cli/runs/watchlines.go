@@ -184,7 +184,7 @@ func (w *progressWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, lead
 		}
 		text, share := "", 0.0
 		if p := reportOf(step, reports); p != nil {
-			text, share = progress.Training(p, w.meters.eta(step, p, now)), float64(p.GetVersion())/float64(p.GetTotalVersions())
+			text, share = progress.Training(p, workflow.ThroughputUnit(step), w.meters.eta(step, p, now)), float64(p.GetVersion())/float64(p.GetTotalVersions())
 		} else if counts := loops.Count(step.GetChildren()); step.GetChildren().GetLoop() && counts.Total > 0 {
 			text, share = describeChildren(step.GetChildren()), float64(counts.Finished())/float64(counts.Total)
 		}

@@ -216,7 +216,11 @@ func TestPythonLocalWheelIsInTheLock(t *testing.T) {
 	check(t, os.Mkdir(filepath.Join(p.dir, "my wheels"), 0o755))
 	python.Wheel(t, filepath.Join(p.dir, "my wheels"), "own", "7.0", "low<2")
 	p.write(t, "pyproject.toml", "[project]\nname = 'a'\nversion = '1'\ndependencies = ['own']\n[tool.uv.sources]\nown = {path = '"+wheel+"'}\n")
+	lock := exec.Command(p.cache.Interpreter, "-m", "uv", "lock", "--index-url", p.index, "--python", p.cache.Interpreter)
+	lock.Dir = p.dir
+	check(t, lock.Run())
 	requests := []Request{
+		p.request(t, &weirv1.PythonEnvironment{File: "uv.lock"}),
 		p.request(t, listOf("./"+wheel)),
 		p.request(t, listOf("own @ file://"+strings.ReplaceAll(filepath.Join(p.dir, wheel), " ", "%20"))),
 		p.request(t, &weirv1.PythonEnvironment{File: "pyproject.toml"}),

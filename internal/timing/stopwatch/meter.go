@@ -5,6 +5,7 @@ package stopwatch
 import (
 	"context"
 	"math/bits"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -128,8 +129,20 @@ func (m *Meter) Shift(from, to timing.Phase, elapsed time.Duration) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.active&(1<<timing.Start) == 0 {
-		m.spent[from], m.spent[to] = m.spent[from]-elapsed, m.spent[to]+elapsed
+	if m.active&(1<<timing.Start) != 0 {
+		return
+	}
+	m.spent[from], m.spent[to] = m.spent[from]-elapsed, m.spent[to]+elapsed
+	if t := m.tracing; t != nil && len(t.Phases) < maxSpans {
+		m.advance()
+		for i, p := range slices.Backward(t.Phases) { // The time is taken from the start of the latest such span.
+			if p == uint32(from) {
+				moved := min(uint64(elapsed.Microseconds()), t.Micros[i])
+				t.Micros[i] -= moved
+				t.Phases, t.Micros = slices.Insert(t.Phases, i, uint32(to)), slices.Insert(t.Micros, i, moved)
+				break
+			}
+		}
 	}
 }
 

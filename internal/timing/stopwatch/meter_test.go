@@ -44,7 +44,7 @@ func TestEveryMomentHasOnePhase(t *testing.T) {
 		if s := r.Timing; s.Steps != 1 || s.Units != 2 || s.SentBytes != 10 || s.ReceivedBytes != 7 || s.NetworkBytes != 7 {
 			t.Errorf("counts: %v", s)
 		}
-		if step := r.Traced[0]; step.Version != 2 || !reflect.DeepEqual(step.Micros, []uint64{4e6, 2e6, 5e6}) {
+		if step := r.Traced[0]; step.Version != 2 || !reflect.DeepEqual(step.Micros, []uint64{1e6, 3e6, 2e6, 5e6}) {
 			t.Errorf("trace: %v", step)
 		}
 		wantSeconds(t, m.Take(), nil)

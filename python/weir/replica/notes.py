@@ -87,7 +87,7 @@ class Note(enum.Enum):
     LOOPS = (
         "a replica was restarted after its first loop, and reran the code between the finished loops with the newest parameters; if that "
         "code keeps a history or a best model, stops early, or creates a scheduler, the result can differ from that of a run without "
-        "the failure; keep such state in an object that is passed to opt.keep before the first loop"
+        "the failure; keep such state and the last epoch that it has seen in opt.keep, and skip that code for epochs up to that one"
     )
     REENTERED = (
         "a loop was left early and entered again, so it continued where it had stopped and ran its steps only once in all; "

@@ -47,13 +47,16 @@ func profiledStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	var found *weirv1.Step
 	var names []string
 	for _, step := range run.Steps {
-		if workflow.TraitsOf(step.Operator).Trains && step.Children == nil && (name == "" || step.Name == name) {
+		if workflow.TraitsOf(step.Operator).Trains && step.Children == nil {
+			if step.Name == name {
+				return step, nil
+			}
 			found, names = step, append(names, step.Name)
 		}
 	}
 	switch {
-	case found == nil && name != "":
-		return nil, status.Errorf(codes.FailedPrecondition, "run %d has no training job %q; for a loop or a nested workflow, specify a child run", run.Number, name)
+	case found != nil && name != "":
+		return nil, status.Errorf(codes.FailedPrecondition, "run %d has no training job %q; specify the step %s", run.Number, name, humanize.List(names, "or"))
 	case found == nil:
 		return nil, status.Errorf(codes.FailedPrecondition, "run %d has no 'train' or 'replicate' step; for a loop or a nested workflow, specify a child run", run.Number)
 	case len(names) > 1:

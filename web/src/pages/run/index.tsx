@@ -13,7 +13,7 @@ import { Log } from './log'
 import { RerunDialog } from './rerun'
 import { Settings } from './settings'
 import { RunStatus } from './status'
-import { Detail, Steps } from './steps'
+import { Steps, Trials } from './steps'
 import { Tabs } from './tabs'
 import { hasEnded, type Run } from './types'
 import './run.css'
@@ -104,7 +104,7 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
                   {
                     key: 'trials',
                     name: 'Trials',
-                    body: () => searches.map((item) => <Detail key={item.name} run={number} step={item} />),
+                    body: () => searches.map((item) => <Trials key={item.name} run={number} step={item} />),
                   },
                 ]),
             ...(logged

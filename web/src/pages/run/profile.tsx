@@ -100,7 +100,7 @@ export default function Profile({ run, step, active }: { run: string; step: Sche
                 <tr>
                   <th scope="col">Process</th>
                   <th scope="col">{recent ? 'Last 15 seconds' : 'Whole job'}</th>
-                  <th scope="col">Over {length}; stronger is busier</th>
+                  <th scope="col">Over {length}; pale is waiting for other processes</th>
                 </tr>
               </thead>
               <tbody>

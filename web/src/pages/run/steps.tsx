@@ -161,7 +161,7 @@ function Idle({ step }: { step: Step }) {
 }
 
 /** Detail shows the reason for a step's state, the run whose outputs it reused, and its child runs. */
-export function Detail({ run, step }: { run: string; step: Step }) {
+function Detail({ run, step }: { run: string; step: Step }) {
   const isLarge = Boolean(step.children?.pages)
   const children = isLarge ? [] : (step.children?.list ?? [])
   const best = bestOf(step.children)
@@ -193,6 +193,22 @@ export function Detail({ run, step }: { run: string; step: Step }) {
         </ul>
       )}
     </div>
+  )
+}
+
+/** Trials lists the trials of a search, the best first. */
+export function Trials({ run, step }: { run: string; step: Step }) {
+  const { list = [], score: name = '', best } = step.children ?? {}
+  const merit = (child: Item) => (Number(child.outputs?.[name]) || 0) * (best === 'lowest' ? -1 : 1)
+  const isScored = (child: Item) => Number(child.state === 'succeeded' && !child.pruned)
+  const ranked = [...list].sort((a, b) => isScored(b) - isScored(a) || (b.round ?? 0) - (a.round ?? 0) || merit(b) - merit(a))
+  return (
+    <section className="run-trials" aria-label={`Trials of ${step.name}`}>
+      <p>
+        {step.name}, by {best} {name}. <Link href={`/compare?runs=${run}`}>Compare the trials</Link>
+      </p>
+      <Detail run={run} step={step.children?.pages ? step : { ...step, children: { ...step.children, list: ranked } }} />
+    </section>
   )
 }
 

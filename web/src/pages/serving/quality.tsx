@@ -91,7 +91,7 @@ export function History({ versions, model }: { versions: Schemas['LiveVersion'][
               key: keyOf(v),
               paint: paints.get(keyOf(v)),
               name: versionName(v, model),
-              dots: true,
+              dots: 'joined' as const,
               x: (v.history ?? []).map((p) => 1000 * toNumber(p.start)),
               y: (v.history ?? []).map((p) => Number(metric.of(p.metrics)) * (metric.isShare ? 100 : 1)),
             }))}
