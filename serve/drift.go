@@ -102,7 +102,7 @@ func (d *driftMonitor) bind(l *loadedModel) {
 		input := monitoredColumn{Column: columns[port.Name], index: i, governedBy: []string{port.Name}}
 		isNumber := i < signature.Numbers
 		usable := input.Column != nil && input.Valid() && isNumber == (input.Category == "") && (isNumber || input.bindCategory(l))
-		if usable && !input.SingleBin() {
+		if usable && !input.SingleBin() && !input.IsCollapsed() {
 			d.numMeasured++
 		} else if len(d.unmeasured) < maxListed {
 			d.unmeasured = append(d.unmeasured, port.Name)

@@ -25,7 +25,8 @@ func (m *Machine) Decisions(since time.Time) (decisions []Decision) {
 	for _, d := range m.visibleDeployments() {
 		for _, note := range slices.Backward(d.Notes) {
 			if reason, promoted, ok := decisionOf(note); ok {
-				if at := note.Time.AsTime(); at.After(since) {
+				isCandidate := d.Trial != nil && d.Trial.Version.GetVersion() == note.Version // again, as when a shadow gets traffic
+				if at := note.Time.AsTime(); at.After(since) && !isCandidate {
 					decisions = append(decisions, Decision{d.Name, note.Version, promoted, reason, at, note.Change})
 				}
 				break

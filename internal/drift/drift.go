@@ -72,6 +72,12 @@ func (c *Column) OtherBins() int { return len(c.Counts) - len(c.Edges) - len(c.K
 // SingleBin reports whether all values share one bin, so that only the missing rate can be compared.
 func (c *Column) SingleBin() bool { return c.MissingBin() == 1 }
 
+// IsCollapsed reports whether all training values of a number were one float32 that is too large to tell whole numbers
+// apart. They may well have differed, so a shift among them would go unnoticed.
+func (c *Column) IsCollapsed() bool {
+	return len(c.Edges) == 2 && c.Edges[1] == math.Nextafter32(c.Edges[0], math.MaxFloat32) && c.Edges[1]-c.Edges[0] > 1
+}
+
 // MissingBin returns the bin of missing values.
 func (c *Column) MissingBin() int { return len(c.Counts) - 1 }
 

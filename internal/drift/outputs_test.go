@@ -35,3 +35,20 @@ func TestMedianIgnoresMissingValues(t *testing.T) {
 		}
 	}
 }
+
+func TestLargeNumbersThatRoundToOneValueAreCollapsed(t *testing.T) {
+	for _, c := range []struct {
+		first, step float64
+		want        bool
+	}{{1e11, 1, true}, {1e11, 1e6, false}, {7, 0, false}} {
+		var s Sampler
+		for i := range 1000 {
+			if numbers, _, ok := s.Next(1, 0); ok {
+				numbers[0] = float32(c.first + c.step*float64(i))
+			}
+		}
+		if column := s.Number("account", 0); column.IsCollapsed() != c.want {
+			t.Errorf("%+v: edges %v", c, column.Edges)
+		}
+	}
+}

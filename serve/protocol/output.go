@@ -101,7 +101,8 @@ func (q *Query) outputs(result *Result) ([]output, error) {
 			o.classify(w.classes)
 		}
 		if !o.binary && (q.options.format < asTyped) && !o.isFinite() {
-			return nil, Errorf(codeBadRequest, "output %q has values that JSON cannot represent; request it with binary_data", o.name)
+			return nil, Errorf(codeBadRequest, "output %q has values that JSON cannot represent, such as NaN; "+
+				"check the records for missing numbers that the model does not handle, or request it with binary_data", o.name)
 		}
 	}
 	if q.options.explain {

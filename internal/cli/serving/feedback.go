@@ -76,14 +76,19 @@ func metricRows(first, second *weirv1.LiveMetrics) (rows []metricRow) {
 	add("MAE", first.Records, formatError, first.Mae, second.Mae)
 	add("RMSE", first.Records, formatError, first.Rmse, second.Rmse)
 	for _, class := range first.Classes {
-		other := new(weirv1.LiveClass)
-		if i := slices.IndexFunc(second.Classes, func(c *weirv1.LiveClass) bool { return c.Name == class.Name }); i >= 0 {
-			other = second.Classes[i]
-		}
+		other := classOf(second, class.Name)
 		add("precision of "+output.OneLine(class.Name), class.Records, formatPercent, class.Precision, other.Precision)
 		add("recall of "+output.OneLine(class.Name), class.Records, formatPercent, class.Recall, other.Recall)
 	}
 	return rows
+}
+
+// classOf returns the metrics of a class, which are empty if it is unknown.
+func classOf(m *weirv1.LiveMetrics, name string) *weirv1.LiveClass {
+	if i := slices.IndexFunc(m.GetClasses(), func(c *weirv1.LiveClass) bool { return c.Name == name }); i >= 0 {
+		return m.Classes[i]
+	}
+	return new(weirv1.LiveClass)
 }
 
 func formatError(x float64) string { return describeMean(&weirv1.RecordMean{Mean: &x}) }
@@ -99,6 +104,10 @@ func printComparison(w io.Writer, c *weirv1.LiveComparison) error {
 	}
 	if c.Paired {
 		rows[0][0] = "SAME RECORDS"
+	}
+	for _, class := range c.Current.GetClasses() { // A recall is only as certain as its class is frequent.
+		name := "records of " + output.OneLine(class.Name)
+		rows = append(rows, []string{name, humanize.Count(class.Records), humanize.Count(classOf(c.Candidate, class.Name).Records)})
 	}
 	for _, row := range metricRows(c.Current, c.Candidate) {
 		rows = append(rows, []string{row.name, row.values[0], row.values[1]})

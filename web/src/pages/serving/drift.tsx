@@ -43,6 +43,7 @@ function History({ name }: { name: string }) {
             key: keyOf(v),
             paint: paints.get(keyOf(v)),
             name: versionName(v, name),
+            dots: 'only' as const, // A line would suggest a trend where there was no traffic.
             x: (v.drift ?? []).map((check) => 1000 * toNumber(check.time)),
             y: (v.drift ?? []).map((check) => toNumber(check[part])),
           }))}

@@ -31,7 +31,8 @@ const classesOf = (m?: Metrics): string[] =>
 
 function format(metric: Metric, m?: Metrics): string {
   const value = metric.of(m)
-  return value === undefined ? '–' : (metric.isShare ? formatPercent : rounded)(toNumber(value))
+  const number = toNumber(value)
+  return value === undefined ? '–' : (metric.isShare ? formatPercent : Number.isInteger(number) ? formatNumber : rounded)(number)
 }
 
 /** Comparison shows both versions of a rollout on the same records or in the same period. */
@@ -44,6 +45,11 @@ export function Comparison({ comparison: c }: { comparison: Schemas['LiveCompari
     align: 'right' as const,
     cell: (metric: Metric) => format(metric, m),
   })
+  const classes = classesOf(c.current)
+  const counts = classes.map(
+    (name): Metric => ({ title: `Records of ${name}`, of: (m) => m?.classes?.find((k) => k.name === name)?.records ?? 0 }),
+  )
+  const rows = [...metricsFor(classes), ...counts].filter((metric) => (metric.of(c.current) ?? metric.of(c.candidate)) !== undefined)
   return (
     <>
       <h3>{title}</h3>
@@ -54,7 +60,7 @@ export function Comparison({ comparison: c }: { comparison: Schemas['LiveCompari
       </p>
       <DataTable
         name={title}
-        rows={metricsFor(classesOf(c.current)).filter((metric) => (metric.of(c.current) ?? metric.of(c.candidate)) !== undefined)}
+        rows={rows}
         columns={[{ head: 'Metric', cell: (metric) => metric.title }, side('Current', c.current), side('Candidate', c.candidate)]}
       />
       <h3>Lifetime totals, which cover different records</h3>
@@ -74,11 +80,16 @@ export function History({ versions, model }: { versions: Schemas['LiveVersion'][
       <div className="serving-heading">
         <h3>By the time of the prediction</h3>
         {classes.length > 0 && (
-          <select aria-label="Class" value={chosen} onChange={(event) => choose(event.target.value)}>
-            {classes.map((name) => (
-              <option key={name}>{name}</option>
-            ))}
-          </select>
+          <div className="chart-tools">
+            <label>
+              Class{' '}
+              <select aria-label="Class" value={chosen} onChange={(event) => choose(event.target.value)}>
+                {classes.map((name) => (
+                  <option key={name}>{name}</option>
+                ))}
+              </select>
+            </label>
+          </div>
         )}
       </div>
       <div className="serving-charts">
