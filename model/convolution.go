@@ -48,14 +48,19 @@ func (img image) String() string {
 	return fmt.Sprintf("%d×%d×%d", img.height, img.width, img.channels)
 }
 
-// record returns the values of record r, and pixel returns all channels at one position of a record.
+// record returns the values of record r.
 func (img image) record(values []float32, r int) []float32 {
 	return values[r*img.size() : (r+1)*img.size()]
 }
 
-func (img image) pixel(record []float32, y, x int) []float32 {
-	offset := (y*img.width + x) * img.channels
-	return record[offset : offset+img.channels]
+// from returns the values of a record from one position on.
+func (img image) from(record []float32, y, x int) []float32 {
+	return record[(y*img.width+x)*img.channels:]
+}
+
+// pixels is like from, with one row per pixel.
+func (img image) pixels(record []float32, y, x int) kernel.Rows {
+	return kernel.Rows{Data: img.from(record, y, x), Stride: img.channels}
 }
 
 // convolution computes activation(patch·weight + bias) for every square patch that fits within the image (stride 1, no
@@ -73,64 +78,82 @@ func (l *convolution) width() (inputs, outputs int) { return l.in.size(), l.out.
 func (l *convolution) numPatches() int { return l.out.height * l.out.width }
 func (l *convolution) depth() int      { return l.side * l.side * l.in.channels }
 
-// forward processes one image at a time, so that its patches fit in the CPU cache.
+// isTransposed reports whether patches are stored as columns. With one channel, that lets gather copy longer runs.
+func (l *convolution) isTransposed() bool { return l.in.channels == 1 }
+
+// patchStride returns the row stride of the stored patches.
+func (l *convolution) patchStride() int {
+	if l.isTransposed() {
+		return l.numPatches()
+	}
+	return l.depth()
+}
+
+// forward processes one image at a time, so that its patches and outputs stay in the CPU cache. So does backward.
 func (l *convolution) forward(p *pass) []float32 {
 	numPatches, depth, units := l.numPatches(), l.depth(), l.out.channels
 	weight, patches := p.model.slice(p.params, l.weight), resize(&p.scratch[0], numPatches*depth)
 	out := resize(&p.outputs, p.rows*l.out.size())
 	for r := range p.rows {
+		to := l.out.record(out, r)
 		l.gather(patches, l.in.record(p.in, r))
-		kernel.Product(false, false, numPatches, units, depth, patches, depth, weight, units, l.out.record(out, r), units)
+		kernel.Product(l.isTransposed(), false, numPatches, units, depth, patches, l.patchStride(), weight, units, to, units)
+		kernel.AddRow(to, numPatches, units, p.model.slice(p.params, l.bias))
+		l.activation.forward(to)
 	}
-	kernel.AddRow(out, p.rows*numPatches, units, p.model.slice(p.params, l.bias))
-	l.activation.forward(out)
 	return out
 }
 
 func (l *convolution) backward(p *pass, grad, delta, inputGrad []float32) {
 	numPatches, depth, units := l.numPatches(), l.depth(), l.out.channels
-	weight, weightGrad := p.model.slice(p.params, l.weight), p.model.slice(grad, l.weight)
-	patches := resize(&p.scratch[0], numPatches*depth)
-	l.activation.backward(delta, p.out)
-	kernel.SumRows(p.model.slice(grad, l.bias), delta, p.rows*numPatches, units)
-	clear(inputGrad)
+	patches, transposed := resize(&p.scratch[0], numPatches*depth), resize(&p.scratch[1], units*depth)
+	weight := p.model.slice(p.params, l.weight)
+	for i := range depth { // Otherwise every product would transpose the weights.
+		for unit, w := range weight[i*units:][:units] {
+			transposed[unit*depth+i] = w
+		}
+	}
 	for r := range p.rows {
 		recordDelta := l.out.record(delta, r)
+		l.activation.backward(recordDelta, l.out.record(p.out, r))
+		kernel.SumRows(p.model.slice(grad, l.bias), recordDelta, numPatches, units)
 		l.gather(patches, l.in.record(p.in, r))
-		kernel.Gemm(true, false, depth, units, numPatches, patches, depth, recordDelta, units, weightGrad, units)
+		kernel.Gemm(!l.isTransposed(), false, depth, units, numPatches, patches, l.patchStride(), recordDelta, units, p.model.slice(grad, l.weight), units)
 		if inputGrad != nil {
-			kernel.Product(false, true, numPatches, depth, units, recordDelta, units, weight, units, patches, depth)
+			kernel.Product(false, false, numPatches, depth, units, recordDelta, units, transposed, depth, patches, depth)
 			l.scatter(l.in.record(inputGrad, r), patches)
 		}
 	}
 	p.finish(l.bias)
 }
 
-// gather copies the patches of an image into consecutive rows (im2col).
+// gather copies the patches of an image into consecutive rows (im2col), or columns; see isTransposed.
 func (l *convolution) gather(patches, from []float32) {
-	row, stride := l.side*l.in.channels, l.in.width*l.in.channels
+	if l.isTransposed() {
+		for i := range l.depth() {
+			to := kernel.Rows{Data: patches[i*l.numPatches():], Stride: l.out.width}
+			kernel.CopyRows(to, kernel.Rows{Data: l.in.from(from, i/l.side, i%l.side), Stride: l.in.width}, l.out.height, l.out.width)
+		}
+		return
+	}
 	for y := range l.out.height {
-		for x := range l.out.width {
-			corner := y*stride + x*l.in.channels
-			for range l.side {
-				patches = patches[copy(patches, from[corner:corner+row]):]
-				corner += stride
-			}
+		for dy := range l.side {
+			kernel.CopyRows(l.patchRows(patches, y, dy), l.in.pixels(from, y+dy, 0), l.out.width, l.side*l.in.channels)
 		}
 	}
 }
 
-// scatter is the backward pass of gather: it adds every patch value to the image value that it was copied from.
+// patchRows returns row dy of each patch that belongs to row y of the output.
+func (l *convolution) patchRows(patches []float32, y, dy int) kernel.Rows {
+	return kernel.Rows{Data: patches[y*l.out.width*l.depth()+dy*l.side*l.in.channels:], Stride: l.depth()}
+}
+
+// scatter is the backward pass of gather, for patches in rows: it sets each image value to the sum of its copies.
 func (l *convolution) scatter(to, patches []float32) {
-	row, stride := l.side*l.in.channels, l.in.width*l.in.channels
+	clear(to)
 	for y := range l.out.height {
-		for x := range l.out.width {
-			corner := y*stride + x*l.in.channels
-			for range l.side {
-				kernel.Add(to[corner:corner+row], patches[:row])
-				patches = patches[row:]
-				corner += stride
-			}
+		for dy := range l.side {
+			kernel.AddRows(l.in.pixels(to, y+dy, 0), l.patchRows(patches, y, dy), l.out.width, l.side*l.in.channels)
 		}
 	}
 }

@@ -1,6 +1,6 @@
 package model
 
-import "math"
+import "github.com/weir-ml/weir/internal/kernel"
 
 // maxPool takes the maximum of each channel over non-overlapping square windows. It ignores any remainder at the right
 // and bottom edges.
@@ -11,19 +11,20 @@ type maxPool struct {
 
 func (l *maxPool) width() (inputs, outputs int) { return l.in.size(), l.out.size() }
 
+// member returns position i of each window that belongs to row y of the output, one row per window.
+func (l *maxPool) member(record []float32, y, i int) kernel.Rows {
+	return kernel.Rows{Data: l.in.from(record, y*l.side+i/l.side, i%l.side), Stride: l.side * l.in.channels}
+}
+
 func (l *maxPool) forward(p *pass) []float32 {
 	out := resize(&p.outputs, p.rows*l.out.size())
 	for r := range p.rows {
 		from, to := l.in.record(p.in, r), l.out.record(out, r)
 		for y := range l.out.height {
-			for x := range l.out.width {
-				maxima := l.out.pixel(to, y, x)
-				copy(maxima, l.in.pixel(from, y*l.side, x*l.side))
-				for i := 1; i < l.side*l.side; i++ {
-					for c, v := range l.in.pixel(from, y*l.side+i/l.side, x*l.side+i%l.side) {
-						maxima[c] = max(maxima[c], v) // max propagates NaN, so that it is detected.
-					}
-				}
+			maxima := l.out.pixels(to, y, 0)
+			kernel.CopyRows(maxima, l.member(from, y, 0), l.out.width, l.out.channels)
+			for i := 1; i < l.side*l.side; i++ { // NaN propagates, so that it is detected.
+				kernel.MaxRows(maxima, l.member(from, y, i), l.out.width, l.out.channels)
 			}
 		}
 	}
@@ -32,27 +33,18 @@ func (l *maxPool) forward(p *pass) []float32 {
 
 // backward routes each output's gradient to the first input that equals the maximum.
 func (l *maxPool) backward(p *pass, _, delta, inputGrad []float32) {
-	clear(inputGrad)
 	if inputGrad == nil {
 		return
 	}
 	for r := range p.rows {
 		from, to, out, recordDelta := l.in.record(p.in, r), l.in.record(inputGrad, r), l.out.record(p.out, r), l.out.record(delta, r)
+		if l.in.height%l.side != 0 || l.in.width%l.side != 0 {
+			clear(to) // No window covers the edges.
+		}
 		for y := range l.out.height {
-			for x := range l.out.width {
-				maxima, gradient := l.out.pixel(out, y, x), l.out.pixel(recordDelta, y, x)
-				for i := range l.side * l.side {
-					target := l.in.pixel(to, y*l.side+i/l.side, x*l.side+i%l.side)
-					for c, v := range l.in.pixel(from, y*l.side+i/l.side, x*l.side+i%l.side) {
-						// The branch would be unpredictable, so masks are faster.
-						mask := uint32(0)
-						if v == maxima[c] {
-							mask = math.MaxUint32
-						}
-						g := math.Float32bits(gradient[c])
-						target[c], gradient[c] = math.Float32frombits(g&mask), math.Float32frombits(g&^mask) // Clear the gradient once it is routed.
-					}
-				}
+			maxima, gradient := l.out.pixels(out, y, 0), l.out.from(recordDelta, y, 0)
+			for i := range l.side * l.side {
+				kernel.RouteRows(l.member(to, y, i).Data, l.member(from, y, i), gradient, maxima, l.out.width, l.out.channels)
 			}
 		}
 	}

@@ -82,11 +82,14 @@ func (m *Model) withFactors(ws *Workspace, b Batch) []float32 {
 	for r := range b.Rows {
 		x := inputs[r*m.inputs : (r+1)*m.inputs]
 		x = x[copy(x, b.Features[r*m.features:(r+1)*m.features]):]
-		for _, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
-			x = x[copy(x, m.row(b.Table, index)[m.outputs:]):]
-		}
+		kernel.GatherRows(kernel.Rows{Data: x, Stride: m.factors}, m.factorsOf(b.Table), b.Categories[r*m.categories:(r+1)*m.categories], m.factors)
 	}
 	return inputs
+}
+
+// factorsOf returns the factors of all rows of a table.
+func (m *Model) factorsOf(table []float32) kernel.Rows {
+	return kernel.Rows{Data: table[m.outputs:], Stride: m.dimension()}
 }
 
 // row returns the row of a table at an index.
@@ -100,7 +103,7 @@ func (m *Model) addCategories(ws *Workspace, b Batch, outputs []float32) {
 	m.checkLength("categories", len(b.Categories), b.Rows*m.categories)
 	switch {
 	case m.pairs:
-		m.addPairs(ws, b, outputs)
+		m.pairsOf(ws, b).AddTo(outputs[:b.Rows])
 	case m.dimension() == 1:
 		for r := range b.Rows {
 			sum := outputs[r]
@@ -117,23 +120,8 @@ func (m *Model) addCategories(ws *Workspace, b Batch, outputs []float32) {
 	}
 }
 
-// addPairs adds weights and products of factors to each logit.
-//
-//	Σ w + Σ_{i<j} v_i·v_j = Σ w + (|Σ v|² - Σ |v|²)/2      (Rendle 2010, Lemma 3.1)
-func (m *Model) addPairs(ws *Workspace, b Batch, logits []float32) {
-	k := m.factors
-	sums := resize(&ws.sums, b.Rows*k)
-	clear(sums)
-	for r := range b.Rows {
-		sum, weights, squares := sums[r*k:(r+1)*k], logits[r], float32(0)
-		for _, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
-			row := m.row(b.Table, index)
-			weights += row[0]
-			squares += kernel.Dot(row[1:], row[1:])
-			kernel.Add(sum, row[1:])
-		}
-		logits[r] = weights + (kernel.Dot(sum, sum)-squares)/2
-	}
+func (m *Model) pairsOf(ws *Workspace, b Batch) kernel.Pairs {
+	return kernel.Pairs{Table: b.Table, Sums: resize(&ws.sums, b.Rows*m.factors), Indices: b.Categories, Factors: m.factors}
 }
 
 // tableGradient adds the gradients of the linear weights and pairs to ws.table, in record order. delta is the gradient
@@ -141,7 +129,7 @@ func (m *Model) addPairs(ws *Workspace, b Batch, logits []float32) {
 func (m *Model) tableGradient(ws *Workspace, b Batch, delta []float32) {
 	switch {
 	case m.pairs:
-		m.pairGradient(ws, b, delta)
+		m.pairsOf(ws, b).AddGradient(ws.table, delta)
 	case m.dimension() == 1:
 		for r, g := range delta {
 			for _, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
@@ -156,26 +144,10 @@ func (m *Model) tableGradient(ws *Workspace, b Batch, delta []float32) {
 	}
 }
 
-func (m *Model) pairGradient(ws *Workspace, b Batch, delta []float32) {
-	k := m.factors
-	for r, g := range delta {
-		sum := ws.sums[r*k : (r+1)*k]
-		for _, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
-			row := m.row(ws.table, index)
-			row[0] += g
-			kernel.Axpy(g, sum, row[1:])
-			kernel.Axpy(-g, m.row(b.Table, index)[1:], row[1:])
-		}
-	}
-}
-
 // factorGradient adds the factors' part of the first layer's input gradient to ws.table.
 func (m *Model) factorGradient(ws *Workspace, b Batch, inputs []float32) {
-	k := m.factors
 	for r := range b.Rows {
-		x := inputs[r*m.inputs+m.features : (r+1)*m.inputs]
-		for i, index := range b.Categories[r*m.categories : (r+1)*m.categories] {
-			kernel.Add(m.row(ws.table, index)[m.outputs:], x[i*k:(i+1)*k])
-		}
+		x := kernel.Rows{Data: inputs[r*m.inputs+m.features : (r+1)*m.inputs], Stride: m.factors}
+		kernel.ScatterRows(m.factorsOf(ws.table), x, b.Categories[r*m.categories:(r+1)*m.categories], m.factors)
 	}
 }

@@ -64,6 +64,46 @@ func ftrlAVX2(w []float32, z []float32, n []float32, g []float32, inverse float3
 //go:noescape
 func adamAVX2(w []float32, m []float32, v []float32, g []float32, rate float32, epsilon float32, beta1 float32, share1 float32, scale1 float32, beta2 float32, share2 float32, scale2 float32)
 
+// copyRowsAVX2 sets dst[r][c] = src[r][c].
+//
+//go:noescape
+func copyRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int)
+
+// addRowsAVX2 sets dst[r][c] += src[r][c].
+//
+//go:noescape
+func addRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int)
+
+// maxRowsAVX2 sets dst[r][c] = max(dst[r][c], src[r][c]).
+//
+//go:noescape
+func maxRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int)
+
+// gatherRowsAVX2 sets dst[r][c] = src[indices[r]][c].
+//
+//go:noescape
+func gatherRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int, indices *uint32)
+
+// scatterRowsAVX2 sets dst[indices[r]][c] += src[r][c].
+//
+//go:noescape
+func scatterRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int, indices *uint32)
+
+// routeRowsAVX2 moves grad[r][c] to dst[r][c] where in[r][c] == out[r][c], and clears dst elsewhere.
+//
+//go:noescape
+func routeRowsAVX2(dst *float32, in *float32, inRow int, grad *float32, out *float32, outRow int, rows int, cols int)
+
+// addPairsAVX2 is addPairsPortable for at least one record and one category.
+//
+//go:noescape
+func addPairsAVX2(logits []float32, sums *float32, table *float32, indices *uint32, categories int, vectors int)
+
+// addPairGradientAVX2 is addPairGradientPortable for at least one record and one category.
+//
+//go:noescape
+func addPairGradientAVX2(delta []float32, sums *float32, table *float32, indices *uint32, categories int, vectors int, grad *float32)
+
 // expAVX2 sets dst[i] = exp32(src[i]).
 //
 //go:noescape

@@ -1517,6 +1517,1033 @@ done:
 	VZEROUPPER
 	RET
 
+// func copyRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·copyRowsAVX2(SB), NOSPLIT, $0-48
+	MOVQ rows+32(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ src+16(FP), BX
+	MOVQ srcRow+24(FP), SI
+	SHLQ $0x02, SI
+
+row:
+	MOVQ cols+40(FP), DI
+	XORQ R8, R8
+
+groups:
+	CMPQ    DI, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R8*4), Y0
+	VMOVUPS 32(BX)(R8*4), Y1
+	VMOVUPS Y0, (CX)(R8*4)
+	VMOVUPS Y1, 32(CX)(R8*4)
+	ADDQ    $0x00000010, R8
+	SUBQ    $0x00000010, DI
+	JMP     groups
+
+vectors:
+	CMPQ    DI, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R8*4), Y0
+	VMOVUPS Y0, (CX)(R8*4)
+	ADDQ    $0x00000008, R8
+	SUBQ    $0x00000008, DI
+	JMP     vectors
+
+tail:
+	TESTQ   DI, DI
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R9
+	MOVQ    $0x00000020, R10
+	SUBQ    DI, R10
+	VMOVUPS (R9)(R10*4), Y0
+	LEAQ    (BX)(R8*4), R9
+	ANDQ    $0x00000fff, R9
+	CMPQ    R9, $0x00000fe0
+	JA      masked109
+	VMOVUPS (BX)(R8*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded110
+
+masked109:
+	VMASKMOVPS (BX)(R8*4), Y0, Y1
+
+loaded110:
+	LEAQ         (CX)(R8*4), R8
+	TESTQ        $0x00000004, DI
+	JZ           stored111
+	VMOVUPS      X1, (R8)
+	VEXTRACTF128 $0x01, Y1, X1
+	ADDQ         $0x00000010, R8
+
+stored111:
+	TESTQ   $0x00000002, DI
+	JZ      stored112
+	VMOVLPS X1, (R8)
+	VPSRLDQ $0x08, X1, X1
+	ADDQ    $0x00000008, R8
+
+stored112:
+	TESTQ  $0x00000001, DI
+	JZ     stored113
+	VMOVSS X1, (R8)
+
+stored113:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func addRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·addRowsAVX2(SB), NOSPLIT, $0-48
+	MOVQ rows+32(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ src+16(FP), BX
+	MOVQ srcRow+24(FP), SI
+	SHLQ $0x02, SI
+
+row:
+	MOVQ cols+40(FP), DI
+	XORQ R8, R8
+
+groups:
+	CMPQ    DI, $0x00000010
+	JL      vectors
+	VMOVUPS (CX)(R8*4), Y0
+	VMOVUPS 32(CX)(R8*4), Y1
+	VMOVUPS (BX)(R8*4), Y2
+	VMOVUPS 32(BX)(R8*4), Y3
+	VADDPS  Y2, Y0, Y0
+	VADDPS  Y3, Y1, Y1
+	VMOVUPS Y0, (CX)(R8*4)
+	VMOVUPS Y1, 32(CX)(R8*4)
+	ADDQ    $0x00000010, R8
+	SUBQ    $0x00000010, DI
+	JMP     groups
+
+vectors:
+	CMPQ    DI, $0x00000008
+	JL      tail
+	VMOVUPS (CX)(R8*4), Y0
+	VMOVUPS (BX)(R8*4), Y1
+	VADDPS  Y1, Y0, Y0
+	VMOVUPS Y0, (CX)(R8*4)
+	ADDQ    $0x00000008, R8
+	SUBQ    $0x00000008, DI
+	JMP     vectors
+
+tail:
+	TESTQ   DI, DI
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R9
+	MOVQ    $0x00000020, R10
+	SUBQ    DI, R10
+	VMOVUPS (R9)(R10*4), Y0
+	LEAQ    (CX)(R8*4), R9
+	ANDQ    $0x00000fff, R9
+	CMPQ    R9, $0x00000fe0
+	JA      masked114
+	VMOVUPS (CX)(R8*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded115
+
+masked114:
+	VMASKMOVPS (CX)(R8*4), Y0, Y1
+
+loaded115:
+	LEAQ    (BX)(R8*4), R9
+	ANDQ    $0x00000fff, R9
+	CMPQ    R9, $0x00000fe0
+	JA      masked116
+	VMOVUPS (BX)(R8*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded117
+
+masked116:
+	VMASKMOVPS (BX)(R8*4), Y0, Y2
+
+loaded117:
+	VADDPS       Y2, Y1, Y1
+	LEAQ         (CX)(R8*4), R8
+	TESTQ        $0x00000004, DI
+	JZ           stored118
+	VMOVUPS      X1, (R8)
+	VEXTRACTF128 $0x01, Y1, X1
+	ADDQ         $0x00000010, R8
+
+stored118:
+	TESTQ   $0x00000002, DI
+	JZ      stored119
+	VMOVLPS X1, (R8)
+	VPSRLDQ $0x08, X1, X1
+	ADDQ    $0x00000008, R8
+
+stored119:
+	TESTQ  $0x00000001, DI
+	JZ     stored120
+	VMOVSS X1, (R8)
+
+stored120:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func maxRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·maxRowsAVX2(SB), NOSPLIT, $0-48
+	MOVQ rows+32(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ src+16(FP), BX
+	MOVQ srcRow+24(FP), SI
+	SHLQ $0x02, SI
+
+row:
+	MOVQ cols+40(FP), DI
+	XORQ R8, R8
+
+groups:
+	CMPQ    DI, $0x00000010
+	JL      vectors
+	VMOVUPS (CX)(R8*4), Y0
+	VMOVUPS 32(CX)(R8*4), Y1
+	VMOVUPS (BX)(R8*4), Y2
+	VMOVUPS 32(BX)(R8*4), Y3
+	VCMPPS  $0x03, Y2, Y0, Y4
+	VCMPPS  $0x03, Y3, Y1, Y5
+	VMAXPS  Y0, Y2, Y6
+	VMAXPS  Y1, Y3, Y7
+	VMAXPS  Y2, Y0, Y0
+	VMAXPS  Y3, Y1, Y1
+	VANDPS  Y6, Y0, Y0
+	VANDPS  Y7, Y1, Y1
+	VORPS   Y4, Y0, Y0
+	VORPS   Y5, Y1, Y1
+	VMOVUPS Y0, (CX)(R8*4)
+	VMOVUPS Y1, 32(CX)(R8*4)
+	ADDQ    $0x00000010, R8
+	SUBQ    $0x00000010, DI
+	JMP     groups
+
+vectors:
+	CMPQ    DI, $0x00000008
+	JL      tail
+	VMOVUPS (CX)(R8*4), Y0
+	VMOVUPS (BX)(R8*4), Y1
+	VCMPPS  $0x03, Y1, Y0, Y2
+	VMAXPS  Y0, Y1, Y3
+	VMAXPS  Y1, Y0, Y0
+	VANDPS  Y3, Y0, Y0
+	VORPS   Y2, Y0, Y0
+	VMOVUPS Y0, (CX)(R8*4)
+	ADDQ    $0x00000008, R8
+	SUBQ    $0x00000008, DI
+	JMP     vectors
+
+tail:
+	TESTQ   DI, DI
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R9
+	MOVQ    $0x00000020, R10
+	SUBQ    DI, R10
+	VMOVUPS (R9)(R10*4), Y0
+	LEAQ    (CX)(R8*4), R9
+	ANDQ    $0x00000fff, R9
+	CMPQ    R9, $0x00000fe0
+	JA      masked121
+	VMOVUPS (CX)(R8*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded122
+
+masked121:
+	VMASKMOVPS (CX)(R8*4), Y0, Y1
+
+loaded122:
+	LEAQ    (BX)(R8*4), R9
+	ANDQ    $0x00000fff, R9
+	CMPQ    R9, $0x00000fe0
+	JA      masked123
+	VMOVUPS (BX)(R8*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded124
+
+masked123:
+	VMASKMOVPS (BX)(R8*4), Y0, Y2
+
+loaded124:
+	VCMPPS       $0x03, Y2, Y1, Y0
+	VMAXPS       Y1, Y2, Y3
+	VMAXPS       Y2, Y1, Y1
+	VANDPS       Y3, Y1, Y1
+	VORPS        Y0, Y1, Y1
+	LEAQ         (CX)(R8*4), R8
+	TESTQ        $0x00000004, DI
+	JZ           stored125
+	VMOVUPS      X1, (R8)
+	VEXTRACTF128 $0x01, Y1, X1
+	ADDQ         $0x00000010, R8
+
+stored125:
+	TESTQ   $0x00000002, DI
+	JZ      stored126
+	VMOVLPS X1, (R8)
+	VPSRLDQ $0x08, X1, X1
+	ADDQ    $0x00000008, R8
+
+stored126:
+	TESTQ  $0x00000001, DI
+	JZ     stored127
+	VMOVSS X1, (R8)
+
+stored127:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func gatherRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int, indices *uint32)
+// Requires: AVX
+TEXT ·gatherRowsAVX2(SB), NOSPLIT, $0-56
+	MOVQ rows+32(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ src+16(FP), BX
+	MOVQ srcRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ indices+48(FP), DI
+
+row:
+	MOVLQZX (DI), BX
+	IMULQ   SI, BX
+	ADDQ    src+16(FP), BX
+	ADDQ    $0x04, DI
+	MOVQ    cols+40(FP), R8
+	XORQ    R9, R9
+
+groups:
+	CMPQ    R8, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R9*4), Y0
+	VMOVUPS 32(BX)(R9*4), Y1
+	VMOVUPS Y0, (CX)(R9*4)
+	VMOVUPS Y1, 32(CX)(R9*4)
+	ADDQ    $0x00000010, R9
+	SUBQ    $0x00000010, R8
+	JMP     groups
+
+vectors:
+	CMPQ    R8, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R9*4), Y0
+	VMOVUPS Y0, (CX)(R9*4)
+	ADDQ    $0x00000008, R9
+	SUBQ    $0x00000008, R8
+	JMP     vectors
+
+tail:
+	TESTQ   R8, R8
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R10
+	MOVQ    $0x00000020, R11
+	SUBQ    R8, R11
+	VMOVUPS (R10)(R11*4), Y0
+	LEAQ    (BX)(R9*4), R10
+	ANDQ    $0x00000fff, R10
+	CMPQ    R10, $0x00000fe0
+	JA      masked128
+	VMOVUPS (BX)(R9*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded129
+
+masked128:
+	VMASKMOVPS (BX)(R9*4), Y0, Y1
+
+loaded129:
+	LEAQ         (CX)(R9*4), BX
+	TESTQ        $0x00000004, R8
+	JZ           stored130
+	VMOVUPS      X1, (BX)
+	VEXTRACTF128 $0x01, Y1, X1
+	ADDQ         $0x00000010, BX
+
+stored130:
+	TESTQ   $0x00000002, R8
+	JZ      stored131
+	VMOVLPS X1, (BX)
+	VPSRLDQ $0x08, X1, X1
+	ADDQ    $0x00000008, BX
+
+stored131:
+	TESTQ  $0x00000001, R8
+	JZ     stored132
+	VMOVSS X1, (BX)
+
+stored132:
+done:
+	ADDQ DX, CX
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func scatterRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int, indices *uint32)
+// Requires: AVX
+TEXT ·scatterRowsAVX2(SB), NOSPLIT, $0-56
+	MOVQ rows+32(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ src+16(FP), BX
+	MOVQ srcRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ indices+48(FP), DI
+
+row:
+	MOVLQZX (DI), CX
+	IMULQ   DX, CX
+	ADDQ    dst+0(FP), CX
+	ADDQ    $0x04, DI
+	MOVQ    cols+40(FP), R8
+	XORQ    R9, R9
+
+groups:
+	CMPQ    R8, $0x00000010
+	JL      vectors
+	VMOVUPS (CX)(R9*4), Y0
+	VMOVUPS 32(CX)(R9*4), Y1
+	VMOVUPS (BX)(R9*4), Y2
+	VMOVUPS 32(BX)(R9*4), Y3
+	VADDPS  Y2, Y0, Y0
+	VADDPS  Y3, Y1, Y1
+	VMOVUPS Y0, (CX)(R9*4)
+	VMOVUPS Y1, 32(CX)(R9*4)
+	ADDQ    $0x00000010, R9
+	SUBQ    $0x00000010, R8
+	JMP     groups
+
+vectors:
+	CMPQ    R8, $0x00000008
+	JL      tail
+	VMOVUPS (CX)(R9*4), Y0
+	VMOVUPS (BX)(R9*4), Y1
+	VADDPS  Y1, Y0, Y0
+	VMOVUPS Y0, (CX)(R9*4)
+	ADDQ    $0x00000008, R9
+	SUBQ    $0x00000008, R8
+	JMP     vectors
+
+tail:
+	TESTQ   R8, R8
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R10
+	MOVQ    $0x00000020, R11
+	SUBQ    R8, R11
+	VMOVUPS (R10)(R11*4), Y0
+	LEAQ    (CX)(R9*4), R10
+	ANDQ    $0x00000fff, R10
+	CMPQ    R10, $0x00000fe0
+	JA      masked133
+	VMOVUPS (CX)(R9*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded134
+
+masked133:
+	VMASKMOVPS (CX)(R9*4), Y0, Y1
+
+loaded134:
+	LEAQ    (BX)(R9*4), R10
+	ANDQ    $0x00000fff, R10
+	CMPQ    R10, $0x00000fe0
+	JA      masked135
+	VMOVUPS (BX)(R9*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded136
+
+masked135:
+	VMASKMOVPS (BX)(R9*4), Y0, Y2
+
+loaded136:
+	VADDPS       Y2, Y1, Y1
+	LEAQ         (CX)(R9*4), CX
+	TESTQ        $0x00000004, R8
+	JZ           stored137
+	VMOVUPS      X1, (CX)
+	VEXTRACTF128 $0x01, Y1, X1
+	ADDQ         $0x00000010, CX
+
+stored137:
+	TESTQ   $0x00000002, R8
+	JZ      stored138
+	VMOVLPS X1, (CX)
+	VPSRLDQ $0x08, X1, X1
+	ADDQ    $0x00000008, CX
+
+stored138:
+	TESTQ  $0x00000001, R8
+	JZ     stored139
+	VMOVSS X1, (CX)
+
+stored139:
+done:
+	ADDQ SI, BX
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func routeRowsAVX2(dst *float32, in *float32, inRow int, grad *float32, out *float32, outRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·routeRowsAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ inRow+16(FP), DX
+	SHLQ $0x02, DX
+	MOVQ in+8(FP), BX
+	MOVQ grad+24(FP), SI
+	MOVQ outRow+40(FP), DI
+	SHLQ $0x02, DI
+	MOVQ out+32(FP), R8
+
+row:
+	MOVQ cols+56(FP), R9
+	XORQ R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y2
+	VMOVUPS 32(BX)(R10*4), Y3
+	VMOVUPS (SI)(R10*4), Y4
+	VMOVUPS 32(SI)(R10*4), Y5
+	VMOVUPS (R8)(R10*4), Y0
+	VMOVUPS 32(R8)(R10*4), Y1
+	VCMPPS  $0x00, Y0, Y2, Y2
+	VCMPPS  $0x00, Y1, Y3, Y3
+	VANDPS  Y4, Y2, Y0
+	VANDPS  Y5, Y3, Y1
+	VANDNPS Y4, Y2, Y4
+	VANDNPS Y5, Y3, Y5
+	VMOVUPS Y0, (CX)(R10*4)
+	VMOVUPS Y1, 32(CX)(R10*4)
+	VMOVUPS Y4, (SI)(R10*4)
+	VMOVUPS Y5, 32(SI)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y1
+	VMOVUPS (SI)(R10*4), Y2
+	VMOVUPS (R8)(R10*4), Y0
+	VCMPPS  $0x00, Y0, Y1, Y1
+	VANDPS  Y2, Y1, Y0
+	VANDNPS Y2, Y1, Y2
+	VMOVUPS Y0, (CX)(R10*4)
+	VMOVUPS Y2, (SI)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y0
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked140
+	VMOVUPS (BX)(R10*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded141
+
+masked140:
+	VMASKMOVPS (BX)(R10*4), Y0, Y1
+
+loaded141:
+	LEAQ    (SI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked142
+	VMOVUPS (SI)(R10*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded143
+
+masked142:
+	VMASKMOVPS (SI)(R10*4), Y0, Y2
+
+loaded143:
+	LEAQ    (R8)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked144
+	VMOVUPS (R8)(R10*4), Y3
+	VANDPS  Y0, Y3, Y3
+	JMP     loaded145
+
+masked144:
+	VMASKMOVPS (R8)(R10*4), Y0, Y3
+
+loaded145:
+	VCMPPS       $0x00, Y3, Y1, Y1
+	VANDPS       Y2, Y1, Y0
+	VANDNPS      Y2, Y1, Y2
+	LEAQ         (CX)(R10*4), R11
+	TESTQ        $0x00000004, R9
+	JZ           stored146
+	VMOVUPS      X0, (R11)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R11
+
+stored146:
+	TESTQ   $0x00000002, R9
+	JZ      stored147
+	VMOVLPS X0, (R11)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R11
+
+stored147:
+	TESTQ  $0x00000001, R9
+	JZ     stored148
+	VMOVSS X0, (R11)
+
+stored148:
+	LEAQ         (SI)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored149
+	VMOVUPS      X2, (R10)
+	VEXTRACTF128 $0x01, Y2, X2
+	ADDQ         $0x00000010, R10
+
+stored149:
+	TESTQ   $0x00000002, R9
+	JZ      stored150
+	VMOVLPS X2, (R10)
+	VPSRLDQ $0x08, X2, X2
+	ADDQ    $0x00000008, R10
+
+stored150:
+	TESTQ  $0x00000001, R9
+	JZ     stored151
+	VMOVSS X2, (R10)
+
+stored151:
+done:
+	ADDQ DX, CX
+	ADDQ DX, BX
+	ADDQ DI, SI
+	ADDQ DI, R8
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func addPairsAVX2(logits []float32, sums *float32, table *float32, indices *uint32, categories int, vectors int)
+// Requires: AVX
+TEXT ·addPairsAVX2(SB), NOSPLIT, $0-64
+	MOVQ logits_base+0(FP), AX
+	MOVQ sums+24(FP), CX
+	MOVQ table+32(FP), DX
+	MOVQ indices+40(FP), BX
+	MOVQ logits_len+8(FP), SI
+	MOVQ vectors+56(FP), DI
+	CMPQ DI, $0x04
+	JE   vectors4
+	CMPQ DI, $0x03
+	JE   vectors3
+	CMPQ DI, $0x02
+	JE   vectors2
+
+vectors1:
+	VMOVSS (AX), X0
+	VXORPS X1, X1, X1
+	VXORPS Y2, Y2, Y2
+	MOVQ   categories+48(FP), DI
+
+category152:
+	MOVLQZX      (BX), R8
+	IMUL3Q       $0x00000024, R8, R8
+	VADDSS       (DX)(R8*1), X0, X0
+	VMOVUPS      4(DX)(R8*1), Y3
+	VADDPS       Y3, Y2, Y2
+	VMULPS       Y3, Y3, Y3
+	VEXTRACTF128 $0x01, Y3, X4
+	VADDPS       X4, X3, X3
+	VMOVHLPS     X3, X3, X4
+	VADDPS       X4, X3, X3
+	VMOVSHDUP    X3, X4
+	VADDSS       X4, X3, X3
+	VADDSS       X3, X1, X1
+	ADDQ         $0x04, BX
+	DECQ         DI
+	JNZ          category152
+	VMOVUPS      Y2, (CX)
+	VMULPS       Y2, Y2, Y2
+	VEXTRACTF128 $0x01, Y2, X3
+	VADDPS       X3, X2, X2
+	VMOVHLPS     X2, X2, X3
+	VADDPS       X3, X2, X2
+	VMOVSHDUP    X2, X3
+	VADDSS       X3, X2, X2
+	VSUBSS       X1, X2, X1
+	VMULSS       lanes_3f000000<>+0(SB), X1, X1
+	VADDSS       X1, X0, X0
+	VMOVSS       X0, (AX)
+	ADDQ         $0x04, AX
+	ADDQ         $0x00000020, CX
+	DECQ         SI
+	JNZ          vectors1
+	VZEROUPPER
+	RET
+
+vectors2:
+	VMOVSS (AX), X0
+	VXORPS X1, X1, X1
+	VXORPS Y2, Y2, Y2
+	VXORPS Y3, Y3, Y3
+	MOVQ   categories+48(FP), DI
+
+category153:
+	MOVLQZX      (BX), R8
+	IMUL3Q       $0x00000044, R8, R8
+	VADDSS       (DX)(R8*1), X0, X0
+	VMOVUPS      4(DX)(R8*1), Y4
+	VMOVUPS      36(DX)(R8*1), Y5
+	VADDPS       Y4, Y2, Y2
+	VADDPS       Y5, Y3, Y3
+	VMULPS       Y4, Y4, Y4
+	VMULPS       Y5, Y5, Y5
+	VADDPS       Y5, Y4, Y4
+	VEXTRACTF128 $0x01, Y4, X5
+	VADDPS       X5, X4, X4
+	VMOVHLPS     X4, X4, X5
+	VADDPS       X5, X4, X4
+	VMOVSHDUP    X4, X5
+	VADDSS       X5, X4, X4
+	VADDSS       X4, X1, X1
+	ADDQ         $0x04, BX
+	DECQ         DI
+	JNZ          category153
+	VMOVUPS      Y2, (CX)
+	VMOVUPS      Y3, 32(CX)
+	VMULPS       Y2, Y2, Y2
+	VMULPS       Y3, Y3, Y3
+	VADDPS       Y3, Y2, Y2
+	VEXTRACTF128 $0x01, Y2, X3
+	VADDPS       X3, X2, X2
+	VMOVHLPS     X2, X2, X3
+	VADDPS       X3, X2, X2
+	VMOVSHDUP    X2, X3
+	VADDSS       X3, X2, X2
+	VSUBSS       X1, X2, X1
+	VMULSS       lanes_3f000000<>+0(SB), X1, X1
+	VADDSS       X1, X0, X0
+	VMOVSS       X0, (AX)
+	ADDQ         $0x04, AX
+	ADDQ         $0x00000040, CX
+	DECQ         SI
+	JNZ          vectors2
+	VZEROUPPER
+	RET
+
+vectors3:
+	VMOVSS (AX), X0
+	VXORPS X1, X1, X1
+	VXORPS Y2, Y2, Y2
+	VXORPS Y3, Y3, Y3
+	VXORPS Y4, Y4, Y4
+	MOVQ   categories+48(FP), DI
+
+category154:
+	MOVLQZX      (BX), R8
+	IMUL3Q       $0x00000064, R8, R8
+	VADDSS       (DX)(R8*1), X0, X0
+	VMOVUPS      4(DX)(R8*1), Y5
+	VMOVUPS      36(DX)(R8*1), Y6
+	VMOVUPS      68(DX)(R8*1), Y7
+	VADDPS       Y5, Y2, Y2
+	VADDPS       Y6, Y3, Y3
+	VADDPS       Y7, Y4, Y4
+	VMULPS       Y5, Y5, Y5
+	VMULPS       Y6, Y6, Y6
+	VMULPS       Y7, Y7, Y7
+	VADDPS       Y7, Y5, Y5
+	VADDPS       Y6, Y5, Y5
+	VEXTRACTF128 $0x01, Y5, X6
+	VADDPS       X6, X5, X5
+	VMOVHLPS     X5, X5, X6
+	VADDPS       X6, X5, X5
+	VMOVSHDUP    X5, X6
+	VADDSS       X6, X5, X5
+	VADDSS       X5, X1, X1
+	ADDQ         $0x04, BX
+	DECQ         DI
+	JNZ          category154
+	VMOVUPS      Y2, (CX)
+	VMOVUPS      Y3, 32(CX)
+	VMOVUPS      Y4, 64(CX)
+	VMULPS       Y2, Y2, Y2
+	VMULPS       Y3, Y3, Y3
+	VMULPS       Y4, Y4, Y4
+	VADDPS       Y4, Y2, Y2
+	VADDPS       Y3, Y2, Y2
+	VEXTRACTF128 $0x01, Y2, X3
+	VADDPS       X3, X2, X2
+	VMOVHLPS     X2, X2, X3
+	VADDPS       X3, X2, X2
+	VMOVSHDUP    X2, X3
+	VADDSS       X3, X2, X2
+	VSUBSS       X1, X2, X1
+	VMULSS       lanes_3f000000<>+0(SB), X1, X1
+	VADDSS       X1, X0, X0
+	VMOVSS       X0, (AX)
+	ADDQ         $0x04, AX
+	ADDQ         $0x00000060, CX
+	DECQ         SI
+	JNZ          vectors3
+	VZEROUPPER
+	RET
+
+vectors4:
+	VMOVSS (AX), X0
+	VXORPS X1, X1, X1
+	VXORPS Y2, Y2, Y2
+	VXORPS Y3, Y3, Y3
+	VXORPS Y4, Y4, Y4
+	VXORPS Y5, Y5, Y5
+	MOVQ   categories+48(FP), DI
+
+category155:
+	MOVLQZX      (BX), R8
+	IMUL3Q       $0x00000084, R8, R8
+	VADDSS       (DX)(R8*1), X0, X0
+	VMOVUPS      4(DX)(R8*1), Y6
+	VMOVUPS      36(DX)(R8*1), Y7
+	VMOVUPS      68(DX)(R8*1), Y8
+	VMOVUPS      100(DX)(R8*1), Y9
+	VADDPS       Y6, Y2, Y2
+	VADDPS       Y7, Y3, Y3
+	VADDPS       Y8, Y4, Y4
+	VADDPS       Y9, Y5, Y5
+	VMULPS       Y6, Y6, Y6
+	VMULPS       Y7, Y7, Y7
+	VMULPS       Y8, Y8, Y8
+	VMULPS       Y9, Y9, Y9
+	VADDPS       Y8, Y6, Y6
+	VADDPS       Y9, Y7, Y7
+	VADDPS       Y7, Y6, Y6
+	VEXTRACTF128 $0x01, Y6, X7
+	VADDPS       X7, X6, X6
+	VMOVHLPS     X6, X6, X7
+	VADDPS       X7, X6, X6
+	VMOVSHDUP    X6, X7
+	VADDSS       X7, X6, X6
+	VADDSS       X6, X1, X1
+	ADDQ         $0x04, BX
+	DECQ         DI
+	JNZ          category155
+	VMOVUPS      Y2, (CX)
+	VMOVUPS      Y3, 32(CX)
+	VMOVUPS      Y4, 64(CX)
+	VMOVUPS      Y5, 96(CX)
+	VMULPS       Y2, Y2, Y2
+	VMULPS       Y3, Y3, Y3
+	VMULPS       Y4, Y4, Y4
+	VMULPS       Y5, Y5, Y5
+	VADDPS       Y4, Y2, Y2
+	VADDPS       Y5, Y3, Y3
+	VADDPS       Y3, Y2, Y2
+	VEXTRACTF128 $0x01, Y2, X3
+	VADDPS       X3, X2, X2
+	VMOVHLPS     X2, X2, X3
+	VADDPS       X3, X2, X2
+	VMOVSHDUP    X2, X3
+	VADDSS       X3, X2, X2
+	VSUBSS       X1, X2, X1
+	VMULSS       lanes_3f000000<>+0(SB), X1, X1
+	VADDSS       X1, X0, X0
+	VMOVSS       X0, (AX)
+	ADDQ         $0x04, AX
+	ADDQ         $0x00000080, CX
+	DECQ         SI
+	JNZ          vectors4
+	VZEROUPPER
+	RET
+
+DATA lanes_3f000000<>+0(SB)/4, $0x3f000000
+DATA lanes_3f000000<>+4(SB)/4, $0x3f000000
+DATA lanes_3f000000<>+8(SB)/4, $0x3f000000
+DATA lanes_3f000000<>+12(SB)/4, $0x3f000000
+DATA lanes_3f000000<>+16(SB)/4, $0x3f000000
+DATA lanes_3f000000<>+20(SB)/4, $0x3f000000
+DATA lanes_3f000000<>+24(SB)/4, $0x3f000000
+DATA lanes_3f000000<>+28(SB)/4, $0x3f000000
+GLOBL lanes_3f000000<>(SB), RODATA|NOPTR, $32
+
+// func addPairGradientAVX2(delta []float32, sums *float32, table *float32, indices *uint32, categories int, vectors int, grad *float32)
+// Requires: AVX, FMA3
+TEXT ·addPairGradientAVX2(SB), NOSPLIT, $0-72
+	MOVQ grad+64(FP), AX
+	MOVQ delta_base+0(FP), CX
+	MOVQ sums+24(FP), DX
+	MOVQ table+32(FP), BX
+	MOVQ indices+40(FP), SI
+	MOVQ delta_len+8(FP), DI
+	MOVQ vectors+56(FP), R8
+	CMPQ R8, $0x04
+	JE   vectors4
+	CMPQ R8, $0x03
+	JE   vectors3
+	CMPQ R8, $0x02
+	JE   vectors2
+
+vectors1:
+	VBROADCASTSS (CX), Y0
+	VMOVUPS      (DX), Y1
+	MOVQ         categories+48(FP), R8
+
+category156:
+	MOVLQZX      (SI), R9
+	IMUL3Q       $0x00000024, R9, R9
+	VADDSS       (AX)(R9*1), X0, X2
+	VMOVSS       X2, (AX)(R9*1)
+	VMOVUPS      4(AX)(R9*1), Y2
+	VFMADD231PS  Y1, Y0, Y2
+	VFNMADD231PS 4(BX)(R9*1), Y0, Y2
+	VMOVUPS      Y2, 4(AX)(R9*1)
+	ADDQ         $0x04, SI
+	DECQ         R8
+	JNZ          category156
+	ADDQ         $0x04, CX
+	ADDQ         $0x00000020, DX
+	DECQ         DI
+	JNZ          vectors1
+	VZEROUPPER
+	RET
+
+vectors2:
+	VBROADCASTSS (CX), Y0
+	VMOVUPS      (DX), Y1
+	VMOVUPS      32(DX), Y2
+	MOVQ         categories+48(FP), R8
+
+category157:
+	MOVLQZX      (SI), R9
+	IMUL3Q       $0x00000044, R9, R9
+	VADDSS       (AX)(R9*1), X0, X3
+	VMOVSS       X3, (AX)(R9*1)
+	VMOVUPS      4(AX)(R9*1), Y3
+	VFMADD231PS  Y1, Y0, Y3
+	VFNMADD231PS 4(BX)(R9*1), Y0, Y3
+	VMOVUPS      Y3, 4(AX)(R9*1)
+	VMOVUPS      36(AX)(R9*1), Y3
+	VFMADD231PS  Y2, Y0, Y3
+	VFNMADD231PS 36(BX)(R9*1), Y0, Y3
+	VMOVUPS      Y3, 36(AX)(R9*1)
+	ADDQ         $0x04, SI
+	DECQ         R8
+	JNZ          category157
+	ADDQ         $0x04, CX
+	ADDQ         $0x00000040, DX
+	DECQ         DI
+	JNZ          vectors2
+	VZEROUPPER
+	RET
+
+vectors3:
+	VBROADCASTSS (CX), Y0
+	VMOVUPS      (DX), Y1
+	VMOVUPS      32(DX), Y2
+	VMOVUPS      64(DX), Y3
+	MOVQ         categories+48(FP), R8
+
+category158:
+	MOVLQZX      (SI), R9
+	IMUL3Q       $0x00000064, R9, R9
+	VADDSS       (AX)(R9*1), X0, X4
+	VMOVSS       X4, (AX)(R9*1)
+	VMOVUPS      4(AX)(R9*1), Y4
+	VFMADD231PS  Y1, Y0, Y4
+	VFNMADD231PS 4(BX)(R9*1), Y0, Y4
+	VMOVUPS      Y4, 4(AX)(R9*1)
+	VMOVUPS      36(AX)(R9*1), Y4
+	VFMADD231PS  Y2, Y0, Y4
+	VFNMADD231PS 36(BX)(R9*1), Y0, Y4
+	VMOVUPS      Y4, 36(AX)(R9*1)
+	VMOVUPS      68(AX)(R9*1), Y4
+	VFMADD231PS  Y3, Y0, Y4
+	VFNMADD231PS 68(BX)(R9*1), Y0, Y4
+	VMOVUPS      Y4, 68(AX)(R9*1)
+	ADDQ         $0x04, SI
+	DECQ         R8
+	JNZ          category158
+	ADDQ         $0x04, CX
+	ADDQ         $0x00000060, DX
+	DECQ         DI
+	JNZ          vectors3
+	VZEROUPPER
+	RET
+
+vectors4:
+	VBROADCASTSS (CX), Y0
+	VMOVUPS      (DX), Y1
+	VMOVUPS      32(DX), Y2
+	VMOVUPS      64(DX), Y3
+	VMOVUPS      96(DX), Y4
+	MOVQ         categories+48(FP), R8
+
+category159:
+	MOVLQZX      (SI), R9
+	IMUL3Q       $0x00000084, R9, R9
+	VADDSS       (AX)(R9*1), X0, X5
+	VMOVSS       X5, (AX)(R9*1)
+	VMOVUPS      4(AX)(R9*1), Y5
+	VFMADD231PS  Y1, Y0, Y5
+	VFNMADD231PS 4(BX)(R9*1), Y0, Y5
+	VMOVUPS      Y5, 4(AX)(R9*1)
+	VMOVUPS      36(AX)(R9*1), Y5
+	VFMADD231PS  Y2, Y0, Y5
+	VFNMADD231PS 36(BX)(R9*1), Y0, Y5
+	VMOVUPS      Y5, 36(AX)(R9*1)
+	VMOVUPS      68(AX)(R9*1), Y5
+	VFMADD231PS  Y3, Y0, Y5
+	VFNMADD231PS 68(BX)(R9*1), Y0, Y5
+	VMOVUPS      Y5, 68(AX)(R9*1)
+	VMOVUPS      100(AX)(R9*1), Y5
+	VFMADD231PS  Y4, Y0, Y5
+	VFNMADD231PS 100(BX)(R9*1), Y0, Y5
+	VMOVUPS      Y5, 100(AX)(R9*1)
+	ADDQ         $0x04, SI
+	DECQ         R8
+	JNZ          category159
+	ADDQ         $0x04, CX
+	ADDQ         $0x00000080, DX
+	DECQ         DI
+	JNZ          vectors4
+	VZEROUPPER
+	RET
+
 // func expAVX2(dst []float32, src []float32)
 // Requires: AVX, AVX2, FMA3
 TEXT ·expAVX2(SB), NOSPLIT, $0-48
@@ -1685,15 +2712,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked109
+	JA      masked160
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded110
+	JMP     loaded161
 
-masked109:
+masked160:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded110:
+loaded161:
 	VMOVAPS Y1, Y0
 
 	// Clamp. A NaN propagates because it is the second source.
@@ -1732,24 +2759,24 @@ loaded110:
 	VMULPS       Y1, Y0, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored111
+	JZ           stored162
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored111:
+stored162:
 	TESTQ   $0x00000002, AX
-	JZ      stored112
+	JZ      stored163
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored112:
+stored163:
 	TESTQ  $0x00000001, AX
-	JZ     stored113
+	JZ     stored164
 	VMOVSS X0, (CX)
 
-stored113:
+stored164:
 done:
 	VZEROUPPER
 	RET
@@ -1863,16 +2890,6 @@ DATA lanes_3e2aaaab<>+20(SB)/4, $0x3e2aaaab
 DATA lanes_3e2aaaab<>+24(SB)/4, $0x3e2aaaab
 DATA lanes_3e2aaaab<>+28(SB)/4, $0x3e2aaaab
 GLOBL lanes_3e2aaaab<>(SB), RODATA|NOPTR, $32
-
-DATA lanes_3f000000<>+0(SB)/4, $0x3f000000
-DATA lanes_3f000000<>+4(SB)/4, $0x3f000000
-DATA lanes_3f000000<>+8(SB)/4, $0x3f000000
-DATA lanes_3f000000<>+12(SB)/4, $0x3f000000
-DATA lanes_3f000000<>+16(SB)/4, $0x3f000000
-DATA lanes_3f000000<>+20(SB)/4, $0x3f000000
-DATA lanes_3f000000<>+24(SB)/4, $0x3f000000
-DATA lanes_3f000000<>+28(SB)/4, $0x3f000000
-GLOBL lanes_3f000000<>(SB), RODATA|NOPTR, $32
 
 DATA lanes_0000007f<>+0(SB)/4, $0x0000007f
 DATA lanes_0000007f<>+4(SB)/4, $0x0000007f
@@ -2041,15 +3058,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked114
+	JA      masked165
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded115
+	JMP     loaded166
 
-masked114:
+masked165:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded115:
+loaded166:
 	VMOVAPS Y1, Y0
 
 	// Scale denormal numbers by 2^23.
@@ -2095,24 +3112,24 @@ loaded115:
 	VORPS        Y1, Y3, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored116
+	JZ           stored167
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored116:
+stored167:
 	TESTQ   $0x00000002, AX
-	JZ      stored117
+	JZ      stored168
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored117:
+stored168:
 	TESTQ  $0x00000001, AX
-	JZ     stored118
+	JZ     stored169
 	VMOVSS X0, (CX)
 
-stored118:
+stored169:
 done:
 	VZEROUPPER
 	RET
@@ -2409,15 +3426,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked119
+	JA      masked170
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded120
+	JMP     loaded171
 
-masked119:
+masked170:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded120:
+loaded171:
 	VMOVAPS Y1, Y0
 
 	// y = max(-2|x|, -40). A NaN propagates because it is the second source.
@@ -2458,24 +3475,24 @@ loaded120:
 	VORPS        Y1, Y3, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored121
+	JZ           stored172
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored121:
+stored172:
 	TESTQ   $0x00000002, AX
-	JZ      stored122
+	JZ      stored173
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored122:
+stored173:
 	TESTQ  $0x00000001, AX
-	JZ     stored123
+	JZ     stored174
 	VMOVSS X0, (CX)
 
-stored123:
+stored174:
 done:
 	VZEROUPPER
 	RET
@@ -2673,15 +3690,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked124
+	JA      masked175
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded125
+	JMP     loaded176
 
-masked124:
+masked175:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded125:
+loaded176:
 	VMOVAPS Y1, Y0
 	VORPS   lanes_80000000<>+0(SB), Y0, Y1
 
@@ -2729,24 +3746,24 @@ loaded125:
 	VDIVPS       Y1, Y2, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored126
+	JZ           stored177
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored126:
+stored177:
 	TESTQ   $0x00000002, AX
-	JZ      stored127
+	JZ      stored178
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored127:
+stored178:
 	TESTQ  $0x00000001, AX
-	JZ     stored128
+	JZ     stored179
 	VMOVSS X0, (CX)
 
-stored128:
+stored179:
 done:
 	VZEROUPPER
 	RET
@@ -2797,102 +3814,102 @@ tail:
 	LEAQ    (CX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked129
+	JA      masked180
 	VMOVUPS (CX)(BX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded130
+	JMP     loaded181
 
-masked129:
+masked180:
 	VMASKMOVPS (CX)(BX*4), Y4, Y8
 
-loaded130:
+loaded181:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked131
+	JA      masked182
 	VMOVUPS (DX)(BX*4), Y9
 	VANDPS  Y4, Y9, Y9
-	JMP     loaded132
+	JMP     loaded183
 
-masked131:
+masked182:
 	VMASKMOVPS (DX)(BX*4), Y4, Y9
 
-loaded132:
+loaded183:
 	VFMADD231PS Y8, Y9, Y0
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000fc0
-	JA          masked133
+	JA          masked184
 	VMOVUPS     32(CX)(BX*4), Y4
 	VANDPS      Y5, Y4, Y4
-	JMP         loaded134
+	JMP         loaded185
 
-masked133:
+masked184:
 	VMASKMOVPS 32(CX)(BX*4), Y5, Y4
 
-loaded134:
+loaded185:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked135
+	JA      masked186
 	VMOVUPS 32(DX)(BX*4), Y8
 	VANDPS  Y5, Y8, Y8
-	JMP     loaded136
+	JMP     loaded187
 
-masked135:
+masked186:
 	VMASKMOVPS 32(DX)(BX*4), Y5, Y8
 
-loaded136:
+loaded187:
 	VFMADD231PS Y4, Y8, Y1
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000fa0
-	JA          masked137
+	JA          masked188
 	VMOVUPS     64(CX)(BX*4), Y4
 	VANDPS      Y6, Y4, Y4
-	JMP         loaded138
+	JMP         loaded189
 
-masked137:
+masked188:
 	VMASKMOVPS 64(CX)(BX*4), Y6, Y4
 
-loaded138:
+loaded189:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked139
+	JA      masked190
 	VMOVUPS 64(DX)(BX*4), Y5
 	VANDPS  Y6, Y5, Y5
-	JMP     loaded140
+	JMP     loaded191
 
-masked139:
+masked190:
 	VMASKMOVPS 64(DX)(BX*4), Y6, Y5
 
-loaded140:
+loaded191:
 	VFMADD231PS Y4, Y5, Y2
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000f80
-	JA          masked141
+	JA          masked192
 	VMOVUPS     96(CX)(BX*4), Y4
 	VANDPS      Y7, Y4, Y4
-	JMP         loaded142
+	JMP         loaded193
 
-masked141:
+masked192:
 	VMASKMOVPS 96(CX)(BX*4), Y7, Y4
 
-loaded142:
+loaded193:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked143
+	JA      masked194
 	VMOVUPS 96(DX)(BX*4), Y5
 	VANDPS  Y7, Y5, Y5
-	JMP     loaded144
+	JMP     loaded195
 
-masked143:
+masked194:
 	VMASKMOVPS 96(DX)(BX*4), Y7, Y5
 
-loaded144:
+loaded195:
 	VFMADD231PS Y4, Y5, Y3
 
 done:
@@ -2951,54 +3968,54 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked145
+	JA      masked196
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded146
+	JMP     loaded197
 
-masked145:
+masked196:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded146:
+loaded197:
 	VADDPS  Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked147
+	JA      masked198
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded148
+	JMP     loaded199
 
-masked147:
+masked198:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded148:
+loaded199:
 	VADDPS  Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked149
+	JA      masked200
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded150
+	JMP     loaded201
 
-masked149:
+masked200:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded150:
+loaded201:
 	VADDPS  Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked151
+	JA      masked202
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded152
+	JMP     loaded203
 
-masked151:
+masked202:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded152:
+loaded203:
 	VADDPS Y4, Y3, Y3
 
 done:
@@ -3061,57 +4078,57 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked153
+	JA      masked204
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded154
+	JMP     loaded205
 
-masked153:
+masked204:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded154:
+loaded205:
 	VSUBPS  Y8, Y8, Y8
 	VORPS   Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked155
+	JA      masked206
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded156
+	JMP     loaded207
 
-masked155:
+masked206:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded156:
+loaded207:
 	VSUBPS  Y4, Y4, Y4
 	VORPS   Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked157
+	JA      masked208
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded158
+	JMP     loaded209
 
-masked157:
+masked208:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded158:
+loaded209:
 	VSUBPS  Y4, Y4, Y4
 	VORPS   Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked159
+	JA      masked210
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded160
+	JMP     loaded211
 
-masked159:
+masked210:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded160:
+loaded211:
 	VSUBPS Y4, Y4, Y4
 	VORPS  Y4, Y3, Y3
 
@@ -3170,57 +4187,57 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked161
+	JA      masked212
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded162
+	JMP     loaded213
 
-masked161:
+masked212:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded162:
+loaded213:
 	VANDPS  lanes_7fffffff<>+0(SB), Y8, Y8
 	VMAXPS  Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked163
+	JA      masked214
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded164
+	JMP     loaded215
 
-masked163:
+masked214:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded164:
+loaded215:
 	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS  Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked165
+	JA      masked216
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded166
+	JMP     loaded217
 
-masked165:
+masked216:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded166:
+loaded217:
 	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS  Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked167
+	JA      masked218
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded168
+	JMP     loaded219
 
-masked167:
+masked218:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded168:
+loaded219:
 	VANDPS lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS Y4, Y3, Y3
 
@@ -3280,60 +4297,60 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked169
+	JA      masked220
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded170
+	JMP     loaded221
 
-masked169:
+masked220:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded170:
+loaded221:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y9
 	VBLENDVPS Y4, Y8, Y9, Y8
 	VMAXPS    Y8, Y0, Y0
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000fc0
-	JA        masked171
+	JA        masked222
 	VMOVUPS   32(CX)(DX*4), Y4
 	VANDPS    Y5, Y4, Y4
-	JMP       loaded172
+	JMP       loaded223
 
-masked171:
+masked222:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded172:
+loaded223:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y8
 	VBLENDVPS Y5, Y4, Y8, Y4
 	VMAXPS    Y4, Y1, Y1
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000fa0
-	JA        masked173
+	JA        masked224
 	VMOVUPS   64(CX)(DX*4), Y4
 	VANDPS    Y6, Y4, Y4
-	JMP       loaded174
+	JMP       loaded225
 
-masked173:
+masked224:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded174:
+loaded225:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y5
 	VBLENDVPS Y6, Y4, Y5, Y4
 	VMAXPS    Y4, Y2, Y2
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000f80
-	JA        masked175
+	JA        masked226
 	VMOVUPS   96(CX)(DX*4), Y4
 	VANDPS    Y7, Y4, Y4
-	JMP       loaded176
+	JMP       loaded227
 
-masked175:
+masked226:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded176:
+loaded227:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y5
 	VBLENDVPS Y7, Y4, Y5, Y4
 	VMAXPS    Y4, Y3, Y3
@@ -4413,28 +5430,28 @@ rows:
 	LEAQ    (DX), DI
 	ANDQ    $0x00000fff, DI
 	CMPQ    DI, $0x00000fe0
-	JA      masked177
+	JA      masked228
 	VMOVUPS (DX), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded178
+	JMP     loaded229
 
-masked177:
+masked228:
 	VMASKMOVPS (DX), Y0, Y2
 
-loaded178:
+loaded229:
 	VMOVUPS Y2, (AX)
 	LEAQ    (DX), DI
 	ANDQ    $0x00000fff, DI
 	CMPQ    DI, $0x00000fc0
-	JA      masked179
+	JA      masked230
 	VMOVUPS 32(DX), Y2
 	VANDPS  Y1, Y2, Y2
-	JMP     loaded180
+	JMP     loaded231
 
-masked179:
+masked230:
 	VMASKMOVPS 32(DX), Y1, Y2
 
-loaded180:
+loaded231:
 	VMOVUPS Y2, 32(AX)
 	ADDQ    BX, DX
 	ADDQ    CX, AX

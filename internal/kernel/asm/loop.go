@@ -35,7 +35,7 @@ type elementwise struct {
 	body func(x []group, s []VecVirtual)
 }
 
-// emit generates the function: an unrolled loop, a single-vector loop, and a masked tail.
+// emit generates the function.
 func (e elementwise) emit() {
 	TEXT(e.name, NOSPLIT, e.signature)
 	Pragma("noescape")
@@ -49,6 +49,13 @@ func (e elementwise) emit() {
 	for i, name := range e.scalars {
 		scalars[i] = broadcast(name)
 	}
+	e.loop(remaining, bases, scalars)
+	VZEROUPPER()
+	RET()
+}
+
+// loop emits an unrolled loop, a single-vector loop, and a masked tail.
+func (e elementwise) loop(remaining GPVirtual, bases []Register, scalars []VecVirtual) {
 	index := GP64()
 	XORQ(index, index)
 	iteration := func(vectors int, load, store vectorMove) {
@@ -82,8 +89,6 @@ func (e elementwise) emit() {
 	mask := newTailMask(lanes, remaining)
 	iteration(1, mask.loadInPage, func(from, to Op) { storeFirst(remaining, from.(VecVirtual), to.(Mem)) })
 	Label("done")
-	VZEROUPPER()
-	RET()
 }
 
 // vectorMove emits a vector load or store, which may be masked.

@@ -13,6 +13,8 @@ func main() {
 	ConstraintExpr("!noasm")
 
 	elementwiseFunctions()
+	rowFunctions()
+	pairFunctions()
 	mathFunctions()
 	reductions()
 	fingerprint()

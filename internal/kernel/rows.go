@@ -1,0 +1,124 @@
+package kernel
+
+import (
+	"fmt"
+	"math"
+	"slices"
+)
+
+// Rows is a matrix whose rows start Stride elements apart in Data. The functions in this file process many short rows
+// in one call, in order, so the rows of one matrix may overlap.
+type Rows struct {
+	Data   []float32
+	Stride int
+}
+
+func (m Rows) row(r, cols int) []float32 { return m.Data[r*m.Stride:][:cols] }
+
+// checkRows panics unless all matrices have rows×cols elements. It reports whether that is more than none.
+func checkRows(rows, cols int, matrices ...Rows) bool {
+	if rows == 0 || cols == 0 {
+		return false
+	}
+	for _, m := range matrices {
+		if min(rows, cols, m.Stride) < 0 || len(m.Data) < (rows-1)*m.Stride+cols {
+			panic(fmt.Sprintf("kernel: %d elements for %d×%d with stride %d", len(m.Data), rows, cols, m.Stride))
+		}
+	}
+	return true
+}
+
+// checkIndexed panics unless table has the rows that indices select. It reports whether they have any elements.
+func checkIndexed(table Rows, indices []uint32, cols int) bool {
+	return len(indices) > 0 && checkRows(int(slices.Max(indices))+1, cols, table)
+}
+
+// CopyRows copies src to dst.
+func CopyRows(dst, src Rows, rows, cols int) {
+	if checkRows(rows, cols, dst, src) {
+		copyRows(dst, src, rows, cols)
+	}
+}
+
+// AddRows adds src to dst.
+func AddRows(dst, src Rows, rows, cols int) {
+	if checkRows(rows, cols, dst, src) {
+		addRows(dst, src, rows, cols)
+	}
+}
+
+// MaxRows sets each element of dst to the larger of it and that of src, as Go's max does.
+func MaxRows(dst, src Rows, rows, cols int) {
+	if checkRows(rows, cols, dst, src) {
+		maxRows(dst, src, rows, cols)
+	}
+}
+
+// RouteRows is the backward pass of [MaxRows] for the input in, whose layout dst has. grad has the layout of out, the
+// maxima. Where in equals out, it moves the element of grad to dst and leaves 0. Elsewhere it sets dst to 0.
+func RouteRows(dst []float32, in Rows, grad []float32, out Rows, rows, cols int) {
+	if checkRows(rows, cols, Rows{dst, in.Stride}, in, Rows{grad, out.Stride}, out) {
+		routeRows(dst, in, grad, out, rows, cols)
+	}
+}
+
+// GatherRows copies row indices[r] of table to row r of dst.
+func GatherRows(dst, table Rows, indices []uint32, cols int) {
+	if checkRows(len(indices), cols, dst) && checkIndexed(table, indices, cols) {
+		gatherRows(dst, table, indices, cols)
+	}
+}
+
+// ScatterRows adds row r of src to row indices[r] of table.
+func ScatterRows(table, src Rows, indices []uint32, cols int) {
+	if checkRows(len(indices), cols, src) && checkIndexed(table, indices, cols) {
+		scatterRows(table, src, indices, cols)
+	}
+}
+
+func copyRowsPortable(dst, src Rows, rows, cols int) {
+	for r := range rows {
+		copy(dst.row(r, cols), src.row(r, cols))
+	}
+}
+
+func addRowsPortable(dst, src Rows, rows, cols int) {
+	for r := range rows {
+		add(dst.row(r, cols), src.row(r, cols))
+	}
+}
+
+func maxRowsPortable(dst, src Rows, rows, cols int) {
+	for r := range rows {
+		maxima := dst.row(r, cols)
+		for c, x := range src.row(r, cols) {
+			maxima[c] = max(maxima[c], x)
+		}
+	}
+}
+
+func routeRowsPortable(dst []float32, in Rows, grad []float32, out Rows, rows, cols int) {
+	for r := range rows {
+		to, from, maxima := dst[r*in.Stride:][:cols], grad[r*out.Stride:][:cols], out.row(r, cols)
+		for c, x := range in.row(r, cols) {
+			mask := uint32(0) // The branch would be unpredictable, so masks are faster.
+			if x == maxima[c] {
+				mask = math.MaxUint32
+			}
+			g := math.Float32bits(from[c])
+			to[c], from[c] = math.Float32frombits(g&mask), math.Float32frombits(g&^mask)
+		}
+	}
+}
+
+func gatherRowsPortable(dst, table Rows, indices []uint32, cols int) {
+	for r, index := range indices {
+		copy(dst.row(r, cols), table.row(int(index), cols))
+	}
+}
+
+func scatterRowsPortable(table, src Rows, indices []uint32, cols int) {
+	for r, index := range indices {
+		add(table.row(int(index), cols), src.row(r, cols))
+	}
+}
