@@ -209,7 +209,10 @@ func BenchmarkGradient(b *testing.B) {
 func BenchmarkConvolution(b *testing.B) {
 	rng := rand.New(rand.NewPCG(7, 8))
 	m := mustNew(b, Spec{Image: []int{28, 28}, Layers: []Layer{
-		{Type: "conv2d", Size: 3, Units: 16}, {Type: "max_pool", Size: 2}, {Type: "conv2d", Size: 3, Units: 32}, {Type: "max_pool", Size: 2},
+		{Type: "conv2d", Size: 3, Units: 16},
+		{Type: "max_pool", Size: 2},
+		{Type: "conv2d", Size: 3, Units: 32},
+		{Type: "max_pool", Size: 2},
 		{Type: "dense", Units: 64},
 	}}, 28*28, 10)
 	params, batch, ws := randomParams(m, rng), randomBatch(rng, m, 32), NewWorkspace()

@@ -3,6 +3,7 @@ package worker
 import (
 	"math/bits"
 
+	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/model/retrieval"
 	"github.com/weir-ml/weir/internal/sparse"
 	"github.com/weir-ml/weir/internal/timing"
@@ -23,13 +24,13 @@ type prefetcher struct {
 
 	// Scratch space over all keys of the dataset or, with narrowed, of the step. An id is an index into keys.
 	keys     []uint64 // ascending
-	position []uint32 // by id: 1-based position in the list being built, or 0
+	position []uint32 // by id: a count or a position while a list is built, and otherwise 0
 	marks    []uint64 // bit set of ids
 	all      []uint32 // marked ids, ascending
 }
 
-// loadedBatch holds a replica's records for one training step, and the embedding rows that they use. Within a batch,
-// rows are numbered in order of first use; on the wire they are sorted by key.
+// loadedBatch holds a replica's records for one training step, and the embedding rows that they use. The rows are
+// numbered in the order of their keys.
 type loadedBatch struct {
 	batch     model.Batch
 	buffer    model.Batch // buffer for records that must be copied
@@ -38,9 +39,7 @@ type loadedBatch struct {
 	indices   []uint32    // the batch's categories as row numbers
 	table     []float32   // buffer for the rows
 	ids       []uint32    // id of each row
-	counts    []uint32    // number of uses of each row
-	positions []uint32    // position of each row in prefetcher.needed
-	order     []uint32    // row numbers sorted by key
+	positions []uint32    // position of each row in prefetcher.needed, unless the batch uses all of them
 
 	pairs     *retrieval.Pairs // the inputs of the towers; nil unless the model has a catalog
 	gradients shard.RowGradients
@@ -134,48 +133,54 @@ func (p *prefetcher) index(replicas []*replica) {
 
 // indexRows numbers the distinct rows of a batch, and replaces its categories with those numbers.
 func (p *prefetcher) indexRows(d *loadedBatch) {
-	d.ids, d.counts = d.ids[:0], d.counts[:0]
-	d.indices = sparse.Resize(d.indices, len(d.batch.Categories))
-	for i, id := range d.batch.Categories {
-		index := p.position[id]
-		if index == 0 {
-			d.ids, d.counts = append(d.ids, id), append(d.counts, 0)
-			index = uint32(len(d.ids))
-			p.position[id] = index
+	categories, position := d.batch.Categories, p.position
+	ids, distinct := sparse.Resize(d.ids, len(categories)), 0
+	for _, id := range categories { // position counts the uses for now.
+		uses, isNew := position[id], 0
+		if uses == 0 { // This compiles without a branch, which would be unpredictable.
+			isNew = 1
 		}
-		d.counts[index-1]++
-		d.indices[i] = index - 1
+		ids[distinct], position[id] = id, uses+1
+		distinct += isNew
 	}
-	d.batch.Categories = d.indices
-	p.mark(d.ids)
+	p.mark(ids[:distinct])
 	p.collect()
-	d.order = sparse.Resize(d.order, len(d.ids))
-	d.gradients.Resize(len(d.ids), p.dimension)
-	for i, id := range p.all {
-		row := p.position[id] - 1
-		p.position[id] = 0
-		d.order[i], d.gradients.Keys[i], d.gradients.Counts[i] = row, p.keys[id], d.counts[row]
+	d.ids = append(ids[:0], p.all...)
+	d.gradients.Resize(distinct, p.dimension)
+	for row, id := range d.ids {
+		d.gradients.Keys[row], d.gradients.Counts[row], position[id] = p.keys[id], position[id], uint32(row)
 	}
+	indices := sparse.Resize(d.indices, len(categories))
+	for i, id := range categories {
+		indices[i] = position[id]
+	}
+	for _, id := range d.ids {
+		position[id] = 0
+	}
+	d.indices, d.batch.Categories = indices, indices
 }
 
 // mergeRows builds the union of the rows that the replicas use.
 func (p *prefetcher) mergeRows(replicas []*replica) {
-	if len(replicas) > 1 {
-		for _, r := range replicas {
-			p.mark(r.next.ids)
-		}
-		p.collect()
-	} // With a single replica, indexRows has left its list in p.all.
 	needed := &p.needed[0]
+	if len(replicas) == 1 { // indexRows has left its list in p.all.
+		needed.Keys = append(needed.Keys[:0], replicas[0].next.gradients.Keys...)
+		needed.Values = sparse.Resize(needed.Values, len(p.all)*p.dimension)
+		return
+	}
+	for _, r := range replicas {
+		p.mark(r.next.ids)
+	}
+	p.collect()
 	needed.Keys = sparse.Resize(needed.Keys, len(p.all))
 	needed.Values = sparse.Resize(needed.Values, len(p.all)*p.dimension)
 	for i, id := range p.all {
-		needed.Keys[i], p.position[id] = p.keys[id], uint32(i+1)
+		needed.Keys[i], p.position[id] = p.keys[id], uint32(i)
 	}
 	for _, r := range replicas {
 		r.next.positions = sparse.Resize(r.next.positions, len(r.next.ids))
 		for i, id := range r.next.ids {
-			r.next.positions[i] = p.position[id] - 1
+			r.next.positions[i] = p.position[id]
 		}
 	}
 	for _, id := range p.all {
@@ -208,24 +213,20 @@ func (p *prefetcher) begin(r *replica) {
 	r.current, r.next = r.next, r.current
 	r.current.table = sparse.Resize(r.current.table, len(r.current.ids)*p.dimension)
 	r.current.batch.Table = r.current.table
-	copyRows(r.current.table, p.needed[0].Values, r.current.positions, p.dimension)
-}
-
-// end sorts a replica's row gradients by key.
-func (p *prefetcher) end(r *replica) {
-	copyRows(r.current.gradients.Values, r.workspace.TableGradient(), r.current.order, p.dimension)
-	r.rows = r.current.gradients
-}
-
-// copyRows sets row i of dst to row from[i] of src.
-func copyRows(dst, src []float32, from []uint32, dimension int) {
-	if dimension == 1 {
-		for i, row := range from {
-			dst[i] = src[row]
+	switch table, pulled, d := r.current.table, p.needed[0].Values, p.dimension; {
+	case len(table) == len(pulled):
+		copy(table, pulled)
+	case d == 1:
+		for i, row := range r.current.positions {
+			table[i] = pulled[row]
 		}
-		return
+	default:
+		kernel.GatherRows(kernel.Rows{Data: table, Stride: d}, kernel.Rows{Data: pulled, Stride: d}, r.current.positions, d)
 	}
-	for i, row := range from {
-		copy(dst[i*dimension:(i+1)*dimension], src[int(row)*dimension:])
-	}
+}
+
+// end takes a replica's row gradients from its workspace.
+func (p *prefetcher) end(r *replica) {
+	copy(r.current.gradients.Values, r.workspace.TableGradient())
+	r.rows = r.current.gradients
 }

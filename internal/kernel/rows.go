@@ -3,7 +3,6 @@ package kernel
 import (
 	"fmt"
 	"math"
-	"slices"
 )
 
 // Rows is a matrix whose rows start Stride elements apart in Data. The functions in this file process many short rows
@@ -30,7 +29,16 @@ func checkRows(rows, cols int, matrices ...Rows) bool {
 
 // checkIndexed panics unless table has the rows that indices select. It reports whether they have any elements.
 func checkIndexed(table Rows, indices []uint32, cols int) bool {
-	return len(indices) > 0 && checkRows(int(slices.Max(indices))+1, cols, table)
+	if len(indices) == 0 || !checkRows(1, cols, table) {
+		return false
+	}
+	last := len(table.Data) - cols
+	for _, index := range indices {
+		if int(index)*table.Stride > last {
+			panic(fmt.Sprintf("kernel: %d elements have no row %d with stride %d", len(table.Data), index, table.Stride))
+		}
+	}
+	return true
 }
 
 // CopyRows copies src to dst.
