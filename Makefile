@@ -9,7 +9,7 @@ REPORT := go run ./test/report
 # Go reuses the results of unchanged packages, except in CI.
 UNCACHED := $(if $(filter true,$(CI)),-count 1)
 
-.PHONY: help build package quickstart test test-e2e test-race test-simulator test-faults test-python test-kubernetes test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
+.PHONY: help build package quickstart test test-e2e test-race test-arm64 test-simulator test-faults test-python test-kubernetes test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
 
 help: ## show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -38,6 +38,14 @@ RACE ?= ./coordinator/internal/consensus ./internal/serve/mux ./internal/transpo
 test-race: ## run the concurrent packages under the race detector; needs a C compiler
 	@command -v $$(go env CC) >/dev/null || $(call missing,a C compiler); \
 	CGO_ENABLED=1 go test -json -vet=off -race -short -count 1 -timeout 10m $(RACE) | $(REPORT)
+
+# Only packages with few dependencies, because each must be cross-compiled.
+ARM64 := GOOS=linux GOARCH=arm64
+test-arm64: ## run the kernel tests and a training digest for arm64 under emulation; needs qemu-user
+	@command -v qemu-aarch64 >/dev/null || $(call missing,qemu-aarch64 from the package qemu-user); \
+	set -e; $(ARM64) go vet ./internal/kernel; \
+	$(ARM64) go test -vet=off $(UNCACHED) -exec qemu-aarch64 -short -timeout 5m ./internal/kernel; \
+	$(ARM64) go test -vet=off $(UNCACHED) -exec qemu-aarch64 -run '^TestTrainingDigestIsPortable$$' -timeout 5m ./model
 
 SCHEDULES ?= 10000
 test-simulator: ## run the training protocol under simulated fault schedules

@@ -1,8 +1,8 @@
 // Package kernel holds every float32 loop whose result can reach a parameter, a metric or a digest.
 //
 // Training must be bit-for-bit reproducible on every machine, so each function is specified down to the rounding of
-// each operation, and all implementations (portable Go, AVX2, AVX-512) follow that specification. The portable loops in
-// portable.go, math.go and gemm.go are the reference implementation; start there.
+// each operation, and all implementations (portable Go, AVX2, AVX-512, NEON) follow that specification. The portable
+// loops in portable.go, math.go and gemm.go are the reference implementation; start there.
 //
 // All implementations follow these rules:
 //   - A product that feeds a sum is one fused multiply-add, rounded once ([math.FMA] on float64 would round twice).

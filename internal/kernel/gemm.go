@@ -78,3 +78,14 @@ func strides(transposed bool, stride int) (row, col int) {
 	}
 	return stride, 1
 }
+
+// strided is a matrix view with explicit row and column strides.
+type strided struct {
+	data     []float32
+	row, col int
+}
+
+// from returns the submatrix that starts at row i, column j.
+func (s strided) from(i, j int) strided {
+	return strided{data: s.data[i*s.row+j*s.col:], row: s.row, col: s.col}
+}

@@ -44,17 +44,6 @@ func (b *blockBuffer) pack(block strided, rows, depth int) strided {
 	return strided{data: b[:], row: blockRow, col: 1}
 }
 
-// strided is a matrix view with explicit row and column strides.
-type strided struct {
-	data     []float32
-	row, col int
-}
-
-// from returns the submatrix that starts at row i, column j.
-func (s strided) from(i, j int) strided {
-	return strided{data: s.data[i*s.row+j*s.col:], row: s.row, col: s.col}
-}
-
 func gemm(overwrite, transA, transB bool, m, n, k int, a []float32, lda int, b []float32, ldb int, c []float32, ldc int) {
 	if !useAVX2() {
 		gemmPortable(overwrite, transA, transB, m, n, k, a, lda, b, ldb, c, ldc)

@@ -87,8 +87,9 @@ func TestGemm(t *testing.T) {
 			for _, k := range []int{0, 1, 2, 255, 256, 257, 520} { // around multiples of blockK
 				check(uint64(k), 9, 35, k, normalFloat)
 			}
-			check(1, 515, 3, 2, normalFloat)  // more than one block of rows
-			check(1, 40, 300, 9, normalFloat) // large row stride in B
+			check(1, 515, 3, 2, normalFloat)   // more than one block of rows
+			check(1, 40, 300, 9, normalFloat)  // large row stride in B
+			check(1, 258, 130, 3, normalFloat) // large stride in a transposed A
 			rng := rand.New(rand.NewPCG(3, 4))
 			for seed := range uint64(30) {
 				check(seed, rng.IntN(40), rng.IntN(70), rng.IntN(60), anyFloat)

@@ -2,31 +2,14 @@
 
 package kernel
 
-import (
-	"fmt"
-	"strings"
-	"sync/atomic"
-
-	"golang.org/x/sys/cpu"
-)
-
-// instructionSet is an instruction set level. Each level includes the previous ones.
-type instructionSet int32
+import "golang.org/x/sys/cpu"
 
 const (
-	portable instructionSet = iota
-	avx2                    // AVX2, FMA, BMI2, and F16C, which every CPU with AVX2 has
-	avx512                  // adds AVX-512F and AVX-512DQ
+	avx2   = portable + 1 + iota // AVX2, FMA, BMI2, and F16C, which every CPU with AVX2 has
+	avx512                       // adds AVX-512F and AVX-512DQ
 )
 
 var isaNames = [...]string{"portable", "avx2", "avx512"}
-
-// activeISA is the instruction set in use. It defaults to the best one that the CPU supports.
-var activeISA = func() *atomic.Int32 {
-	var c atomic.Int32
-	c.Store(int32(bestISA()))
-	return &c
-}()
 
 // bestISA returns the highest level that the CPU supports. It honors settings such as GODEBUG=cpu.fma=off.
 func bestISA() instructionSet {
@@ -37,21 +20,6 @@ func bestISA() instructionSet {
 		return avx2
 	}
 	return avx512
-}
-
-// ISA returns the instruction set in use: "avx512", "avx2" or "portable". Results do not depend on it.
-func ISA() string { return isaNames[activeISA.Load()] }
-
-// SetISA selects the instruction set. It fails if the CPU or the build does not support it.
-func SetISA(name string) error {
-	available := isaNames[:bestISA()+1]
-	for c, known := range available {
-		if name == known {
-			activeISA.Store(int32(c))
-			return nil
-		}
-	}
-	return fmt.Errorf("kernel: class %q is not supported on this CPU (available: %s)", name, strings.Join(available, ", "))
 }
 
 // useAVX2 reports whether the AVX2 kernels may be called.

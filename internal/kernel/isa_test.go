@@ -10,7 +10,7 @@ import (
 // vectorISAs returns the SIMD instruction sets that this CPU supports. Their results must match the portable code.
 func vectorISAs() []string {
 	var names []string
-	for _, name := range []string{"avx2", "avx512"} {
+	for _, name := range []string{"avx2", "avx512", "neon"} {
 		if SetISA(name) == nil {
 			names = append(names, name)
 		}

@@ -29,6 +29,7 @@ func TestCPUDoesNotChangeResult(t *testing.T) {
 		{"GOAMD64=v1 without FMA", "v1", "GODEBUG=cpu.fma=off", "portable"},
 		{"WEIR_CPU=avx512", "v1", "WEIR_CPU=avx512", "avx512"},
 		{"WEIR_CPU=avx2", "v1", "WEIR_CPU=avx2", "avx2"},
+		{"WEIR_CPU=neon", "v1", "WEIR_CPU=neon", "neon"},
 		{"WEIR_CPU=portable", "v1", "WEIR_CPU=portable", "portable"},
 		{"GOAMD64=v3", "v3", "", ""},
 	}
@@ -41,7 +42,7 @@ func TestCPUDoesNotChangeResult(t *testing.T) {
 			if !supportsKernels(t, kernels) {
 				t.Skipf("SKIPPED: this CPU has no %s", kernels)
 			}
-			if test.level != "v1" && runtime.GOARCH != "amd64" {
+			if strings.HasPrefix(test.name, "GOAMD64") && runtime.GOARCH != "amd64" {
 				t.Skipf("SKIPPED: GOAMD64 does not apply to %s", runtime.GOARCH)
 			}
 			binary := weirBinary(t)

@@ -707,7 +707,7 @@ type Task struct {
 	StartedAt *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
 	EndedAt   *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
 	Resources *Resources             `protobuf:"bytes,13,opt,name=resources,proto3" json:"resources,omitempty"`
-	// Instruction set that the task's kernels use: "avx512", "avx2" or "portable".
+	// Instruction set that the task's kernels use: "avx512", "avx2", "neon" or "portable".
 	CpuClass string `protobuf:"bytes,14,opt,name=cpu_class,json=cpuClass,proto3" json:"cpu_class,omitempty"`
 	// For serving replicas: the number of consecutive processes in this slot that were lost before they began serving.
 	FailedStarts uint32 `protobuf:"varint,15,opt,name=failed_starts,json=failedStarts,proto3" json:"failed_starts,omitempty"`

@@ -5870,7 +5870,7 @@ export interface components {
             backfilled_for?: string[];
             /** @description See TaskHello. Since log format 5. */
             copies?: boolean;
-            /** @description Instruction set that the task's kernels use: "avx512", "avx2" or "portable". */
+            /** @description Instruction set that the task's kernels use: "avx512", "avx2", "neon" or "portable". */
             cpu_class?: string;
             /** Format: date-time */
             ended_at?: string;

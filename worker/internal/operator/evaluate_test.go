@@ -204,7 +204,7 @@ func TestAllKernelClassesTrainSameModel(t *testing.T) {
 	// The digest for numerics class f32-fma-v1. Pinning it also detects effects of GOAMD64, GODEBUG or the
 	// architecture.
 	const want = "3bde1d3b6eef1ce3d3286bb75fa3cc5c6589d61c888e9db4be409b4b09cfc9a5"
-	for _, class := range []string{"portable", "avx2", "avx512"} {
+	for _, class := range []string{"portable", "avx2", "avx512", "neon"} {
 		if err := kernel.SetISA(class); err != nil {
 			t.Logf("not compared: %v", err)
 			continue

@@ -1,0 +1,29 @@
+//go:build !amd64 || noasm
+
+package kernel
+
+// These kernels have assembly only for amd64.
+
+func maximum(x []float32) float32   { return maximumPortable(x) }
+func magnitude(x []float32) float32 { return magnitudePortable(x) }
+
+func prefetch(regions []*byte, size int) { prefetchPortable(regions, size) }
+
+func philox(dst []float32, block, stream uint64, key0, key1 uint32) {
+	philoxPortable(dst, block, stream, key0, key1)
+}
+
+func toFloat16(dst []uint16, src []float32)    { toFloat16Portable(dst, src) }
+func fromFloat16(dst []float32, src []uint16)  { fromFloat16Portable(dst, src) }
+func toBFloat16(dst []uint16, src []float32)   { toBFloat16Portable(dst, src) }
+func fromBFloat16(dst []float32, src []uint16) { fromBFloat16Portable(dst, src) }
+
+func toInt8(dst []uint8, src, noise []float32, scale float32) { toInt8Portable(dst, src, noise, scale) }
+func fromInt8(dst []float32, src []uint8, scale float32)      { fromInt8Portable(dst, src, scale) }
+
+func addRow(m []float32, rows, cols int, row []float32) { addRowPortable(m, rows, cols, row) }
+func sumRows(dst, m []float32, rows, cols int)          { sumRowsPortable(dst, m, rows, cols) }
+
+func addToHistograms(histograms [][256][2]int64, bins []uint8, stride int, pairs [][2]int32, rows []int32) {
+	addToHistogramsPortable(histograms, bins, stride, pairs, rows)
+}
