@@ -72,7 +72,7 @@ func TestRowsAreWellFormed(t *testing.T) {
 		"sparse":  {Servers, "sparse", 3},
 		"pull":    {Servers, "pull", 9},
 		"queue":   {Queue, "", 4},
-		"serving": {Serving, "", 6},
+		"serving": {Serving, "", 8},
 		"train":   {func(ctx context.Context, o Options) ([]Row, error) { return Train(ctx, o) }, "logistic", 3},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -36,20 +36,31 @@ const (
 
 // Serving measures predictions through a gateway, with 32 connections that send one image per request. The reference is
 // a net/http server that reads the same requests and sends responses of the same size. Clients and servers share this
-// machine.
-func Serving(ctx context.Context, o Options) (rows []Row, err error) {
+// machine. It then measures the goodput under overload; see servingOverload.
+func Serving(ctx context.Context, o Options) ([]Row, error) {
 	dir, err := os.MkdirTemp("", "weir-bench-")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	s := &servingCluster{dir: dir}
-	defer func() { err = errors.Join(err, s.stop()) }()
-	if err := s.start(ctx, o); err != nil {
+	all := newSuite(o)
+	if err := servingImages(ctx, all, filepath.Join(dir, "images")); err != nil {
 		return nil, err
 	}
+	if err := servingOverload(ctx, all, filepath.Join(dir, "batch")); err != nil {
+		return nil, err
+	}
+	return all.rows, nil
+}
+
+// servingImages runs the benchmarks that send one image per request.
+func servingImages(ctx context.Context, all *suite, dir string) (err error) {
+	s := &servingCluster{dir: dir}
+	defer func() { err = errors.Join(err, s.stop()) }()
+	if err := s.start(ctx, all.options, "models"); err != nil {
+		return err
+	}
 	const hello = "net/http returning a response of the same size"
-	all := newSuite(o)
 	for _, b := range []benchmark{
 		{name: "serving/gateway/no-model", unit: "answers/s", referenceName: hello, value: s.rate(s.gateway, "empty"), reference: s.rate(s.hello, "")},
 		{name: "serving/gateway/fashion", unit: "answers/s", referenceName: hello, value: s.rate(s.gateway, "fashion"), reference: s.rate(s.hello, "")},
@@ -60,10 +71,10 @@ func Serving(ctx context.Context, o Options) (rows []Row, err error) {
 	} {
 		b.clock = cmp.Or(b.clock, "wall")
 		if err := all.run(ctx, b); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return all.rows, nil
+	return nil
 }
 
 // servingCluster holds the processes under test.
@@ -75,7 +86,8 @@ type servingCluster struct {
 	halfRate                      float64 // half of the gateway's measured requests per second
 }
 
-func (s *servingCluster) start(ctx context.Context, o Options) error {
+// start starts the processes. modelsKind is the one of servingProcesses that serves the network.
+func (s *servingCluster) start(ctx context.Context, o Options, modelsKind string) error {
 	version, err := writeFashion(ctx, filepath.Join(s.dir, "store"))
 	if err != nil {
 		return err
@@ -83,7 +95,7 @@ func (s *servingCluster) start(ctx context.Context, o Options) error {
 	for _, p := range []struct {
 		kind    string
 		address *string
-	}{{"hello", &s.hello}, {"empty", &s.empty}, {"models", &s.models}} {
+	}{{"hello", &s.hello}, {"empty", &s.empty}, {modelsKind, &s.models}} {
 		if *p.address, err = s.run(ctx, o, p.kind); err != nil {
 			return err
 		}

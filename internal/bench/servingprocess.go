@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
@@ -46,15 +47,12 @@ var servingProcesses = map[string]func(ctx context.Context, listener net.Listene
 		return server.Serve(listener)
 	},
 	"models": func(ctx context.Context, listener net.Listener, dir string) error {
-		store, err := openDirStore(ctx, filepath.Join(dir, "store"))
-		if err != nil {
-			return err
-		}
-		orders := make(chan *weirv1.TaskOrder, 1)
-		orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: &weirv1.Deployment{
-			Name: "fashion", Model: "fashion", Version: 1, Prefix: "models/fashion/1",
-		}}}
-		return serve.Run(ctx, serve.Config{Listener: listener, Store: store, Logger: slog.New(slog.DiscardHandler)}, staticSession{orders})
+		return serveFashion(ctx, listener, dir, runtime.GOMAXPROCS(0))
+	},
+	"replica": func(ctx context.Context, listener net.Listener, dir string) error {
+		slots := runtime.GOMAXPROCS(0)
+		runtime.GOMAXPROCS(slots + 2) // As in a cluster, so that requests are read while all slots are busy.
+		return serveFashion(ctx, listener, dir, slots)
 	},
 	"gateway": func(ctx context.Context, listener net.Listener, dir string) error {
 		g, err := gateway.New(gateway.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler)})
@@ -63,6 +61,19 @@ var servingProcesses = map[string]func(ctx context.Context, listener net.Listene
 		}
 		return g.Run(ctx, listener, func() error { return nil })
 	},
+}
+
+// serveFashion runs a serving process with the network of writeFashion.
+func serveFashion(ctx context.Context, listener net.Listener, dir string, slots int) error {
+	store, err := openDirStore(ctx, filepath.Join(dir, "store"))
+	if err != nil {
+		return err
+	}
+	orders := make(chan *weirv1.TaskOrder, 1)
+	orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: &weirv1.Deployment{
+		Name: "fashion", Model: "fashion", Version: 1, Prefix: "models/fashion/1",
+	}}}
+	return serve.Run(ctx, serve.Config{Listener: listener, Store: store, Places: slots, Logger: slog.New(slog.DiscardHandler)}, staticSession{orders})
 }
 
 // constantHandler returns a fixed response without running a model.
