@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"math"
-	"net/http"
 	"strings"
 	"sync"
 	"time"
@@ -138,7 +137,7 @@ func (b *batcher) do(j *job) error {
 		j.memory = memoryPerByte * bytes
 	}
 	b.mu.Lock()
-	j.Cost = time.Duration(float64(bytes+1) * j.Flow.costPerByte())
+	j.Cost = j.Flow.cost(bytes)
 	j.isSlow = j.Flow.isLarge || explains || j.Cost > fastThreshold
 	// A fast request may bypass the queue: if a slot is free, every queued request is either slow or waiting for a
 	// serial model.
@@ -153,16 +152,16 @@ func (b *batcher) do(j *job) error {
 	}
 	if deadline, ok := j.ctx.Deadline(); ok && time.Until(deadline) < b.queue.Time()/time.Duration(b.slots) {
 		b.mu.Unlock()
-		return errBusy
+		return protocol.ErrOverloaded
 	}
 	removed, ok := b.queue.Add(&j.item)
 	b.mu.Unlock()
 	for _, other := range removed {
-		other.Value.err = errBusy
+		other.Value.err = protocol.ErrOverloaded
 		other.Value.ready <- nil
 	}
 	if !ok {
-		return errBusy
+		return protocol.ErrOverloaded
 	}
 	select {
 	case batch := <-j.ready:
@@ -196,7 +195,13 @@ func uncompressedSize(r *mux.Request, limit int) int64 {
 // assumedCompressionRatio is used for encodings other than gzip.
 const assumedCompressionRatio = 10
 
-var errBusy = protocol.Errorf(http.StatusTooManyRequests, "the serving process is overloaded; retry shortly, or add replicas")
+// rejects reports whether the queue has no room for a large prediction request of the given size.
+func (b *batcher) rejects(model *loadedModel, bytes int64) bool {
+	f := flow{model: model, isLarge: true}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.queue.Rejects(&item{Flow: f, Bytes: bytes, Cost: f.cost(bytes)})
+}
 
 // runIfLeader computes the batch, if j was handed one, and returns j's error.
 func (b *batcher) runIfLeader(j *job, batch []*item) error {
@@ -316,6 +321,9 @@ func (f flow) estimate() *costEstimate {
 	}
 	return &f.model.cost[index]
 }
+
+// cost returns the estimated computation time of a request.
+func (f flow) cost(bytes int64) time.Duration { return time.Duration(float64(bytes+1) * f.costPerByte()) }
 
 // costPerByte returns the estimated nanoseconds per byte of a request.
 func (f flow) costPerByte() float64 {

@@ -26,7 +26,7 @@ func compute(batch []*item, maxBytes int) {
 			j.err = checkExplanation(j)
 		}
 		if repeatedBytes += j.query.RepeatedBytes(); j.err == nil && j.query.RepeatedBytes() > 0 && repeatedBytes > 4*maxBytes {
-			j.err, j.query = errBusy, protocol.Query{} // The queue admitted the batch by the size of its bodies.
+			j.err, j.query = protocol.ErrOverloaded, protocol.Query{} // The queue admitted the batch by the size of its bodies.
 		}
 		if j.err == nil {
 			ready = append(ready, j)

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/weir-ml/weir/internal/drift"
+	"github.com/weir-ml/weir/serve/front"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -93,15 +94,15 @@ func newMetrics(registry prometheus.Registerer, p *Process) *metrics {
 		_, bytes := p.cache.size()
 		return float64(bytes)
 	})
-	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
-		return factory.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, append([]string{"model", "version"}, labels...))
+	counter := func(name, help string) *prometheus.CounterVec {
+		return factory.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, []string{"model", "version"})
 	}
 	histogram := func(name, help string, buckets ...float64) *prometheus.HistogramVec {
 		return factory.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, []string{"model", "version"})
 	}
 	m := &metrics{
 		dedicated: make(map[seriesKey]*series),
-		requests:  counter("weir_inference_requests_total", "Prediction requests, by the HTTP status that corresponds to the response.", "code"),
+		requests:  front.NewRequestCounter(registry),
 		seconds: histogram("weir_inference_seconds", "Latency from receiving a request until its prediction is ready to send.",
 			.0005, .001, .0025, .005, .01, .025, .05, .1, .25, 1, 10),
 		waitSeconds: histogram("weir_inference_wait_seconds", "Time that prediction requests waited for a CPU.", .0001, .001, .01, .1, 1),

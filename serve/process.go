@@ -125,7 +125,7 @@ func (p *Process) close(s servable) { p.cache.release(s.cacheEntry) }
 // Untouched.
 func (p *Process) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
 	var response *mux.Answer
-	var err error = errBusy
+	var err error = protocol.ErrOverloaded
 	if !r.Shadow || p.batcher.isIdle() {
 		response, err = p.handle(ctx, r)
 	}
@@ -135,6 +135,23 @@ func (p *Process) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
 	running, waiting := p.batcher.load()
 	response.Working, response.Waiting = uint32(running), uint32(waiting)
 	return response
+}
+
+// shed rejects a direct client's large request from its headers if the queue has no room for it. It implements
+// front.Config.Shed.
+func (p *Process) shed(r *mux.Request, size int64) *mux.Answer {
+	version, _, err := p.index.find(r.Deployment, r.Named)
+	if err != nil {
+		return nil
+	}
+	v := p.cache.find(version)
+	if v == nil || !p.batcher.rejects(v.loadedModel, size) {
+		return nil
+	}
+	now := time.Now()
+	v.statsFor(p.metrics, r.Deployment, version.GetVersion()).record(&job{times: timings{arrivedAt: now, startedAt: now}}, http.StatusTooManyRequests, 0)
+	r.Version = version
+	return p.errorResponse(r, protocol.ErrOverloaded)
 }
 
 // infer handles a prediction request.

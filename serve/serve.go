@@ -93,7 +93,8 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	p := New(cfg)
 	defer p.Close()
 	server := front.New(front.Config{
-		Handler: p, Logger: cfg.Logger, Tracer: cfg.Tracer, Frames: true, Limiter: mux.NewMemoryLimiter(cfg.MemoryBytes / 4), MaxBodyBytes: cfg.MaxBodyBytes, ReadTimeout: cfg.RequestTimeout,
+		Handler: p, Shed: p.shed, Logger: cfg.Logger, Tracer: cfg.Tracer, Frames: true,
+		Limiter: mux.NewMemoryLimiter(cfg.MemoryBytes / 4), MaxBodyBytes: cfg.MaxBodyBytes, ReadTimeout: cfg.RequestTimeout,
 		// Longer than the timeout in Process.infer, which gives a more helpful error.
 		ResponseTimeout: 2 * cfg.RequestTimeout,
 		Rules:           p.rules.Load, TLS: func() *tls.Config { return cfg.TLS },

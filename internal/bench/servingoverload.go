@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +27,8 @@ const (
 	batchImages = 64
 	// capacityClients is enough clients to keep one CPU busy, and too few to fill the queue.
 	capacityClients = 4
+	// maxConnections keeps the unread requests of a slow server from exhausting the kernel's memory for sockets.
+	maxConnections = 1000
 )
 
 // servingOverload measures the goodput of a server that is offered overloadFactor times its capacity, in large JSON
@@ -128,9 +131,11 @@ func (l *batchLoad) goodput(ctx context.Context, budget time.Duration) (float64,
 	}
 	var count atomic.Int64
 	clients, ctx := errgroup.WithContext(ctx)
+	clients.SetLimit(maxConnections)
 	interval := time.Duration(float64(time.Second) / (overloadFactor * l.peak))
-	start := time.Now().Add(2 * budget)
-	for next := time.Now(); ctx.Err() == nil && (count.Load() == 0 || time.Since(start) < 10*budget); next = next.Add(interval) {
+	next := time.Now()
+	start := next.Add(2 * budget)
+	for ; ctx.Err() == nil && (count.Load() == 0 || time.Since(start) < 10*budget); next = next.Add(interval) {
 		time.Sleep(time.Until(next))
 		clients.Go(func() error {
 			served, err := l.send(ctx)
@@ -141,5 +146,8 @@ func (l *batchLoad) goodput(ctx context.Context, budget time.Duration) (float64,
 		})
 	}
 	rate := float64(count.Load()) / time.Since(start).Seconds()
+	if lag := time.Since(next); lag > max(budget, 100*time.Millisecond) {
+		fmt.Fprintf(os.Stderr, "warning: the clients fell %v behind, so the load was less than %d times the capacity\n", lag.Round(time.Millisecond), overloadFactor)
+	}
 	return rate, clients.Wait()
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -74,7 +75,10 @@ func (c *metricCatalog) Register(collector prometheus.Collector) error {
 	case *prometheus.HistogramVec:
 		vector.WithLabelValues(labels...)
 	}
-	return c.Registry.Register(collector)
+	if err := c.Registry.Register(collector); !errors.As(err, new(prometheus.AlreadyRegisteredError)) {
+		return err
+	}
+	return nil // Several kinds of task may export the same metric.
 }
 
 func (c *metricCatalog) MustRegister(collectors ...prometheus.Collector) {

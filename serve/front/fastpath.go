@@ -134,15 +134,20 @@ func (c *fastConn) respond() bool {
 	body := body{limiter: s.cfg.Limiter}
 	id := requestid.OrNew(h.requestID)
 	identity, a := s.admit(c.caller, h.token, h.path)
+	request, inUse := c.current, false
+	if a == nil && c.rejection == nil {
+		*request = *c.request
+		request.Visitor, request.RequestID = identity, id
+		a = s.shed(c.ctx.Load(), request, h.length, c.caller.Encrypted)
+	}
 	if a == nil {
 		a = errorResponse(body.read(c.r, h.length, s.cfg.MaxBodyBytes))
 	}
-	complete := a == nil
-	request, inUse := c.current, false
-	if complete {
+	// After a rejection for overload, the client may still be sending, and will retry.
+	complete := a == nil || a.Code == http.StatusTooManyRequests && c.discard(h.length-int64(len(body.bytes)))
+	if a == nil {
 		if a = c.rejection; a == nil {
-			*request = *c.request
-			request.Body, request.Visitor, request.RequestID = body.bytes, identity, id
+			request.Body = body.bytes
 			p := c.ctx.Load()
 			p.SetDeadline(time.Now().Add(s.cfg.ResponseTimeout))
 			c.setPhase(phaseHandling)

@@ -26,7 +26,10 @@ import (
 // Config configures a Server. A zero limit selects the default.
 type Config struct {
 	Handler mux.Handler
-	Logger  *slog.Logger
+	// Shed is asked before the body of a large HTTP prediction request is read. It returns a 429 response if the
+	// handler would reject a request of that size as overloaded, and otherwise nil. It must not block, and may be nil.
+	Shed   func(r *mux.Request, size int64) *mux.Answer
+	Logger *slog.Logger
 	// Tracer records a span for each sampled prediction request. It may be nil.
 	Tracer *tracing.Tracer
 	// Frames also accepts multiplexed connections from gateways. See package mux.

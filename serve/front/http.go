@@ -46,11 +46,18 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	if rejection != nil {
 		a = rejection
 	}
+	if a == nil {
+		request.Visitor, request.RequestID = identity, id
+		// A client that sent "Expect: 100-continue" holds the body back until it is read.
+		if a = s.shed(r.Context(), request, r.ContentLength, r.TLS != nil); a != nil && r.Header.Get("Expect") == "" {
+			_ = discardReader(r.Body, r.ContentLength) // After an error, net/http closes the connection.
+		}
+	}
 	if a == nil && r.ContentLength != 0 {
 		a = errorResponse(body.read(r.Body, r.ContentLength, s.cfg.MaxBodyBytes))
 	}
 	if a == nil {
-		request.Body, request.Visitor, request.RequestID = body.bytes, identity, id
+		request.Body = body.bytes
 		ctx, cancel := context.WithTimeout(r.Context(), s.cfg.ResponseTimeout)
 		defer cancel()
 		a = s.answer(ctx, request, r.TLS != nil)

@@ -39,7 +39,7 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 	start := time.Now()
 	var unavailable *mux.Answer
 	for {
-		a := d.forward(ctx, r)
+		a := g.forward(ctx, d, r)
 		if a != nil && a.Untouched && a.Code == http.StatusServiceUnavailable && r.Version.GetShards() > 0 && time.Since(start) < shardWait {
 			a, unavailable = nil, a // A shard is being replaced (SH3).
 		}

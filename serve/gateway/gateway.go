@@ -92,7 +92,9 @@ func (g *Gateway) rules() *auth.Rules {
 // Run serves requests from listener until ctx is done, and then drains those in flight. It calls ready once it accepts
 // requests.
 func (g *Gateway) Run(ctx context.Context, listener net.Listener, ready func() error) error {
-	server := front.New(front.Config{Handler: g, Logger: g.cfg.Logger, Tracer: g.cfg.Tracer, Rules: g.rules, TLS: g.certificate.config})
+	server := front.New(front.Config{
+		Handler: g, Shed: g.shed, MaxBodyBytes: maxBodyBytes, Logger: g.cfg.Logger, Tracer: g.cfg.Tracer, Rules: g.rules, TLS: g.certificate.config,
+	})
 	backgroundCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
 	wg.Go(func() { g.routes.run(backgroundCtx) })

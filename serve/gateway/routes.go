@@ -154,6 +154,8 @@ type destination struct {
 	// name, so these must not be shown.
 	sharesName bool
 	roundRobin atomic.Uint32
+	// window limits the large requests, and candidateWindow those for the candidate of a rollout.
+	window, candidateWindow window
 }
 
 type destinationKey struct {

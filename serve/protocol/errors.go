@@ -14,6 +14,7 @@ const (
 	codeMethodNotAllowed = 405
 	codeTooLarge         = 413
 	codeUnsupported      = 415
+	codeTooManyRequests  = 429
 	codeNotImplemented   = 501
 
 	// CodeClientGone is the status recorded for a request whose client disconnected before the response.
@@ -43,6 +44,9 @@ func Errorf(code int, format string, args ...any) *StatusError {
 	}
 	return &StatusError{Code: code, Message: message}
 }
+
+// ErrOverloaded rejects a prediction request for which a serving process has no capacity.
+var ErrOverloaded = Errorf(codeTooManyRequests, "the serving process is overloaded; retry shortly, or add replicas")
 
 // NoEndpoint returns the error for an unknown path. The message suggests the common endpoints.
 func NoEndpoint(path string) *StatusError {

@@ -75,8 +75,8 @@ func (q *Queue[K, T]) Time() time.Duration { return q.time }
 func (q *Queue[K, T]) Add(item *Item[K, T]) (removed []*Item[K, T], ok bool) {
 	f := q.flow(item.Flow)
 	for q.isFullFor(item) {
-		longest := slices.MaxFunc(q.waiting, func(a, b *flow[K, T]) int { return cmp.Compare(a.time, b.time) })
-		if longest == f || longest.time <= f.time+item.Cost {
+		longest := q.victim(f, item)
+		if longest == nil {
 			for _, item := range slices.Backward(removed) {
 				q.put(q.flow(item.Flow), item)
 			}
@@ -88,6 +88,20 @@ func (q *Queue[K, T]) Add(item *Item[K, T]) (removed []*Item[K, T], ok bool) {
 	}
 	q.put(f, item)
 	return removed, true
+}
+
+// Rejects reports whether the queue is full for an item and has nothing to shed for it, so that Add would reject it.
+func (q *Queue[K, T]) Rejects(item *Item[K, T]) bool {
+	return q.isFullFor(item) && q.victim(q.flow(item.Flow), item) == nil
+}
+
+// victim returns the flow that must make room for an item of f, or nil if none has more queued work than f would have.
+func (q *Queue[K, T]) victim(f *flow[K, T], item *Item[K, T]) *flow[K, T] {
+	longest := slices.MaxFunc(q.waiting, func(a, b *flow[K, T]) int { return cmp.Compare(a.time, b.time) })
+	if longest == f || longest.time <= f.time+item.Cost {
+		return nil
+	}
+	return longest
 }
 
 func (q *Queue[K, T]) put(f *flow[K, T], item *Item[K, T]) {

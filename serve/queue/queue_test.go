@@ -134,7 +134,11 @@ func TestInvariantsUnderRandomOperations(t *testing.T) {
 		switch random.IntN(4) {
 		case 0, 1:
 			item := &entry{Flow: random.IntN(1000), Value: i, Cost: time.Duration(random.IntN(8)), Bytes: random.Int64N(30)}
+			rejects := q.Rejects(item)
 			removed, ok := q.Add(item)
+			if rejects && ok {
+				t.Fatal("Add accepted an item that Rejects turned down")
+			}
 			if !ok && len(removed) > 0 {
 				t.Fatal("Add removed items although it rejected the new one")
 			}
