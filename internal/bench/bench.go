@@ -49,6 +49,8 @@ type Row struct {
 	// Ratio is Value divided by Reference. Whether higher is better depends on the unit.
 	Ratio      float64    `json:"ratio"`
 	Conditions Conditions `json:"conditions"`
+	// Comparison is set only by Peers.
+	Comparison *Comparison `json:"comparison,omitempty"`
 }
 
 // repeats is odd, so that the median is one of the measurements.
@@ -63,6 +65,8 @@ type benchmark struct {
 	clock string
 	// value and reference each take one measurement that lasts about budget.
 	value, reference func(ctx context.Context, budget time.Duration) (float64, error)
+	// comparison is copied to the row.
+	comparison *Comparison
 }
 
 // suite runs benchmarks sequentially and collects their rows.
@@ -104,7 +108,7 @@ func (s *suite) run(ctx context.Context, b benchmark) error {
 
 // add appends and reports a row with the medians of the measurements.
 func (s *suite) add(f benchmark, values, references []float64) {
-	row := Row{Name: f.name, Unit: f.unit, Value: median(values), Reference: median(references), Conditions: s.host}
+	row := Row{Name: f.name, Unit: f.unit, Value: median(values), Reference: median(references), Conditions: s.host, Comparison: f.comparison}
 	row.Ratio = row.Value / row.Reference
 	row.Conditions.Reference, row.Conditions.Clock, row.Conditions.Repeats = f.referenceName, f.clock, len(values)
 	row.Conditions.Load = loadAverage()

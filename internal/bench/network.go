@@ -10,12 +10,10 @@ import (
 	"io"
 	"math"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 
 	"github.com/weir-ml/weir/internal/host/netns"
-	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/training/capacity"
 )
 
@@ -83,7 +81,7 @@ func Network(ctx context.Context, o Options, warnings io.Writer) ([]Row, error) 
 		return nil, fmt.Errorf("network benchmark: %w", err)
 	}
 	if len(torchNames) > 0 {
-		switch err := checkTorch(ctx); {
+		switch err := checkModule(ctx, "torch", "the DDP and module rows need PyTorch"); {
 		case err == nil:
 			names = append(names, torchNames...)
 		case len(names) == 0:
@@ -122,16 +120,6 @@ func Network(ctx context.Context, o Options, warnings io.Writer) ([]Row, error) 
 		return nil, errors.New(cmp.Or(cause, fmt.Sprintf("network benchmark: ended after %d of %d rows: %v", len(rows), len(names), err)))
 	}
 	return rows, nil
-}
-
-// checkTorch locates PyTorch without importing it, which takes seconds.
-func checkTorch(ctx context.Context) error {
-	const find = "import sys; from importlib.util import find_spec; sys.exit(not find_spec('torch'))"
-	if exec.CommandContext(ctx, plugin.Interpreter(), "-c", find).Run() != nil {
-		return fmt.Errorf("the DDP and module rows need PyTorch; run '%s -m pip install torch', or set WEIR_PYTHON to an interpreter that has it",
-			plugin.Interpreter())
-	}
-	return nil
 }
 
 // IsolatedNetwork is the child process of Network. It reads a request from in, and writes each row to out as JSON.

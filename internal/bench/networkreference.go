@@ -51,11 +51,10 @@ func (n *networkBench) measureDDP(ctx context.Context, c stepCase) (ddpResult, e
 	return fastestBucket(outputs[0], c.buckets)
 }
 
-// fastestBucket parses the output of ddp.py. Gloo may log to the same stream, so only the last line counts.
+// fastestBucket parses the output of ddp.py.
 func fastestBucket(output []byte, buckets []string) (ddpResult, error) {
-	output = bytes.TrimSpace(output)
 	var times [][]float64
-	if err := json.Unmarshal(output[bytes.LastIndexByte(output, '\n')+1:], &times); err != nil || len(times) != len(buckets) {
+	if err := json.Unmarshal(lastLine(output), &times); err != nil || len(times) != len(buckets) {
 		return ddpResult{}, fmt.Errorf("PyTorch DDP: unexpected output %q", output)
 	}
 	var best ddpResult

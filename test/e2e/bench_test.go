@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/weir-ml/weir/test/python"
 )
 
 // TestBenchmarksPrintWellFormedRows runs each benchmark for the shortest possible time and checks the format of its
@@ -50,6 +52,28 @@ func TestBenchmarksPrintWellFormedRows(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestPythonBenchmarkTrainsTheSameModelAsItsPeer(t *testing.T) {
+	environment := append(os.Environ(), "WEIR_PYTHON="+python.With(t, "torch"))
+	r := run(t, weirBinary(t), environment, "bench", "peers", "--only", "small", "--examples", t.TempDir(), "--seconds", "0.001", "-o", "json")
+	if r.code != 0 || !strings.Contains(r.stderr, "examples/fashion/fetch.sh") {
+		t.Fatalf("exit code %d: %s", r.code, r.stderr)
+	}
+	var rows []struct {
+		Comparison struct {
+			Data, Digest string
+			Weir, Peer   struct{ Seconds, Accuracy float64 }
+		}
+	}
+	if err := json.Unmarshal([]byte(r.stdout), &rows); err != nil || len(rows) != 1 {
+		t.Fatalf("%v:\n%s", err, r.stdout)
+	}
+	// Guessing has an accuracy of 0.1.
+	c := rows[0].Comparison
+	if c.Data != "generated images" || c.Digest == "" || min(c.Weir.Seconds, c.Peer.Seconds) <= 0 || min(c.Weir.Accuracy, c.Peer.Accuracy) < 0.8 {
+		t.Errorf("got %+v", c)
 	}
 }
 

@@ -64,6 +64,7 @@ its processes end even if the command is killed.`,
 		newSimpleBenchmark("control", "Benchmark control plane throughput, with raw fsync as the baseline", "--only submit", bench.Control),
 		newSimpleBenchmark("queue", "Benchmark the scheduler with 10,000 nodes and 100,000 queued jobs", "--seconds 5 -o json", bench.Queue),
 		newSimpleBenchmark("serving", "Benchmark serving through a gateway against a plain HTTP server", "--only gateway", bench.Serving),
+		newBenchPeersCommand(),
 		newBenchTorchCommand(),
 		newBenchNetworkCommand(),
 		task,
@@ -110,6 +111,34 @@ With a workflow FILE, benchmark its 'train' steps for as many epochs as fit in -
 	})
 	cmdline.AddParameterFlag(cmd, &parameters)
 	return cmd
+}
+
+func newBenchPeersCommand() *cobra.Command {
+	var examples string
+	cmd := &cobra.Command{
+		Use: "peers", Short: "Benchmark whole training jobs against Vowpal Wabbit and PyTorch", Args: cobra.NoArgs,
+		Long: `Compare the whole 'train' step, with two workers and two parameter servers on decoded data,
+with the training loop of the best peer. A ratio above 1 means that Weir is faster.
+
+  peers/flights/logistic     logistic regression, against Vowpal Wabbit
+  peers/flights/factors      a factorization machine with 16 factors
+  peers/flights/deep         the same with layers of 64 and 32 units
+  peers/fashion/small        a 784-128-10 network
+  peers/fashion/wide         a 784-1024-1024-10 network
+  peers/fashion/convolution  two convolutions with pooling, and a dense layer
+
+The other rows use PyTorch with its fastest number of threads or DDP. A row is skipped unless
+its peer is installed for python3, or for the interpreter in WEIR_PYTHON.
+
+The data is what fetch.sh downloads in examples/flights and examples/fashion. Without those
+files, the command generates data of the same shape, which --seconds below 2 scales down.`,
+		Example: `  weir bench peers
+  env WEIR_PYTHON=.venv/bin/python weir bench peers --only convolution`,
+	}
+	cmd.Flags().StringVar(&examples, "examples", "examples", "directory whose subdirectories flights and fashion hold the downloaded data")
+	return asBenchmark(cmd, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Peers(ctx, o, examples, cmd.ErrOrStderr())
+	})
 }
 
 func newBenchTorchCommand() *cobra.Command {
@@ -232,6 +261,12 @@ func (t *benchTable) printRow(row bench.Row) {
 		fmt.Fprintf(t.out, layout, "NAME", "VALUE", "REFERENCE", "RATIO", "UNIT", "COMPARED WITH")
 	}
 	fmt.Fprintf(t.out, layout, row.Name, formatSignificant(row.Value), formatSignificant(row.Reference), formatSignificant(row.Ratio), row.Unit, row.Conditions.Reference)
+	if c := row.Comparison; c != nil {
+		const side = "  %s: %s s, test log loss %.4f, accuracy %.4f%s\n"
+		fmt.Fprintf(t.out, "  data: %s\n", c.Data)
+		fmt.Fprintf(t.out, side, "Weir", formatSignificant(c.Weir.Seconds), c.Weir.LogLoss, c.Weir.Accuracy, ", digest "+c.Digest)
+		fmt.Fprintf(t.out, side, "peer", formatSignificant(c.Peer.Seconds), c.Peer.LogLoss, c.Peer.Accuracy, "")
+	}
 }
 
 // printFooter prints the conditions that all rows share.

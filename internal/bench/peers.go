@@ -1,0 +1,245 @@
+package bench
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/client"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+)
+
+// peerJob is a training job that Weir and a peer both run.
+type peerJob struct {
+	name string
+	data *peerData
+	peer *peer
+	// settings are those of the train step, as the fields of a YAML flow mapping. PyTorch builds its model from them.
+	settings string
+}
+
+var peerJobs = []peerJob{
+	{"peers/flights/logistic", flightsData, vowpalWabbit, `batch: 4096, epochs: 1, order: file, optimizer: {name: ftrl, learning_rate: 0.3, beta: 0.001}`},
+	{"peers/flights/factors", flightsData, pyTorch, `batch: 1024, epochs: 1, order: file, optimizer: {name: adagrad, learning_rate: 0.1},
+		model: {factors: 16}`},
+	{"peers/flights/deep", flightsData, pyTorch, `batch: 1024, epochs: 1, order: file, optimizer: {name: adam, learning_rate: 0.001},
+		table: {optimizer: {name: adagrad, learning_rate: 0.1}},
+		model: {factors: 16, layers: [{type: dense, units: 64}, {type: dense, units: 32}]}`},
+	{"peers/fashion/small", fashionData, pyTorch, `batch: 32, epochs: 3, optimizer: {name: momentum, learning_rate: 0.01},
+		model: {layers: [{type: dense, units: 128}]}`},
+	{"peers/fashion/wide", fashionData, pyTorch, `batch: 128, epochs: 1, optimizer: {name: momentum, learning_rate: 0.01},
+		model: {layers: [{type: dense, units: 1024}, {type: dense, units: 1024}]}`},
+	{"peers/fashion/convolution", fashionData, pyTorch, `batch: 32, epochs: 1, optimizer: {name: momentum, learning_rate: 0.01},
+		model: {image: [28, 28], layers: [{type: conv2d, size: 3, units: 16}, {type: max_pool, size: 2},
+		{type: conv2d, size: 3, units: 32}, {type: max_pool, size: 2}, {type: dense, units: 64}]}`},
+}
+
+// warmUpSettings describe a short job whose only purpose is to fill the node's cache of decoded data.
+const warmUpSettings = `batch: 4096, epochs: 1, order: file, optimizer: {name: sgd, learning_rate: 0.01}`
+
+// Comparison shows that Weir and a peer did the same training job.
+type Comparison struct {
+	// Data names the dataset. It starts with "generated" unless the real files were used.
+	Data string `json:"data"`
+	// Digest is the digest of Weir's model.
+	Digest string         `json:"digest"`
+	Weir   TrainingResult `json:"weir"`
+	Peer   TrainingResult `json:"peer"`
+}
+
+// TrainingResult is the duration of a training job, and the quality of its model on the test set.
+type TrainingResult struct {
+	Seconds  float64 `json:"seconds"`
+	LogLoss  float64 `json:"log_loss"`
+	Accuracy float64 `json:"accuracy"`
+}
+
+// Peers compares the whole train step on a development cluster with the training loop of Vowpal Wabbit or PyTorch.
+// examples is the directory into whose subdirectories the examples' fetch.sh has downloaded the data. Peers generates
+// data that is not there, skips the jobs of a peer that is not installed, and writes the remedy for both to warnings.
+//
+// Options.Seconds only scales generated data down.
+func Peers(ctx context.Context, o Options, examples string, warnings io.Writer) (rows []Row, err error) {
+	p := &peerBench{suite: newSuite(o), examples: examples, warnings: warnings}
+	jobs, err := p.selectJobs(ctx)
+	if len(jobs) == 0 {
+		return nil, err
+	}
+	if err != nil {
+		fmt.Fprintln(warnings, "Skipping rows:", err)
+	}
+	if p.dir, err = os.MkdirTemp("", "weir-bench-"); err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(p.dir)
+
+	contextPath, storage := filepath.Join(p.dir, "context.json"), blob.DirectoryURL(filepath.Join(p.dir, "store"))
+	store, err := blob.Open(ctx, storage)
+	if err != nil {
+		return nil, err
+	}
+	defer store.Close()
+	dev := o.Weir(ctx, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(p.dir, "cluster"), "--storage", storage)
+	dev.Env = append(daemonEnvironment(os.Environ(), p.dir, rand.Text()), "WEIR_CONTEXT="+contextPath)
+	stop, err := startCluster(dev)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, stop()) }()
+	api, err := connect(contextPath)
+	if err != nil {
+		return nil, err
+	}
+	defer api.Close()
+	p.api, p.objects = api.Control(), cas.New(store)
+
+	var data preparedData
+	for i, job := range jobs {
+		if i == 0 || job.data != jobs[i-1].data {
+			if data, err = p.prepare(ctx, job.data); err != nil {
+				return nil, fmt.Errorf("%s: prepare the data: %w", job.name, err)
+			}
+		}
+		if err := p.compare(ctx, job, data); err != nil {
+			return nil, fmt.Errorf("%s: %w", job.name, err)
+		}
+	}
+	return p.rows, nil
+}
+
+type peerBench struct {
+	*suite
+	examples, dir string
+	warnings      io.Writer
+	api           weirv1.ControlClient
+	objects       cas.Store
+}
+
+// selectJobs returns the selected jobs whose peers are installed, and an error that names the missing peers.
+func (p *peerBench) selectJobs(ctx context.Context) (jobs []peerJob, missing error) {
+	checked := make(map[*peer]error)
+	for _, job := range peerJobs {
+		if !p.isSelected(job.name) {
+			continue
+		}
+		if _, ok := checked[job.peer]; !ok {
+			checked[job.peer] = checkModule(ctx, job.peer.module, "the comparison with "+job.peer.name+" needs its Python package")
+			missing = errors.Join(missing, checked[job.peer])
+		}
+		if checked[job.peer] == nil {
+			jobs = append(jobs, job)
+		}
+	}
+	return jobs, missing
+}
+
+// compare alternates between Weir and the peer, and adds the job's row.
+func (p *peerBench) compare(ctx context.Context, job peerJob, data preparedData) error {
+	var (
+		ours, theirs []TrainingResult
+		digest       string
+		reference    peerResult
+		config       struct{ Epochs int }
+	)
+	for range trainRepeats {
+		steps, err := p.runWorkflow(ctx, data.source, job.settings)
+		if err != nil {
+			return err
+		}
+		train, evaluate, previous := steps["train"], steps["evaluate"], digest
+		result := TrainingResult{Seconds: train.GetEndedAt().AsTime().Sub(train.GetQueuedAt().AsTime()).Seconds()}
+		err = errors.Join(json.Unmarshal([]byte(train.GetConfig()), &config), readOutput(train, outputDigest, &digest),
+			readOutput(evaluate, "log_loss", &result.LogLoss), readOutput(evaluate, "accuracy", &result.Accuracy))
+		if err != nil {
+			return err
+		}
+		if cmp.Or(previous, digest) != digest {
+			return fmt.Errorf("determinism violated: the model digest is %s in one run, but %s in the next", previous, digest)
+		}
+		if reference, err = job.peer.train(ctx, data, train.GetConfig(), reference.Variant); err != nil {
+			return err
+		}
+		ours, theirs = append(ours, result), append(theirs, reference.TrainingResult)
+	}
+	speeds := func(results []TrainingResult) (values []float64) {
+		for _, r := range results {
+			values = append(values, float64(data.records*config.Epochs)/1e3/r.Seconds)
+		}
+		return values
+	}
+	p.add(benchmark{
+		name: job.name, unit: "krecords/s", clock: "wall", referenceName: job.peer.name + " " + reference.Description,
+		comparison: &Comparison{Data: data.source.name, Digest: digest, Weir: medianRun(ours), Peer: medianRun(theirs)},
+	}, speeds(ours), speeds(theirs))
+	return nil
+}
+
+// medianRun returns the result with the median duration.
+func medianRun(results []TrainingResult) TrainingResult {
+	return slices.SortedFunc(slices.Values(results), func(a, b TrainingResult) int { return cmp.Compare(a.Seconds, b.Seconds) })[len(results)/2]
+}
+
+// workflow returns a workflow that trains with the given settings. Only its train step bypasses the step cache.
+func (s dataSource) workflow(settings string) string {
+	return fmt.Sprintf(`apiVersion: weir/v1
+kind: Workflow
+name: peers
+seed: 1
+inputs: {%s}
+steps:
+  split:
+    operator: split
+    with: {data: "${inputs.data}", %s}
+  train:
+    operator: train
+    cache: false
+    resources: {cpu: 0.25, memory: 512MiB}
+    with: {data: "${steps.split.train}", replicas: 2, partitions: 2, workers: 2, servers: 2, %s}
+  evaluate:
+    operator: evaluate
+    with: {data: "${steps.split.test}", model: "${steps.train.model}", importance: false}
+`, s.inputs, s.split, strings.Join(strings.Fields(settings), " "))
+}
+
+// runWorkflow trains and evaluates a model on the cluster, and returns the finished steps by name.
+func (p *peerBench) runWorkflow(ctx context.Context, source dataSource, settings string) (map[string]*weirv1.Step, error) {
+	path := filepath.Join(p.dir, "peers.yaml")
+	if err := os.WriteFile(path, []byte(source.workflow(settings)), 0o600); err != nil {
+		return nil, err
+	}
+	submission, err := client.Prepare(ctx, path, nil)
+	if err != nil {
+		return nil, err
+	}
+	run, err := submitAndWatch(ctx, p.api, submission.Request, func(update *weirv1.WatchRunResponse) bool { return update.GetRun().GetEndedAt() != nil })
+	if err != nil {
+		return nil, err
+	}
+	if err := p.objects.ResolveRuns(ctx, []*weirv1.Run{run}, math.MaxInt32); err != nil { // Large outputs are in the blob store.
+		return nil, err
+	}
+	steps := make(map[string]*weirv1.Step)
+	for _, step := range run.GetSteps() {
+		steps[step.GetName()] = step
+	}
+	return steps, networkJob{}.checkTasks(run, "")
+}
+
+// readOutput decodes an output of a finished step.
+func readOutput(step *weirv1.Step, name string, value any) error {
+	if err := json.Unmarshal([]byte(step.GetOutputs()[name]), value); err != nil {
+		return fmt.Errorf("output %s of step %s: %w", name, step.GetName(), err)
+	}
+	return nil
+}
