@@ -45,7 +45,7 @@ func gemm(overwrite, transA, transB bool, m, n, k int, a []float32, lda int, b [
 		for i := 0; i < m; i += blockM {
 			rows, block := min(blockM, m-i), strided{a, aRow, aCol}.from(i, p)
 			if aCol >= largeStride && n >= columnsForCopy {
-				copyRows(buffers.a[:], blockColumn, block.data, aCol, depth, rows)
+				copyRows(Rows{buffers.a[:], blockColumn}, Rows{block.data, aCol}, depth, rows)
 				block = strided{buffers.a[:], 1, blockColumn}
 			}
 			for j := 0; j < n; j += panelColumns {
@@ -67,17 +67,17 @@ func (g *gemmBuffers) multiplyPanel(overwrite bool, m, n, k int, a, b strided, c
 		return
 	}
 	if !overwrite {
-		copyRows(g.c[:], panelColumns, c, ldc, m, n)
+		copyRows(Rows{g.c[:], panelColumns}, Rows{c, ldc}, m, n)
 	}
 	gemmPanelNEON(m, k, &a.data[0], a.row, a.col, &b.data[0], b.row, &g.c[0], panelColumns, overwrite)
-	copyRows(c, ldc, g.c[:], panelColumns, m, n)
+	copyRows(Rows{c, ldc}, Rows{g.c[:], panelColumns}, m, n)
 }
 
 // packPanel copies a depth×columns panel of op(B) so that each row is contiguous and panelColumns wide.
 func (g *gemmBuffers) packPanel(panel strided, depth, columns int) strided {
 	packed := strided{g.b[:], panelColumns, 1}
 	if panel.col == 1 {
-		copyRows(g.b[:], panelColumns, panel.data, panel.row, depth, columns)
+		copyRows(Rows{g.b[:], panelColumns}, Rows{panel.data, panel.row}, depth, columns)
 		return packed
 	}
 	for j := 0; j < columns; j += 4 {
@@ -93,13 +93,6 @@ func (g *gemmBuffers) packPanel(panel strided, depth, columns int) strided {
 		}
 	}
 	return packed
-}
-
-// copyRows copies a rows×cols matrix from one row stride to another.
-func copyRows(dst []float32, dstRow int, src []float32, srcRow, rows, cols int) {
-	for i := range rows {
-		copy(dst[i*dstRow:][:cols], src[i*srcRow:])
-	}
 }
 
 // gemmPanelNEON adds A·B to C, or replaces C if overwrite is set. A is m×k with k ≥ 1, and B and C have panelColumns
