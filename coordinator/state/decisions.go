@@ -25,8 +25,9 @@ func (m *Machine) Decisions(since time.Time) (decisions []Decision) {
 	for _, d := range m.visibleDeployments() {
 		for _, note := range slices.Backward(d.Notes) {
 			if reason, promoted, ok := decisionOf(note); ok {
-				isCandidate := d.Trial != nil && d.Trial.Version.GetVersion() == note.Version // again, as when a shadow gets traffic
-				if at := note.Time.AsTime(); at.After(since) && !isCandidate {
+				// A version that was rolled back can be the candidate again, as when a shadow gets traffic.
+				isRetried := !promoted && d.Trial != nil && d.Trial.Version.GetVersion() == note.Version
+				if at := note.Time.AsTime(); at.After(since) && !isRetried {
 					decisions = append(decisions, Decision{d.Name, note.Version, promoted, reason, at, note.Change})
 				}
 				break
