@@ -2,7 +2,7 @@ import { dirname } from 'node:path'
 import { expect, test } from './harness'
 
 const clicks = (day: number) =>
-  ['user,item,click', ...Array.from({ length: 256 }, (_, i) => `u${i % 16},i${(i * day) % 23},${i % 3 ? 0 : 1}`)].join('\n')
+  ['user,item,click', ...Array.from({ length: 256 }, (_, i) => `u${(i + day) % 16},i${(i * day) % 23},${i % 3 ? 0 : 1}`)].join('\n')
 
 const workflow = (days: string) => `apiVersion: weir/v1
 kind: Workflow
