@@ -23,6 +23,9 @@ func BenchmarkGemm(b *testing.B) {
 		{m: 512, n: 512, k: 512},
 		{m: 512, n: 512, k: 512, transA: true},
 		{m: 512, n: 512, k: 512, transB: true},
+		{m: 128, n: 1024, k: 1024},
+		{m: 1024, n: 1024, k: 128, transA: true},
+		{m: 128, n: 1024, k: 1024, transB: true},
 		{m: 1, n: 1024, k: 1024},
 	} {
 		g := newGemmCase(rand.New(rand.NewPCG(1, 2)), size.m, size.n, size.k, size.transA, size.transB, normalFloat)

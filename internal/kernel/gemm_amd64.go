@@ -14,16 +14,21 @@ const (
 	largeStride = 256
 	rowsForCopy = 32
 
+	// The panels of stripColumns columns are packed together, so that B is read in runs that the CPU prefetches. The packed
+	// panels are panelPadding elements further apart than their size, so their rows map to different cache sets.
+	stripColumns = 256
+	panelPadding = 16
+
 	// Likewise, a block of A is packed if B has at least columnsForCopy columns. The packed rows are blockRow elements
 	// apart, so rows that are read together map to different cache sets.
 	columnsForCopy = 128
 	blockRow       = blockK + 16
 )
 
-// panelBuffer holds a packed panel of op(B) with a row stride of panelColumns.
-type panelBuffer [blockK * panelColumns]float32
+// stripBuffer holds the packed panels of a strip of op(B), one after the other.
+type stripBuffer [stripColumns*blockK + stripColumns/16*panelPadding]float32
 
-var panelBuffers = sync.Pool{New: func() any { return new(panelBuffer) }}
+var stripBuffers = sync.Pool{New: func() any { return new(stripBuffer) }}
 
 // blockBuffer holds a packed block of op(A).
 type blockBuffer [blockM * blockRow]float32
@@ -82,10 +87,10 @@ func multiply(overwrite bool, m, n, k int, a, b strided, c []float32, ldc int) {
 	if isa == avx2 {
 		width /= 2
 	}
-	var buffer *panelBuffer
+	var buffer *stripBuffer
 	if b.col != 1 || b.row >= largeStride && min(m, k) >= rowsForCopy {
-		buffer = panelBuffers.Get().(*panelBuffer)
-		defer panelBuffers.Put(buffer)
+		buffer = stripBuffers.Get().(*stripBuffer)
+		defer stripBuffers.Put(buffer)
 	}
 	var block *blockBuffer
 	if max(a.row, a.col) >= largeStride && min(m, k) >= rowsForCopy && n >= columnsForCopy {
@@ -107,7 +112,10 @@ func multiply(overwrite bool, m, n, k int, a, b strided, c []float32, ldc int) {
 				columns := min(width, n-j)
 				panel := b.from(p, j)
 				if buffer != nil {
-					panel = buffer.pack(panel, depth, columns)
+					if j%stripColumns == 0 {
+						buffer.pack(panel, depth, min(stripColumns, n-j), width)
+					}
+					panel = buffer.panel(j%stripColumns, depth, width)
 				}
 				gemmPanel(isa, rows, depth, blockA, panel, &c[i*ldc+j], ldc, columns, zero)
 			}
@@ -116,18 +124,26 @@ func multiply(overwrite bool, m, n, k int, a, b strided, c []float32, ldc int) {
 	}
 }
 
-// pack copies a depth×columns panel into p so that each row is contiguous.
-func (p *panelBuffer) pack(panel strided, depth, columns int) strided {
-	if panel.col != 1 {
+// panel returns the packed panel that starts at the given column of the strip.
+func (s *stripBuffer) panel(column, depth, width int) strided {
+	return strided{data: s[column/width*(depth*width+panelPadding):], row: width, col: 1}
+}
+
+// pack copies a depth×columns strip into s, as panels of the given width whose rows are contiguous.
+func (s *stripBuffer) pack(strip strided, depth, columns, width int) {
+	if strip.col != 1 {
 		for c := 0; c < columns; c += 8 {
-			packTransposedAVX2(&p[c], panelColumns, &panel.data[c*panel.col], panel.col, min(8, columns-c), depth)
+			packTransposedAVX2(&s.panel(c, depth, width).data[c%width], width, &strip.data[c*strip.col], strip.col, min(8, columns-c), depth)
 		}
-	} else {
-		for c := 0; c < columns; c += 16 {
-			packRowsAVX2(&p[c], panelColumns, &panel.data[c], panel.row, depth, min(16, columns-c))
-		}
+		return
 	}
-	return strided{data: p[:], row: panelColumns, col: 1}
+	full := columns / width
+	for p := 0; p < depth && full > 0; p++ {
+		copyRows(Rows{s[p*width:], depth*width + panelPadding}, Rows{strip.data[p*strip.row:], width}, full, width)
+	}
+	if c := full * width; c < columns {
+		copyRows(Rows{s.panel(c, depth, width).data, width}, Rows{strip.data[c:], strip.row}, depth, columns-c)
+	}
 }
 
 // gemmPanel adds A·B to C for a panel of at most 32 columns (avx512) or 16 (avx2).

@@ -89,6 +89,7 @@ func TestGemm(t *testing.T) {
 			}
 			check(1, 515, 3, 2, normalFloat)   // more than one block of rows
 			check(1, 40, 300, 9, normalFloat)  // large row stride in B
+			check(1, 33, 283, 35, normalFloat) // two packed strips, the last with a partial panel
 			check(1, 258, 130, 3, normalFloat) // large stride in a transposed A
 			rng := rand.New(rand.NewPCG(3, 4))
 			for seed := range uint64(30) {

@@ -205,12 +205,6 @@ func fromInt8AVX2(dst []float32, src []uint8, scale float32)
 //go:noescape
 func packTransposedAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int)
 
-// packRowsAVX2 sets dst[r][c] = src[r][c] for 1 or more rows and 1 to 16 cols. Strides are in elements.
-// It writes 16 columns of dst, padded with zeros.
-//
-//go:noescape
-func packRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int)
-
 // gemmPanel16AVX2 adds A·B to C for a panel of 9 to 16 columns: m×k, k×columns and m×columns.
 // Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, C is treated as zero.
 // whole is the number of leading rows of B that are safe to read with unmasked vector loads.

@@ -5409,57 +5409,6 @@ done:
 	VZEROUPPER
 	RET
 
-// func packRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int)
-// Requires: AVX
-TEXT ·packRowsAVX2(SB), NOSPLIT, $0-48
-	MOVQ    dst+0(FP), AX
-	MOVQ    dstRow+8(FP), CX
-	MOVQ    src+16(FP), DX
-	MOVQ    srcRow+24(FP), BX
-	MOVQ    rows+32(FP), SI
-	MOVQ    cols+40(FP), DI
-	SHLQ    $0x02, CX
-	SHLQ    $0x02, BX
-	LEAQ    laneMask<>+0(SB), R8
-	MOVQ    $0x00000020, R9
-	SUBQ    DI, R9
-	VMOVUPS (R8)(R9*4), Y0
-	VMOVUPS 32(R8)(R9*4), Y1
-
-rows:
-	LEAQ    (DX), DI
-	ANDQ    $0x00000fff, DI
-	CMPQ    DI, $0x00000fe0
-	JA      masked228
-	VMOVUPS (DX), Y2
-	VANDPS  Y0, Y2, Y2
-	JMP     loaded229
-
-masked228:
-	VMASKMOVPS (DX), Y0, Y2
-
-loaded229:
-	VMOVUPS Y2, (AX)
-	LEAQ    (DX), DI
-	ANDQ    $0x00000fff, DI
-	CMPQ    DI, $0x00000fc0
-	JA      masked230
-	VMOVUPS 32(DX), Y2
-	VANDPS  Y1, Y2, Y2
-	JMP     loaded231
-
-masked230:
-	VMASKMOVPS 32(DX), Y1, Y2
-
-loaded231:
-	VMOVUPS Y2, 32(AX)
-	ADDQ    BX, DX
-	ADDQ    CX, AX
-	DECQ    SI
-	JNZ     rows
-	VZEROUPPER
-	RET
-
 // func gemmPanel16AVX2(m int, k int, a *float32, aRow int, aCol int, b *float32, bRow int, c *float32, cRow int, columns int, fresh int, whole int)
 // Requires: AVX, FMA3
 TEXT ·gemmPanel16AVX2(SB), NOSPLIT, $0-96

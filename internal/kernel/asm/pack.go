@@ -6,12 +6,6 @@ import (
 	. "github.com/mmcloughlin/avo/reg"
 )
 
-// packFunctions emits the functions that pack a panel for the matrix product, with a row stride of dstRow in dst.
-func packFunctions() {
-	packTransposed()
-	packRows()
-}
-
 // packTransposed emits a function that transposes 8 rows into 8 columns, 4 source columns at a time.
 func packTransposed() {
 	TEXT("packTransposedAVX2", NOSPLIT, "func(dst *float32, dstRow int, src *float32, srcRow, rows, cols int)")
@@ -78,34 +72,6 @@ func packTransposed() {
 	mask := newTailMask(lanes, cols).vector.AsX()
 	transpose(func(row, dst Register) { VMASKMOVPS(Mem{Base: row, Index: index, Scale: 4}, mask, dst) }, true)
 	Label("done")
-	VZEROUPPER()
-	RET()
-}
-
-// packRows emits a function that copies up to 16 columns of each row.
-func packRows() {
-	TEXT("packRowsAVX2", NOSPLIT, "func(dst *float32, dstRow int, src *float32, srcRow, rows, cols int)")
-	Pragma("noescape")
-	Doc(
-		"packRowsAVX2 sets dst[r][c] = src[r][c] for 1 or more rows and 1 to 16 cols. Strides are in elements.",
-		"It writes 16 columns of dst, padded with zeros.",
-	)
-	dst, dstRow := Load(Param("dst"), GP64()), Load(Param("dstRow"), GP64())
-	src, srcRow := Load(Param("src"), GP64()), Load(Param("srcRow"), GP64())
-	rows, cols := Load(Param("rows"), GP64()), Load(Param("cols"), GP64()).(GPVirtual)
-	SHLQ(U8(2), dstRow)
-	SHLQ(U8(2), srcRow)
-	masks := tailMasks(2, cols)
-	Label("rows")
-	for v, mask := range masks {
-		x := YMM()
-		mask.loadInPage(Mem{Base: src, Disp: v * vectorBytes}, x)
-		VMOVUPS(x, Mem{Base: dst, Disp: v * vectorBytes})
-	}
-	ADDQ(srcRow, src)
-	ADDQ(dstRow, dst)
-	DECQ(rows)
-	JNZ(LabelRef("rows"))
 	VZEROUPPER()
 	RET()
 }
