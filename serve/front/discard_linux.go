@@ -11,8 +11,11 @@ import (
 	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
+// maxDiscardBytes is the most that one system call drops, and that the socket collects for it.
+const maxDiscardBytes = 1 << 20
+
 // discardConn drops the next n bytes of a connection. From a TCP socket, MSG_TRUNC does so without copying them; see
-// tcp(7).
+// tcp(7). SO_RCVLOWAT saves a wake-up for each part that arrives.
 func discardConn(conn net.Conn, n int64) error {
 	tcp, ok := conn.(*net.TCPConn)
 	if !ok {
@@ -22,24 +25,32 @@ func discardConn(conn net.Conn, n int64) error {
 	if err != nil {
 		return err
 	}
-	buffer := mux.GetBuffer(mux.SmallBytes) // Only its length is used.
-	defer mux.PutBuffer(buffer)
 	var failure error
 	err = raw.Read(func(fd uintptr) (done bool) {
-		for n > 0 && failure == nil {
-			switch dropped, _, err := unix.Recvfrom(int(fd), buffer[:min(n, int64(len(buffer)))], unix.MSG_TRUNC); {
-			case errors.Is(err, unix.EAGAIN):
-				return false
-			case errors.Is(err, unix.EINTR):
-			case err != nil:
-				failure = err
-			case dropped == 0:
-				failure = io.ErrUnexpectedEOF
-			default:
-				n -= int64(dropped)
-			}
+		if n, failure = discardArrived(int(fd), n); failure == nil {
+			failure = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, int(min(max(n, 1), maxDiscardBytes)))
 		}
-		return true
+		return n == 0 || failure != nil
 	})
 	return cmp.Or(err, failure)
+}
+
+// discardArrived drops up to n bytes without blocking, and returns how many are left.
+func discardArrived(fd int, n int64) (int64, error) {
+	buffer := mux.GetBuffer(maxDiscardBytes) // Only its length is used.
+	defer mux.PutBuffer(buffer)
+	for n > 0 {
+		switch dropped, _, err := unix.Recvfrom(fd, buffer[:min(n, maxDiscardBytes)], unix.MSG_TRUNC); {
+		case errors.Is(err, unix.EAGAIN):
+			return n, nil
+		case errors.Is(err, unix.EINTR):
+		case err != nil:
+			return n, err
+		case dropped == 0:
+			return n, io.ErrUnexpectedEOF
+		default:
+			n -= int64(dropped)
+		}
+	}
+	return 0, nil
 }

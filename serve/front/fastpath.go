@@ -180,6 +180,9 @@ func (c *fastConn) respond() bool {
 		_, err = (&net.Buffers{o, a.Body}).WriteTo(c.conn)
 	}
 	c.out = o
+	if complete && h.connectionClose && c.r.Buffered() == 0 {
+		_ = c.conn.Close() // The client sends nothing more, so close need not wait for it.
+	}
 	return err == nil && !last
 }
 

@@ -11,15 +11,17 @@ import (
 )
 
 const (
-	// limitTime is how long a window keeps its limit. It is the time in which a process works off a full queue.
+	// limitTime is how long a window keeps its limit after the last rejection. In that time, a process works off a full queue.
 	limitTime = 250 * time.Millisecond
+	// probeInterval is the number of served requests after which the limit admits one more.
+	probeInterval = 16
 	// shortDeadline is the time left below which a process may reject a request although its queue is not full.
 	shortDeadline = time.Second
 )
 
 // window limits the bytes of the large requests that are in flight to one version of a destination (X10). It has no
-// limit until the processes reject a request as overloaded. For limitTime after that, it stays below the load at which
-// they did. The zero value is ready to use, and its methods are safe for concurrent use.
+// limit until the processes reject a request as overloaded. It then stays below the load at which they did, and grows
+// slowly, until nothing has been rejected for limitTime. The zero value is ready to use, and its methods are safe for concurrent use.
 type window struct {
 	mu       sync.Mutex // guards the fields below
 	inFlight int64
@@ -27,16 +29,21 @@ type window struct {
 	expires  time.Time
 }
 
-// isFullFor reports whether enter would fail.
-func (w *window) isFullFor(size int64, now time.Time) bool {
+// rejects reports whether enter would fail.
+func (w *window) rejects(size int64, now time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.exceeds(size, now)
 }
 
-// exceeds reports whether a request would reach the limit. An empty window takes any. The caller holds mu.
+// exceeds reports whether a request would exceed the limit, and if so, prolongs the limit. An empty window takes any
+// request. The caller holds mu.
 func (w *window) exceeds(size int64, now time.Time) bool {
-	return w.inFlight > 0 && w.inFlight+size >= w.limit && now.Before(w.expires)
+	if w.inFlight == 0 || w.inFlight+size <= w.limit || !now.Before(w.expires) {
+		return false
+	}
+	w.expires = now.Add(limitTime)
+	return true
 }
 
 // enter adds a request if it fits, and reports whether it did. The caller must then call leave.
@@ -55,7 +62,9 @@ func (w *window) leave(size int64, overloaded bool, now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if overloaded {
-		w.limit, w.expires = w.inFlight, now.Add(limitTime)
+		w.limit, w.expires = w.inFlight-size/2, now.Add(limitTime)
+	} else {
+		w.limit += size / probeInterval
 	}
 	w.inFlight -= size
 }
@@ -68,7 +77,7 @@ func (g *Gateway) shed(r *mux.Request, size int64) *mux.Answer {
 		return nil
 	}
 	d, err := t.find(r)
-	if err != nil || !r.Visitor.Sees(d.Teams...) || !d.window.isFullFor(size, time.Now()) || d.mayScaleUp() {
+	if err != nil || !r.Visitor.Sees(d.Teams...) || !d.window.rejects(size, time.Now()) || d.mayScaleUp() {
 		return nil
 	}
 	version := d.Version

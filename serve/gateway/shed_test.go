@@ -113,7 +113,7 @@ func TestOverloadIsShedAtTheGateway(t *testing.T) {
 
 func TestWhatEndsShedding(t *testing.T) {
 	for name, sheds := range map[string]func(f *shedFixture) bool{
-		"a smaller request": func(f *shedFixture) bool { return f.sheds(largeBytes - 1) },
+		"a smaller request": func(f *shedFixture) bool { return f.sheds(largeBytes / 2) },
 		"a request completes": func(f *shedFixture) bool {
 			f.finish <- struct{}{}
 			synctest.Wait()
@@ -154,6 +154,26 @@ func TestWhatEndsShedding(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestLimitLastsAsLongAsTheOverloadAndGrows(t *testing.T) {
+	var w window
+	now := time.Now()
+	for range 3 {
+		w.enter(largeBytes, now)
+	}
+	w.leave(largeBytes, true, now)
+	for served := range probeInterval / 2 {
+		now = now.Add(limitTime / 2)
+		if w.enter(largeBytes, now) {
+			t.Fatalf("a third request entered after %d were served", served)
+		}
+		w.leave(largeBytes, false, now)
+		w.enter(largeBytes, now)
+	}
+	if !w.enter(largeBytes, now) {
+		t.Error("the limit did not grow")
 	}
 }
 

@@ -27,7 +27,7 @@ type frameWriter[F comparable] struct {
 
 	mu        sync.Mutex   // guards the fields below
 	buffer    []byte       // complete frames
-	large     []*remainder // unsent content of large messages, sent round-robin
+	large     []*remainder // unsent content of large messages, oldest first
 	templates map[F]uint16
 	order     []F // templates by index
 	next      int // index for the next new template
@@ -134,7 +134,7 @@ func (fw *frameWriter[F]) run(done <-chan struct{}) {
 			fw.mu.Lock()
 			fw.buffer, spare = spare[:0], fw.buffer
 			chunks = chunks[:0]
-			for _, r := range fw.large {
+			for _, r := range fw.large[:min(len(fw.large), maxInterleaved)] {
 				chunk := r.content[:min(len(r.content), maxChunkBytes)]
 				r.content = r.content[len(chunk):]
 				chunks = append((&header{kind: frameMore, request: r.request, size: uint32(len(chunk))}).append(chunks), chunk...)
@@ -162,6 +162,10 @@ func (fw *frameWriter[F]) run(done <-chan struct{}) {
 		}
 	}
 }
+
+// maxInterleaved is the number of large messages whose chunks alternate. If all did, a backlog would delay each message
+// until nearly all had been sent.
+const maxInterleaved = 4
 
 // maxQueuedBytes bounds the queued small messages. The connection is closed if it is exceeded.
 const maxQueuedBytes = 64 << 20
