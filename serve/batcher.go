@@ -323,7 +323,9 @@ func (f flow) estimate() *costEstimate {
 }
 
 // cost returns the estimated computation time of a request.
-func (f flow) cost(bytes int64) time.Duration { return time.Duration(float64(bytes+1) * f.costPerByte()) }
+func (f flow) cost(bytes int64) time.Duration {
+	return time.Duration(float64(bytes+1) * f.costPerByte())
+}
 
 // costPerByte returns the estimated nanoseconds per byte of a request.
 func (f flow) costPerByte() float64 {

@@ -46,8 +46,10 @@ func (f *shedFixture) answer(context.Context, *mux.Request) (*mux.Answer, error)
 
 type backendFunc func(context.Context, *mux.Request) (*mux.Answer, error)
 
-func (b backendFunc) Answer(ctx context.Context, r *mux.Request) (*mux.Answer, error) { return b(ctx, r) }
-func (backendFunc) Close()                                                            {}
+func (b backendFunc) Answer(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+	return b(ctx, r)
+}
+func (backendFunc) Close() {}
 
 func prediction(body string) *mux.Request {
 	return &mux.Request{Deployment: "digits", Method: http.MethodPost, Path: protocol.PathInfer, Body: []byte(body)}
