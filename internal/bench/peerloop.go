@@ -68,8 +68,12 @@ func lastLine(output []byte) []byte {
 // consists of problem and the remedy.
 func checkModule(ctx context.Context, module, problem string) error {
 	const find = "import sys; from importlib.util import find_spec; sys.exit(not find_spec(sys.argv[1]))"
-	if exec.CommandContext(ctx, plugin.Interpreter(), "-c", find, module).Run() != nil {
+	switch err := exec.CommandContext(ctx, plugin.Interpreter(), "-c", find, module).Run(); {
+	case err == nil:
+		return nil
+	case errors.As(err, new(*exec.ExitError)):
 		return fmt.Errorf("%s; run '%s -m pip install %s', or set WEIR_PYTHON to an interpreter that has it", problem, plugin.Interpreter(), module)
+	default:
+		return fmt.Errorf("%s: %w; set WEIR_PYTHON to an interpreter after 'pip install %s'", problem, err, module)
 	}
-	return nil
 }

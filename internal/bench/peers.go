@@ -106,6 +106,7 @@ func Peers(ctx context.Context, o Options, examples string, warnings io.Writer) 
 
 	var data preparedData
 	for i, job := range jobs {
+		fmt.Fprintf(warnings, "Training %s %d times on each side, which takes up to three minutes\n", job.name, trainRepeats)
 		if i == 0 || job.data != jobs[i-1].data {
 			if data, err = p.prepare(ctx, job.data); err != nil {
 				return nil, fmt.Errorf("%s: prepare the data: %w", job.name, err)
