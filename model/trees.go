@@ -185,8 +185,8 @@ func (b *Bundle) TakeTrees(m *Model, encoded []byte) error {
 	}
 	codes := make(map[uint64]float32)
 	for _, category := range f.Features[m.features:] {
-		for code, key := range category.Keys {
-			codes[key] = float32(code + 1)
+		for i, key := range category.Keys {
+			codes[key] = float32(category.Code(i) + 1)
 		}
 	}
 	keys, values := slices.Sorted(maps.Keys(codes)), make([]float32, 0, len(codes))

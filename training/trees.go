@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/boost"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/training/treelog"
@@ -30,6 +31,7 @@ func NewTrees(c *Config, seed uint64) (*Trees, error) {
 	t := &Trees{partitions: c.Partitions, Config: boost.Config{
 		Params: c.Model.Trees.WithDefaults(), Loss: c.Model.Loss, Classes: len(schema.Classes),
 		Numbers: len(schema.Features), Categories: len(schema.Categories), Patience: c.Patience, Seed: seed,
+		EncodesCategories: schema.Edition.Has(edition.EncodedCategories),
 	}}
 	if leaves := t.Leaves * t.PerRound(); t.Rounds*leaves > maxTotalLeaves {
 		return nil, fmt.Errorf("trees: %d rounds with %d leaves each exceed the limit of %d leaves in total; lower rounds or leaves", t.Rounds, leaves, maxTotalLeaves)

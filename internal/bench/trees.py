@@ -1,11 +1,15 @@
 """Compare Weir's gradient-boosted trees, and the model that `weir init` chooses, with other libraries.
 
     PYTHONPATH=python python3 internal/bench/trees.py speed [--repeat N] [FLIGHTS.parquet]
-    PYTHONPATH=python python3 internal/bench/trees.py tables [--splits N] [--only trees|init] [--cache FILE] TABLE.csv:LABEL...
+    PYTHONPATH=python python3 internal/bench/trees.py tables [--splits N] [--only trees|init] [--cache FILE] TABLE...
 
 It needs Linux, weir on the PATH, pandas, scikit-learn, LightGBM and, for tables, XGBoost and CatBoost. Every library uses
 one thread. Weir's CPU time is that of the whole local cluster during the train step, including the coordinator and the agent.
 `speed` also reports the share of the workers and parameter servers, and the medians of all repetitions.
+
+A TABLE is FILE.csv:LABEL, which holds out a random fifth; FILE.csv:LABEL:time=COLUMN, which holds out the last fifth of
+ever shorter histories; or FILE.csv:LABEL:entity=COLUMN, which holds out a fifth of the column's values. The other libraries
+get the time as a number, and do not get the entity.
 
 In `tables`, the column trees is the default trees with early stopping, refitted on all training rows. Every library
 follows `weir init` in treating a label as classes or as a number.
@@ -133,7 +137,7 @@ def speed(directory: Path, options: argparse.Namespace) -> None:
 
 
 def peers(table: pandas.DataFrame, label: str, rows: int, classify: bool) -> dict[str, tuple[float, float]]:
-    """Return the test error and the CPU seconds of each library with its defaults. CatBoost has 500 trees."""
+    """Return the test error and the CPU seconds of each library with its defaults."""
     import catboost
     import xgboost
 
@@ -144,9 +148,7 @@ def peers(table: pandas.DataFrame, label: str, rows: int, classify: bool) -> dic
     y = pandas.factorize(y)[0] if classify else y.to_numpy()
     kind, results = "Classifier" if classify else "Regressor", {}
     for name, model in {
-        "CatBoost": getattr(catboost, f"CatBoost{kind}")(
-            500, cat_features=categories, thread_count=1, verbose=0, allow_writing_files=False
-        ),
+        "CatBoost": getattr(catboost, f"CatBoost{kind}")(cat_features=categories, thread_count=1, verbose=0, allow_writing_files=False),
         "LightGBM": getattr(lightgbm, f"LGBM{kind}")(n_jobs=1, verbose=-1),
         "XGBoost": getattr(xgboost, f"XGB{kind}")(n_jobs=1, enable_categorical=True),
     }.items():
@@ -158,6 +160,30 @@ def peers(table: pandas.DataFrame, label: str, rows: int, classify: bool) -> dic
         else:
             results[name] = metrics.root_mean_squared_error(y[rows:], model.predict(x[rows:])), seconds
     return results
+
+
+class Split(NamedTuple):
+    """A table whose first rows are the training set, and the same table as the other libraries get it."""
+
+    table: pandas.DataFrame
+    rows: int
+    for_peers: pandas.DataFrame
+
+
+def split_table(whole: pandas.DataFrame, by: str, seed: int) -> Split:
+    kind, _, column = by.partition("=")
+    random = numpy.random.default_rng(seed)
+    if kind == "time":
+        times = whole[column] if pandas.api.types.is_numeric_dtype(whole[column]) else pandas.to_datetime(whole[column]).astype("int64")
+        order = times.to_numpy().argsort(kind="stable")[: int(len(whole) * 0.85**seed)]
+        return Split(whole.iloc[order], len(order) * 4 // 5, whole.assign(**{column: times}).iloc[order])
+    if kind == "entity":
+        entities = random.permutation(whole[column].unique())
+        is_test = whole[column].isin(entities[len(entities) * 4 // 5 :])
+        table = pandas.concat([whole[~is_test], whole[is_test]])
+        return Split(table, int((~is_test).sum()), table.drop(columns=column))
+    table = whole.iloc[random.permutation(len(whole))]
+    return Split(table, len(table) * 4 // 5, table)
 
 
 def initialize(directory: Path, label: str, trial: bool) -> tuple[dict, str, float]:
@@ -172,9 +198,9 @@ def initialize(directory: Path, label: str, trial: bool) -> tuple[dict, str, flo
     return yaml.safe_load((directory / "workflow.yaml").read_text())["steps"], choice, time.monotonic() - start
 
 
-def compare(cluster, directory: Path, table: pandas.DataFrame, label: str, only: str, cached: dict) -> tuple[dict, str]:
-    """Return the test error and the seconds of each model, and the choice of `weir init`. The last fifth is the test set."""
-    rows = len(table) * 4 // 5
+def compare(cluster, directory: Path, data: Split, label: str, only: str, cached: dict) -> tuple[dict, str]:
+    """Return the test error and the seconds of each model, and the choice of `weir init`."""
+    table, rows, for_peers = data
     table[:rows].to_csv(directory / "train.csv", index=False)
     table[rows:].to_csv(directory / "test.csv", index=False)
     steps, choice, seconds = initialize(directory, label, trial=only != "trees")
@@ -189,7 +215,7 @@ def compare(cluster, directory: Path, table: pandas.DataFrame, label: str, only:
         return run["evaluate.log_loss" if classify else "evaluate.rmse"]
 
     if not cached:
-        cached |= peers(table, label, rows, classify)
+        cached |= peers(for_peers, label, rows, classify)
     results = dict(cached)
     if only != "trees":
         start = time.monotonic()
@@ -210,10 +236,10 @@ def tables(directory: Path, options: argparse.Namespace) -> None:
     cache = json.loads(options.cache.read_text()) if options.cache and options.cache.exists() else {}
     ratios, seconds, failures = [], [], 0
     print("Test error relative to CatBoost's (log loss or RMSE), and seconds: wall clock for init with its run, otherwise CPU")
-    for path, _, label in (argument.rpartition(":") for argument in options.tables):
+    for path, label, *by in (argument.split(":") for argument in options.tables):
         whole = pandas.read_csv(path).dropna(subset=label)
         for seed in range(options.splits):
-            key, table = f"{Path(path).stem}:{label}/{seed}", whole.iloc[numpy.random.default_rng(seed).permutation(len(whole))]
+            key, table = f"{Path(path).stem}:{label}/{seed}", split_table(whole, "".join(by), seed)
             try:
                 results, choice = compare(cluster, directory, table, label, options.only, cache.setdefault(key, {}))
             except (ValueError, weir.Refused, weir.RunFailed) as error:
@@ -240,7 +266,7 @@ def main() -> None:
     command.add_argument("--repeat", type=int, default=1, metavar="N", help="number of measurements of each table")
     command.set_defaults(measure=speed)
     command = commands.add_parser("tables")
-    command.add_argument("tables", nargs="+", metavar="TABLE.csv:LABEL")
+    command.add_argument("tables", nargs="+", metavar="TABLE")
     command.add_argument("--splits", type=int, default=3)
     command.add_argument("--only", choices=["trees", "init"], default="")
     command.add_argument("--cache", type=Path, help="file that keeps the peers' results between runs")

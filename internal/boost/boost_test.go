@@ -125,7 +125,11 @@ func (j *job) run(t testing.TB, partitions int) *job {
 
 func TestResultIsIndependentOfSharding(t *testing.T) {
 	eachLoss(t, func(t *testing.T, c Config, training, validation Rows) {
+		c.EncodesCategories = true
 		want := must(Train(t.Context(), c, training, validation))
+		if !want.Forest.SharesCodes() {
+			t.Fatal("no category was encoded")
+		}
 		for replicas := 1; replicas <= 8; replicas++ {
 			for _, partitions := range []int{replicas, 9 - replicas} {
 				j := newJob(t, c, training, validation, replicas).run(t, partitions)

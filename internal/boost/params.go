@@ -93,6 +93,9 @@ type Config struct {
 	Classes int
 	// Numbers and Categories count the features of each kind. The numbers come first in the order of features.
 	Numbers, Categories int
+	// EncodesCategories bins a category with more values than Bins by their mean labels. Otherwise only its most frequent
+	// values are distinguished.
+	EncodesCategories bool
 	// Patience stops training after that many rounds without a better validation loss. With 0, all rounds run.
 	Patience int
 	Seed     uint64

@@ -57,18 +57,22 @@ func (r *Replica) AddTraining(rows Rows) error {
 	if r.training != len(r.labels) {
 		panic("boost: training rows were added after validation rows")
 	}
-	err := r.AddValidation(rows)
+	err := r.add(rows, func(i int) int { return r.problem.config.foldOf(r.first + r.training + i) })
 	r.training = len(r.labels)
 	return err
 }
 
 // AddValidation adds validation rows. Each must be added to exactly one replica.
 func (r *Replica) AddValidation(rows Rows) error {
+	return r.add(rows, func(int) int { return allFolds })
+}
+
+func (r *Replica) add(rows Rows, foldOf func(i int) int) error {
 	if err := rows.check(r.problem.config); err != nil {
 		return err
 	}
 	for start := 0; start < rows.Len(); start += blockRows {
-		r.binner.appendTo(r.columns, rows.Slice(start, min(start+blockRows, rows.Len())))
+		r.binner.appendTo(r.columns, rows.Slice(start, min(start+blockRows, rows.Len())), func(i int) int { return foldOf(start + i) })
 	}
 	r.labels = append(r.labels, rows.Labels...)
 	for i := range rows.Len() {
@@ -132,7 +136,7 @@ func (r *Replica) Payload(dst []int64, partition, partitions int) []int64 {
 		histograms := r.histograms(slot)
 		for i := start; i < end; i++ {
 			f := r.features[i]
-			dst = appendHistogram(dst, f<<1|one(f >= c.Numbers), &histograms[i], r.problem.bins(f))
+			dst = appendHistogram(dst, f<<1|one(r.problem.isUnordered(f)), &histograms[i], r.problem.bins(f))
 		}
 	}
 	return dst

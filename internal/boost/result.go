@@ -10,7 +10,7 @@ import (
 // Result is the outcome of training.
 type Result struct {
 	// Forest has the trees of the first Best rounds. Its features are the numbers and then the categories, without names.
-	// The code of a category is the index of its key in Feature.Keys; any other key must be passed as NaN.
+	// The code of a category is Feature.Code of its key; any other key must be passed as NaN.
 	Forest *forest.Forest
 	// Best is the number of rounds with the lowest validation loss, or all rounds if there are no validation rows.
 	Best int
@@ -33,8 +33,12 @@ func (p *Problem) Result(records []float32) (*Result, error) {
 func (g *growth) result() *Result {
 	p := g.problem
 	f := &forest.Forest{Features: make([]forest.Feature, p.config.Numbers), Base: slices.Clone(p.objective.base)}
-	for _, keys := range p.keys {
-		f.Features = append(f.Features, forest.Feature{Categorical: true, Keys: slices.Clone(keys)})
+	for c, keys := range p.keys {
+		feature := forest.Feature{Categorical: true, Keys: slices.Clone(keys)}
+		if e := p.encodings[c]; e != nil {
+			feature.Keys, feature.Codes = e.codes()
+		}
+		f.Features = append(f.Features, feature)
 	}
 	switch {
 	case p.config.Loss == Poisson:
@@ -69,8 +73,10 @@ func (p *Problem) convert(t tree) []forest.Node {
 		for bin := range p.bins(s.feature) {
 			switch {
 			case !s.left.has(uint8(bin)):
-			case s.feature >= p.config.Numbers:
+			case p.isUnordered(s.feature):
 				out.Categories, out.Threshold = append(out.Categories, int32(bin)), 0
+			case s.feature >= p.config.Numbers:
+				out.Threshold = float64(bin)
 			case bin < len(p.edges[s.feature]):
 				out.Threshold = float64(p.edges[s.feature][bin])
 			default:
@@ -88,8 +94,8 @@ func (r *Result) AppendFeatures(dst []float32, rows Rows) []float32 {
 	for _, f := range r.Forest.Features {
 		if f.Categorical {
 			byKey := make(map[uint64]int, len(f.Keys))
-			for code, key := range f.Keys {
-				byKey[key] = code
+			for i, key := range f.Keys {
+				byKey[key] = f.Code(i)
 			}
 			codes = append(codes, byKey)
 		}

@@ -71,6 +71,7 @@ const (
 	forRows
 	forFeatures
 	forSplits
+	forFolds
 )
 
 // stream is a sequence of random numbers with random access: SplitMix64 (Steele et al. 2014). Row sampling draws one

@@ -26,12 +26,15 @@ type Survey struct {
 	share       uint64 // of the rows that are sampled
 	sample      Rows
 	labels      labelSummary
+	tallies     []tally // by category; nil unless Config.EncodesCategories
+	tallied     int     // the number of their sums
 }
 
 // labelSummary describes the labels and weights of all training rows.
 type labelSummary struct {
 	low, high, sum    float64 // sum is weighted
 	weight, maxWeight float64
+	squares           float64 // weighted; only with tallies
 	classWeights      []float64
 }
 
@@ -43,8 +46,12 @@ func NewSurvey(config Config, rows int) (*Survey, error) {
 	if rows < 1 || rows > math.MaxInt32 {
 		return nil, fmt.Errorf("trees: the training set must have 1 to %d rows, got %d", math.MaxInt32, rows)
 	}
+	var tallies []tally
+	for range config.Categories * one(config.EncodesCategories) {
+		tallies = append(tallies, tally{index: make(map[uint64]int)})
+	}
 	return &Survey{
-		config: config.withDefaults(), rows: rows,
+		config: config.withDefaults(), rows: rows, tallies: tallies,
 		share:  uint64(min(sampleRows, sampleValues/config.features())) << 32 / uint64(rows),
 		labels: labelSummary{low: math.Inf(1), high: math.Inf(-1), classWeights: make([]float64, config.Classes)},
 	}, nil
@@ -63,6 +70,9 @@ func (s *Survey) Add(rows Rows) error {
 		l.weight += w
 		if s.config.Classes > 0 {
 			l.classWeights[int(label)] += w
+		}
+		if n := len(s.tallies); n > 0 {
+			s.tallyRow(s.added+i, rows.Keys[i*n:][:n], y, w)
 		}
 		if random.picks(s.added+i, s.share) {
 			row := rows.Slice(i, i+1)
@@ -83,6 +93,7 @@ type Problem struct {
 	rows      int
 	edges     [][]float32 // per number, ascending: bin b holds the values in (edges[b-1], edges[b]]
 	keys      [][]uint64  // per category: the key of each bin
+	encodings []*encoding // per category: nil unless it takes the place of keys
 	objective objective
 }
 
@@ -117,7 +128,15 @@ func (s *Survey) Finish() (*Problem, error) {
 		keys := slices.SortedFunc(maps.Keys(counts), func(a, b uint64) int {
 			return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b))
 		})
-		p.keys = append(p.keys, slices.Clone(keys[:min(len(keys), c.Bins)]))
+		var e *encoding
+		unbinned := s.sample.Len()
+		for _, key := range keys[:min(len(keys), c.Bins)] {
+			unbinned -= counts[key]
+		}
+		if s.tallies != nil && len(s.tallies[f].keys) > c.Bins && float64(unbinned) > maxUnbinnedShare*float64(s.sample.Len()) {
+			e, keys = s.encode(f), nil
+		}
+		p.keys, p.encodings = append(p.keys, slices.Clone(keys[:min(len(keys), c.Bins)])), append(p.encodings, e)
 	}
 	return p, nil
 }
@@ -197,17 +216,26 @@ func (p *Problem) bins(feature int) int {
 	if feature < p.config.Numbers {
 		return len(p.edges[feature]) + 1
 	}
+	if e := p.encodings[feature-p.config.Numbers]; e != nil {
+		return e.count
+	}
 	return len(p.keys[feature-p.config.Numbers])
+}
+
+// isUnordered reports whether a feature is split into sets of bins instead of at a threshold.
+func (p *Problem) isUnordered(feature int) bool {
+	return feature >= p.config.Numbers && p.encodings[feature-p.config.Numbers] == nil
 }
 
 // binner converts rows to bins.
 type binner struct {
-	edges [][256]int32 // per number: the ranks of its edges, padded with the largest rank
-	codes []map[uint64]uint8
+	encodings []*encoding
+	edges     [][256]int32 // per number: the ranks of its edges, padded with the largest rank
+	codes     []map[uint64]uint8
 }
 
 func newBinner(p *Problem) *binner {
-	b := &binner{edges: make([][256]int32, len(p.edges))}
+	b := &binner{encodings: p.encodings, edges: make([][256]int32, len(p.edges))}
 	for f, edges := range p.edges {
 		for i := range b.edges[f] {
 			b.edges[f][i] = math.MaxInt32
@@ -244,8 +272,8 @@ func searchEdges(bins []uint8, ranks []int32, edges *[256]int32) {
 	}
 }
 
-// appendTo appends the bins of at most blockRows rows to one column per feature.
-func (b *binner) appendTo(columns [][]uint8, rows Rows) {
+// appendTo appends the bins of at most blockRows rows to one column per feature. foldOf returns the fold of a row.
+func (b *binner) appendTo(columns [][]uint8, rows Rows, foldOf func(i int) int) {
 	var ranks [blockRows]int32
 	for f := range b.edges {
 		var bins [blockRows]uint8
@@ -262,6 +290,12 @@ func (b *binner) appendTo(columns [][]uint8, rows Rows) {
 	}
 	for c, codes := range b.codes {
 		f := len(b.edges) + c
+		if e := b.encodings[c]; e != nil {
+			for i := range rows.Len() {
+				columns[f] = append(columns[f], e.bin(rows.Keys[i*len(b.codes)+c], foldOf(i)))
+			}
+			continue
+		}
 		for i := c; i < len(rows.Keys); i += len(b.codes) {
 			bin, ok := codes[rows.Keys[i]]
 			if !ok {

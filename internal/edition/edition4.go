@@ -5,6 +5,8 @@ const (
 	// RecordsOnce makes a stream skip the records that it has already read under another name, as after a file is renamed,
 	// compressed or compacted, and read a removed file again once it is corrected. Earlier editions only report such files.
 	RecordsOnce Edition = 4
+	// EncodedCategories makes trees distinguish all values of a category that has more of them than bins.
+	EncodedCategories Edition = 4
 	// OutputBaseline makes a trained model refer to its data, and an export record the distribution of the model's outputs.
 	OutputBaseline Edition = 4
 )

@@ -13,13 +13,13 @@ import (
 // or a string is its length followed by its elements.
 //
 //	file     "weirtree", format, link, link scale, [base score], [feature], [tree], CRC-32 of all that (4 bytes)
-//	feature  name, categorical, [category], [key]
+//	feature  name, categorical, [category], [key], and from format 2 [code]
 //	tree     output, width, [vector element], [node]
 //	leaf     0, cover, value
 //	split    left, cover, right, feature, missing left, zero is missing, gain, [category], threshold if there is none
 const (
 	magic  = "weirtree"
-	format = 1
+	format = 2 // Format 1 is written unless a feature has codes.
 )
 
 // MarshalBinary returns the canonical serialization of a valid forest. It omits the fields that a node does not use.
@@ -28,7 +28,8 @@ func (f *Forest) MarshalBinary() ([]byte, error) {
 		return nil, err
 	}
 	e := &encoder{[]byte(magic)}
-	e.uint(format)
+	hasCodes := f.SharesCodes()
+	e.uint(uint64(1 + bit(hasCodes)))
 	e.uint(uint64(f.Link))
 	e.float(f.LinkScale)
 	encodeList(e, f.Base, e.float)
@@ -36,7 +37,9 @@ func (f *Forest) MarshalBinary() ([]byte, error) {
 		e.string(c.Name)
 		e.flag(c.Categorical)
 		encodeList(e, c.Categories, e.string)
-		encodeList(e, c.Keys, e.uint)
+		if encodeList(e, c.Keys, e.uint); hasCodes {
+			encodeList(e, c.Codes, e.index)
+		}
 	})
 	encodeList(e, f.Trees, func(t Tree) {
 		e.uint(uint64(t.Output))
@@ -54,7 +57,8 @@ func (f *Forest) UnmarshalBinary(data []byte) error {
 		return errors.New("trees: unknown file format")
 	}
 	d := &decoder{data: data[len(magic):end]}
-	if version := d.uint(); version > format {
+	version := d.uint()
+	if version > format {
 		return fmt.Errorf("trees: the file has format version %d, but this release supports version %d", version, format)
 	}
 	damaged := errors.New("trees: the file is damaged or truncated")
@@ -63,7 +67,11 @@ func (f *Forest) UnmarshalBinary(data []byte) error {
 	}
 	*f = Forest{Link: Link(min(d.uint(), uint64(numLinks))), LinkScale: d.float(), Base: decodeList(d, d.float)}
 	f.Features = decodeList(d, func() Feature {
-		return Feature{Name: d.string(), Categorical: d.flag(), Categories: decodeList(d, d.string), Keys: decodeList(d, d.uint)}
+		c := Feature{Name: d.string(), Categorical: d.flag(), Categories: decodeList(d, d.string), Keys: decodeList(d, d.uint)}
+		if version >= 2 {
+			c.Codes = decodeList(d, d.index)
+		}
+		return c
 	})
 	f.Trees = decodeList(d, func() Tree {
 		return Tree{Output: int(d.index()), Width: int(d.index()), Vectors: decodeList(d, d.float), Nodes: decodeList(d, d.node)}

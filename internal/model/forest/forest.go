@@ -44,6 +44,21 @@ type Feature struct {
 	// serve the caller that encodes rows.
 	Categories []string
 	Keys       []uint64
+	// Codes has the code of each key, if several keys share one. Otherwise it is empty.
+	Codes []int32
+}
+
+// Code returns the code of Keys[i].
+func (f *Feature) Code(i int) int {
+	if len(f.Codes) > 0 {
+		return int(f.Codes[i])
+	}
+	return i
+}
+
+// SharesCodes reports whether any feature has Codes.
+func (f *Forest) SharesCodes() bool {
+	return slices.ContainsFunc(f.Features, func(c Feature) bool { return len(c.Codes) > 0 })
 }
 
 // Tree is a binary decision tree.
@@ -140,6 +155,11 @@ func (f *Forest) Validate() error {
 		return fmt.Errorf("unknown link function %d", f.Link)
 	case !finite(f.Base...) || !finite(f.LinkScale):
 		return errors.New("a base score or the scale of the link function is not finite")
+	}
+	for i, c := range f.Features {
+		if len(c.Codes) > 0 && (len(c.Codes) != len(c.Keys) || slices.Min(c.Codes) < 0) {
+			return fmt.Errorf("feature %d: its codes are negative or do not match its keys", i)
+		}
 	}
 	numNodes := 0
 	for i := range f.Trees {
