@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/model/forest"
 )
 
 func must[T any](v T, err error) T {
@@ -40,7 +41,10 @@ func table(seed uint64, n int, c Config) (rows Rows) {
 		switch {
 		case c.Classes > 0:
 			signal = max(0, min(math.Floor(signal), float64(c.Classes-1)))
-		case c.Loss == Poisson:
+		case c.Offset != nil:
+			noise = 0.5 + random.Float64()
+			signal = max(0, math.Round(signal*noise))
+		case c.isLogLinear():
 			signal = max(0, math.Round(signal))
 		}
 		rows.Numbers = append(rows.Numbers, float32(a), float32(b), float32(noise))
@@ -52,9 +56,17 @@ func table(seed uint64, n int, c Config) (rows Rows) {
 
 // eachLoss runs a test on a small job for each kind of label.
 func eachLoss(t *testing.T, test func(t *testing.T, c Config, training, validation Rows)) {
-	for _, c := range []Config{{Loss: CrossEntropy, Classes: 2}, {Loss: CrossEntropy, Classes: 3}, {Loss: MSE}, {Loss: Poisson}, {Loss: Quantile}} {
+	for _, c := range []Config{
+		{Loss: CrossEntropy, Classes: 2},
+		{Loss: CrossEntropy, Classes: 3},
+		{Loss: MSE},
+		{Loss: Poisson},
+		{Loss: Quantile},
+		{Loss: Tweedie, Monotone: []Direction{0, Decreasing}, Offset: &forest.Offset{Feature: 2, Log: true}},
+		{Loss: CrossEntropy, Classes: 3, Params: Params{MaxDepth: 4}},
+	} {
 		c.Numbers, c.Categories, c.Seed = 3, 2, 7
-		c.Params = Params{Rounds: 4, Leaves: 14, LearningRate: 0.3, FeatureFraction: 0.8, L2: 3}
+		c.Params = Params{Rounds: 4, Leaves: 14, MaxDepth: c.MaxDepth, LearningRate: 0.3, FeatureFraction: 0.8, L2: 3}
 		t.Run(fmt.Sprint(c.Loss, c.Classes), func(t *testing.T) {
 			t.Parallel()
 			test(t, c, table(1, 500, c), table(2, 200, c))
@@ -205,6 +217,8 @@ func TestForestReproducesScoresAndLosses(t *testing.T) {
 				loss += w * (y - p[0]) * (y - p[0])
 			case c.Loss == Poisson:
 				loss += w * (y*math.Log(cmp.Or(y, 1)/p[0]) - y + p[0])
+			case c.Loss == Tweedie:
+				loss += w * (2*y/math.Sqrt(p[0]) + 2*math.Sqrt(p[0]) - 4*math.Sqrt(y))
 			default:
 				loss += w * math.Abs(y-p[0]) / 2
 			}
@@ -236,7 +250,7 @@ func TestLossesFindTheirOptimum(t *testing.T) {
 	for _, test := range []struct {
 		loss           string
 		quantile, want float64
-	}{{MSE, 0, 49.5}, {Poisson, 0, 49.5}, {Quantile, 0.905, 90}, {Quantile, 0.205, 20}} {
+	}{{MSE, 0, 49.5}, {Poisson, 0, 49.5}, {Tweedie, 0, 49.5}, {Quantile, 0.905, 90}, {Quantile, 0.205, 20}} {
 		c := Config{Loss: test.loss, Numbers: 1, Params: Params{Rounds: 80, LearningRate: 0.3, RowFraction: 1, Quantile: test.quantile}}
 		p := predict(must(Train(t.Context(), c, rows, Rows{})), 0, 1)
 		if math.Abs(p[0]-test.want) > 0.5 || math.Abs(p[1]/10-test.want) > 0.5 {
@@ -318,6 +332,7 @@ func TestBinEdges(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
+	offset := func(x float32) Rows { return Rows{Numbers: []float32{x}, Keys: []uint64{0}, Labels: []float32{0}} }
 	one := func(y float32, w ...float32) Rows {
 		return Rows{Numbers: []float32{0}, Labels: []float32{y}, Weights: w}
 	}
@@ -330,6 +345,12 @@ func TestRefusals(t *testing.T) {
 		"needs a numeric label":      {Config{Loss: MSE, Classes: 2}, one(0)},
 		"only to the quantile loss":  {Config{Params: Params{Quantile: 0.9}}, one(0)},
 		"poisson needs labels of at": {Config{Loss: Poisson}, one(-1)},
+		"tweedie needs labels of at": {Config{Loss: Tweedie}, one(-1)},
+		"only to the tweedie loss":   {Config{Params: Params{VariancePower: 1.2}}, one(0)},
+		"neither to the quantile":    {Config{Loss: Quantile, Monotone: []Direction{Increasing}}, one(0)},
+		"offset is the only feature": {Config{Loss: Poisson, Offset: &forest.Offset{}}, one(0)},
+		"rows without exposure":      {Config{Loss: Poisson, Categories: 1, Offset: &forest.Offset{Log: true}}, offset(0)},
+		"'offset: log(COLUMN)'":      {Config{Loss: Poisson, Categories: 1, Offset: &forest.Offset{}}, offset(365)},
 		"not one of 2 classes":       {Config{Classes: 2}, one(2)},
 		"the label NaN":              {Config{}, one(float32(math.NaN()))},
 		"the weight -1":              {Config{}, one(0, -1)},
@@ -345,7 +366,7 @@ func TestRefusals(t *testing.T) {
 
 // FuzzSearch damages a payload. Search runs on a parameter server, so it must fail without a panic.
 func FuzzSearch(f *testing.F) {
-	c := Config{Numbers: 3, Categories: 2, Params: Params{Bins: 4, FeatureFraction: 1}}
+	c := Config{Numbers: 3, Categories: 2, Monotone: []Direction{Increasing}, Params: Params{Bins: 4, FeatureFraction: 1}}
 	payload := newJob(f, c, table(1, 100, c), Rows{}, 1).replicas[0].Payload(nil, 0, 1)
 	for i := range payload {
 		f.Add(uint(i), int64(-1), uint(0))

@@ -13,7 +13,9 @@ import (
 // node is a node of a tree. Children are appended in pairs, so the order of the nodes is the order of the splits.
 type node struct {
 	parent, left int // left is 0 for a leaf; the right child follows the left one
+	depth        int
 	value, cover float32
+	bounds       bounds
 	split        split // of a leaf: its best split, if that was searched
 }
 
@@ -34,8 +36,8 @@ const (
 	done
 )
 
-// Losses holds the mean losses after a round: the log loss, the squared error, half the Poisson deviance or the
-// pinball loss.
+// Losses holds the mean losses after a round: the log loss, the squared error, half the Poisson or Tweedie
+// deviance, or the pinball loss.
 type Losses struct {
 	// Training is measured on a fixed sample of a large training set.
 	Training float64
@@ -67,7 +69,7 @@ func (g *growth) startRound() {
 		return
 	}
 	for output := range g.problem.objective.outputs {
-		g.current = append(g.current, tree{{cover: 1}})
+		g.current = append(g.current, tree{{cover: 1, bounds: unbounded}})
 		g.slots = append(g.slots, slot{output, 0})
 	}
 }
@@ -124,7 +126,7 @@ func (g *growth) step(records []float32) error {
 	g.slots = g.slots[:0]
 	if g.phase == splitting {
 		for output := range g.current {
-			g.splitBest(output)
+			g.grow(output)
 		}
 	}
 	if len(g.slots) == 0 && g.problem.config.Loss == Quantile {
@@ -158,8 +160,25 @@ func (g *growth) recordLosses(training, validation float32) (stop bool) {
 	return rounds == c.Rounds || c.Patience > 0 && rounds-g.best >= c.Patience
 }
 
-// splitBest splits the leaves of a tree that have the highest priorities, and adds the children to the slots unless the
-// tree is then full. Among equal priorities, the older leaf wins.
+// grow splits leaves of a tree until there are children to search, which it adds to the slots, or the tree is finished.
+func (g *growth) grow(output int) {
+	c := &g.problem.config
+	for slots := len(g.slots); len(g.slots) == slots; {
+		first := len(g.current[output])
+		g.splitBest(output)
+		t := g.current[output]
+		if len(t) == first || t.leaves() == c.Leaves {
+			return
+		}
+		for i := first; i < len(t); i++ {
+			if t[i].depth != c.MaxDepth {
+				g.slots = append(g.slots, slot{output, i})
+			}
+		}
+	}
+}
+
+// splitBest splits the leaves of a tree that have the highest priorities. Among equal priorities, the older leaf wins.
 func (g *growth) splitBest(output int) {
 	t, limit := g.current[output], g.problem.config.Leaves
 	var open []int
@@ -169,18 +188,15 @@ func (g *growth) splitBest(output int) {
 		}
 	}
 	slices.SortStableFunc(open, func(a, b int) int { return cmp.Compare(t[b].split.priority, t[a].split.priority) })
-	first := len(t)
 	for _, i := range open[:min(len(open), splitsPerStep, limit-t.leaves())] {
 		if t[i].split.priority < minPriorityShare*t[open[0]].split.priority {
 			break
 		}
 		t[i].left = len(t)
-		for side := range 2 {
-			t = append(t, node{parent: i, value: t[i].split.values[side], cover: t[i].split.covers[side]})
+		s := t[i].split
+		for side, b := range t[i].bounds.divide(&s, g.problem.config.direction(s.feature)) {
+			t = append(t, node{parent: i, depth: t[i].depth + 1, value: b.clamp(s.values[side]), cover: s.covers[side], bounds: b})
 		}
-	}
-	for i := first; i < len(t) && t.leaves() < limit; i++ {
-		g.slots = append(g.slots, slot{output, i})
 	}
 	g.current[output] = t
 }

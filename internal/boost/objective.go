@@ -16,6 +16,8 @@ const (
 	poissonDamping = 2
 	// maxLogStep bounds the Newton step of a leaf whose scores are logarithms, where the Hessian can vanish.
 	maxLogStep = 10
+	// maxLogMean keeps a mean finite.
+	maxLogMean = 80
 	// blockRows is the number of rows whose intermediate results stay in the cache.
 	blockRows = 1024
 )
@@ -28,6 +30,7 @@ type objective struct {
 	loss     string
 	outputs  int
 	quantile float64
+	power    float64   // of Tweedie
 	base     []float64 // the best constant scores
 	// maxG and maxH are the largest gradient and Hessian of a row with the weight 1. Larger ones are clamped.
 	maxG, maxH            float64
@@ -56,8 +59,13 @@ func newObjective(c Config, l labelSummary, rows int, sample Rows) objective {
 		o.base, o.maxG, o.lossUnit = []float64{mean}, 2*o.labelRange, o.labelRange*o.labelRange
 	case Poisson:
 		high := cmp.Or(l.high, 1)
-		o.base, o.maxStep = []float64{logarithm(max(mean, 1e-30))}, maxLogStep
+		o.base, o.maxStep = []float64{logarithm(max(l.sum/l.exposure, 1e-30))}, maxLogStep
 		o.maxG, o.maxH, o.lossUnit = 2*high, 2*high*poissonDamping, high
+	case Tweedie:
+		o.power = cmp.Or(c.VariancePower, DefaultVariancePower)
+		o.base, o.maxStep = []float64{logarithm(max(l.sum/l.exposure, 1e-30))}, maxLogStep
+		o.lossUnit = cmp.Or(l.high, 1) * exponential((1-o.power)*logarithm(max(cmp.Or(mean, 1), 1e-30)))
+		o.maxG, o.maxH = tweedieHeadroom*o.lossUnit, tweedieHeadroom*o.lossUnit
 	case Quantile:
 		o.quantile, o.lossUnit = cmp.Or(c.Quantile, 0.5), o.labelRange
 		o.base = []float64{labelQuantile(sample, o.quantile)}
@@ -68,6 +76,12 @@ func newObjective(c Config, l labelSummary, rows int, sample Rows) objective {
 func logarithm(x float64) float64 {
 	v := []float32{float32(x)}
 	kernel.Log(v, v)
+	return float64(v[0])
+}
+
+func exponential(x float64) float64 {
+	v := []float32{float32(x)}
+	kernel.Exp(v, v)
 	return float64(v[0])
 }
 
@@ -94,8 +108,7 @@ func (o *objective) units() (g, h float64) {
 	return o.maxG * o.maxWeight / fixedOne, o.maxH * o.maxWeight / fixedOne
 }
 
-// predict returns the probabilities or means for row-major scores, in buffer. It does not apply to MSE and Quantile,
-// whose scores are the predictions.
+// predict returns the probabilities or means for row-major scores, in buffer. It applies only if hasLink.
 func (o *objective) predict(buffer []float32, scores []float64) []float32 {
 	p := buffer[:len(scores)]
 	for i, s := range scores {
@@ -104,7 +117,7 @@ func (o *objective) predict(buffer []float32, scores []float64) []float32 {
 	switch {
 	case o.loss == Poisson:
 		for i := range p {
-			p[i] = min(p[i], 80) // keeps the mean finite
+			p[i] = min(p[i], maxLogMean)
 		}
 		kernel.Exp(p, p)
 	case o.outputs == 1:
@@ -137,6 +150,13 @@ func (o *objective) gradients(dst []gradient, output int, scores []float64, p, l
 		for i, y := range labels {
 			dst[i] = fixed(i, float64(p[i])-float64(y), float64(p[i])*poissonDamping)
 		}
+	case o.loss == Tweedie:
+		var buffers [2][blockRows]float32
+		meanA, meanB := powers(&buffers[0], scores, 1-o.power), powers(&buffers[1], scores, 2-o.power)
+		for i, y := range labels {
+			a, b := float64(float64(y)*float64(meanA[i])), float64(meanB[i])
+			dst[i] = fixed(i, b-a, float64((2-o.power)*b)+float64((o.power-1)*a))
+		}
 	default:
 		// All classes move at once, which the factor K/(K-1) accounts for (Friedman 2001, algorithm 6).
 		class, factor := float32(1), 1.0
@@ -150,6 +170,7 @@ func (o *objective) gradients(dst []gradient, output int, scores []float64, p, l
 	}
 }
 
+// hasLink reports whether gradients needs the result of predict.
 func (o *objective) hasLink() bool { return o.loss == CrossEntropy || o.loss == Poisson }
 
 // losses writes the loss of each row of a block to dst. It overwrites buffer, which has one element per score.
@@ -177,6 +198,8 @@ func (o *objective) losses(dst []float64, buffer []float32, scores []float64, la
 		for i, mean := range o.predict(buffer, scores) {
 			dst[i] += float64(mean)
 		}
+	case Tweedie:
+		o.tweedieLosses(dst, buffer, scores, labels)
 	case CrossEntropy:
 		p := o.predict(buffer, scores)
 		for i, y := range labels {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+
+	"github.com/weir-ml/weir/internal/model/forest"
 )
 
 // Limits of Params and Config.
@@ -23,6 +25,7 @@ const (
 	MSE          = "mse"
 	Poisson      = "poisson"
 	Quantile     = "quantile"
+	Tweedie      = "tweedie"
 )
 
 // Params is the trees setting of a model. A zero field means the default; see WithDefaults.
@@ -33,6 +36,8 @@ type Params struct {
 	LearningRate float64 `json:"learning_rate,omitempty"`
 	// Leaves is the maximum number of leaves of a tree.
 	Leaves int `json:"leaves,omitempty"`
+	// MaxDepth is the maximum number of splits from the root to a leaf. The default is no limit.
+	MaxDepth int `json:"max_depth,omitempty"`
 	// MinLeafRows is the minimum number of rows of a leaf. As in LightGBM, the rows of a child are estimated from its
 	// share of the parent's Hessian.
 	MinLeafRows int `json:"min_leaf_rows,omitempty"`
@@ -45,9 +50,11 @@ type Params struct {
 	Bins int `json:"bins,omitempty"`
 	// Quantile is the quantile that the quantile loss estimates, in (0, 1). The default is the median.
 	Quantile float64 `json:"quantile,omitempty"`
+	// VariancePower is the power of the mean to which the Tweedie loss takes the variance to be proportional, in (1, 2).
+	VariancePower float64 `json:"variance_power,omitempty"`
 }
 
-// WithDefaults returns p with the defaults in place of zero fields. Quantile stays zero, since only one loss takes it.
+// WithDefaults returns p with the defaults in place of zero fields. The settings of a single loss stay zero.
 func (p Params) WithDefaults() Params {
 	p.Rounds = cmp.Or(p.Rounds, 2000)
 	p.LearningRate = cmp.Or(p.LearningRate, 0.05)
@@ -70,12 +77,14 @@ func (p Params) Validate() error {
 		{p.Rounds >= 1 && p.Rounds <= MaxRounds, "rounds", fmt.Sprint("between 1 and ", MaxRounds), p.Rounds},
 		{p.LearningRate > 0 && p.LearningRate <= 1, "learning_rate", "above 0 and at most 1", p.LearningRate},
 		{p.Leaves >= 2 && p.Leaves <= MaxLeaves, "leaves", fmt.Sprint("between 2 and ", MaxLeaves), p.Leaves},
+		{p.MaxDepth >= 0, "max_depth", "at least 1", p.MaxDepth},
 		{p.MinLeafRows >= 1, "min_leaf_rows", "at least 1", p.MinLeafRows},
 		{p.FeatureFraction > 0 && p.FeatureFraction <= 1, "feature_fraction", "above 0 and at most 1", p.FeatureFraction},
 		{p.RowFraction > 0 && p.RowFraction <= 1, "row_fraction", "above 0 and at most 1", p.RowFraction},
 		{p.L2 >= 0 && p.L2 <= 1e30, "l2", "finite and at least 0", p.L2},
 		{p.Bins >= 2 && p.Bins <= MaxBins, "bins", fmt.Sprint("between 2 and ", MaxBins), p.Bins},
 		{p.Quantile >= 0 && p.Quantile < 1, "quantile", "above 0 and below 1", p.Quantile},
+		{p.VariancePower == 0 || p.VariancePower > 1 && p.VariancePower < 2, "variance_power", "above 1 and below 2", p.VariancePower},
 	} {
 		if !c.ok {
 			return fmt.Errorf("trees: %s must be %s, got %v", c.name, c.want, c.got)
@@ -93,6 +102,10 @@ type Config struct {
 	Classes int
 	// Numbers and Categories count the features of each kind. The numbers come first in the order of features.
 	Numbers, Categories int
+	// Monotone has the constraint of each of the first numbers. The other features have none.
+	Monotone []Direction
+	// Offset, if not nil, names a number that is added to the score instead of being split.
+	Offset *forest.Offset
 	// Patience stops training after that many rounds without a better validation loss. With 0, all rounds run.
 	Patience int
 	Seed     uint64
@@ -114,14 +127,22 @@ func (c Config) Validate() error {
 	}
 	c = c.withDefaults()
 	switch {
-	case c.Loss != CrossEntropy && c.Loss != MSE && c.Loss != Poisson && c.Loss != Quantile:
-		return fmt.Errorf("trees: the loss %q is not supported; use cross_entropy, mse, poisson or quantile", c.Loss)
+	case c.Loss != CrossEntropy && c.Loss != MSE && c.Loss != Quantile && !c.isLogLinear():
+		return fmt.Errorf("trees: the loss %q is not supported; use cross_entropy, mse, poisson, tweedie or quantile", c.Loss)
 	case c.Loss == CrossEntropy && (c.Classes < 2 || c.Classes > MaxClasses):
 		return fmt.Errorf("trees: cross_entropy needs a label with 2 to %d classes, got %d", MaxClasses, c.Classes)
 	case c.Loss != CrossEntropy && c.Classes != 0:
 		return fmt.Errorf("trees: %s needs a numeric label; use cross_entropy for classes", c.Loss)
 	case c.Loss != Quantile && c.Quantile != 0:
 		return errors.New("trees: quantile applies only to the quantile loss; remove it, or set loss: quantile")
+	case c.Loss != Tweedie && c.VariancePower != 0:
+		return errors.New("trees: variance_power applies only to the tweedie loss; remove it, or set loss: tweedie")
+	case len(c.Monotone) > 0 && (c.Loss == Quantile || c.Classes > 2 || len(c.Monotone) > c.Numbers):
+		return errors.New("trees: monotone constraints apply only to numbers, and neither to the quantile loss nor to more than two classes")
+	case c.Offset != nil && (!c.isLogLinear() || c.Offset.Feature < 0 || c.Offset.Feature >= c.Numbers):
+		return errors.New("trees: an offset must be a number, and applies only to the poisson and tweedie losses")
+	case c.Offset != nil && c.Numbers+c.Categories == 1:
+		return errors.New("trees: the offset is the only feature; add a column that the trees can split")
 	case c.Numbers < 0 || c.Categories < 0 || c.features() < 1 || c.features() > MaxFeatures:
 		return fmt.Errorf("trees: the data must have 1 to %d features, got %d", MaxFeatures, c.features())
 	case c.outputs()*c.Leaves*c.sampledFeatures() > maxHistograms:
@@ -132,6 +153,9 @@ func (c Config) Validate() error {
 	}
 	return nil
 }
+
+// isLogLinear reports whether a score is the logarithm of the label's mean.
+func (c Config) isLogLinear() bool { return c.Loss == Poisson || c.Loss == Tweedie }
 
 func (c Config) features() int { return c.Numbers + c.Categories }
 

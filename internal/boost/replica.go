@@ -74,6 +74,9 @@ func (r *Replica) AddValidation(rows Rows) error {
 	for i := range rows.Len() {
 		r.weights = append(r.weights, rows.weight(i))
 		r.scores = append(r.scores, r.problem.objective.base...)
+		if o := r.problem.config.Offset; o != nil {
+			r.scores[len(r.scores)-1] += rows.offset(o, i)
+		}
 	}
 	return nil
 }
@@ -102,7 +105,7 @@ func (r *Replica) Payload(dst []int64, partition, partitions int) []int64 {
 	s := searchSettings{
 		position: g.records, slots: len(g.slots), features: end - start, minRows: c.MinLeafRows, rate: c.LearningRate,
 		l2: c.L2, minHessian: 1e-3 * o.meanWeight, maxStep: o.maxStep, labelRange: o.labelRange,
-		random: newStream(c.Seed, forSplits, g.records), randomization: newRandomization(r.problem.rows),
+		random: newStream(c.Seed, forSplits, g.records), randomization: newRandomization(r.problem.rows), hasBounds: len(c.Monotone) > 0,
 	}
 	s.unitG, s.unitH = o.units()
 	if len(g.slots) == 0 {
@@ -122,6 +125,9 @@ func (r *Replica) Payload(dst []int64, partition, partitions int) []int64 {
 		l := &r.layouts[slot.output]
 		rows := l.sampled.of(slot.node)
 		dst = append(dst, int64(len(rows)), l.squares.high, l.squares.low, l.squares.h)
+		if s.hasBounds {
+			dst = append(dst, g.current[slot.output][slot.node].bounds.word())
+		}
 		if g.phase == refitting {
 			if partition > 0 {
 				rows = nil // only the first partition's result is used
@@ -132,7 +138,7 @@ func (r *Replica) Payload(dst []int64, partition, partitions int) []int64 {
 		histograms := r.histograms(slot)
 		for i := start; i < end; i++ {
 			f := r.features[i]
-			dst = appendHistogram(dst, f<<1|one(f >= c.Numbers), &histograms[i], r.problem.bins(f))
+			dst = appendHistogram(dst, int(c.direction(f))<<32|f<<1|one(f >= c.Numbers), &histograms[i], r.problem.bins(f))
 		}
 	}
 	return dst
@@ -271,8 +277,11 @@ func (r *Replica) sampleFeatures() {
 	for f := range features {
 		features[f] = f
 	}
+	if o := c.Offset; o != nil {
+		features = slices.Delete(features, o.Feature, o.Feature+1)
+	}
 	slices.SortFunc(features, func(a, b int) int { return cmp.Compare(random.at(a), random.at(b)) })
-	features = features[:c.sampledFeatures()]
+	features = features[:min(len(features), c.sampledFeatures())]
 	slices.Sort(features)
 	if !slices.Equal(features, r.features) {
 		r.features = features

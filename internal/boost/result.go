@@ -37,8 +37,8 @@ func (g *growth) result() *Result {
 		f.Features = append(f.Features, forest.Feature{Categorical: true, Keys: slices.Clone(keys)})
 	}
 	switch {
-	case p.config.Loss == Poisson:
-		f.Link = forest.Exp
+	case p.config.isLogLinear():
+		f.Link, f.Offset = forest.Exp, p.config.Offset
 	case p.config.Classes == 2:
 		f.Link = forest.Sigmoid
 	case p.config.Classes > 2:

@@ -3,6 +3,8 @@ package boost
 import (
 	"fmt"
 	"math"
+
+	"github.com/weir-ml/weir/internal/model/forest"
 )
 
 // Rows is a batch of rows. No function of this package retains or modifies its slices.
@@ -40,7 +42,20 @@ func (r Rows) weight(i int) float32 {
 	return r.Weights[i]
 }
 
-// check returns an error if the rows do not have the shape of c, or have a label or weight that the loss cannot take.
+// offset returns the offset of row i.
+func (r Rows) offset(o *forest.Offset, i int) float64 {
+	return o.Of(r.Numbers[i*(len(r.Numbers)/r.Len())+o.Feature])
+}
+
+// exposure returns the factor by which the offset of row i multiplies its mean. o may be nil.
+func (r Rows) exposure(o *forest.Offset, i int) float64 {
+	if o == nil {
+		return 1
+	}
+	return exponential(r.offset(o, i))
+}
+
+// check returns an error if the rows do not have the shape of c, or have a label, weight or offset that the loss cannot take.
 func (r Rows) check(c Config) error {
 	n := r.Len()
 	if len(r.Numbers) != n*c.Numbers || len(r.Keys) != n*c.Categories || r.Weights != nil && len(r.Weights) != n {
@@ -55,8 +70,16 @@ func (r Rows) check(c Config) error {
 			return fmt.Errorf("trees: a row has the label %v; labels must be between %g and %g", y, -maxLabel, maxLabel)
 		case c.Classes > 0 && (y < 0 || y >= float32(c.Classes) || y != float32(int(y))):
 			return fmt.Errorf("trees: a row has the label %v, which is not one of %d classes", y, c.Classes)
-		case c.Loss == Poisson && y < 0:
-			return fmt.Errorf("trees: a row has the label %v; poisson needs labels of at least 0, so use mse", y)
+		case c.isLogLinear() && y < 0:
+			return fmt.Errorf("trees: a row has the label %v; %s needs labels of at least 0, so use mse", y, c.Loss)
+		case c.Offset != nil && !(math.Abs(r.offset(c.Offset, i)) <= maxOffset):
+			x := r.Numbers[i*c.Numbers+c.Offset.Feature]
+			if c.Offset.Log {
+				return fmt.Errorf("trees: a row has the value %v in the column of the offset, whose logarithm must be between %d and %d; "+
+					"remove the rows without exposure", x, -maxOffset, maxOffset)
+			}
+			return fmt.Errorf("trees: a row has the offset %v; offsets are logarithms between %d and %d, so write 'offset: log(COLUMN)' for an exposure",
+				x, -maxOffset, maxOffset)
 		}
 	}
 	return nil
@@ -64,6 +87,9 @@ func (r Rows) check(c Config) error {
 
 // maxLabel keeps squared errors within the range of float32.
 const maxLabel = 1e18
+
+// maxOffset allows exposures of the same magnitude as labels.
+const maxOffset = 42
 
 // The purposes for which random numbers are drawn.
 const (

@@ -16,8 +16,9 @@ import (
 //	       for each slot:
 //	1        its number of sampled rows                                       summed
 //	3        the squares of its tree's gradients                              summed
+//	0 or 1   its bounds, if the job has monotone constraints                  equal
 //	         for each feature:
-//	1          the feature × 2, plus 1 for a category                         equal
+//	1          its Direction × 2³², plus the feature × 2, 1 for a category    equal
 //	4          the binSet of the bins that are not empty                      united
 //	2 each     gradient and Hessian of these bins                             summed
 const headerWords = 15
@@ -27,6 +28,7 @@ type searchSettings struct {
 	position        int // the number of records so far, which detects a replica that is out of step
 	slots, features int
 	minRows         int
+	hasBounds       bool // shares the word of minRows, so that the payloads of other jobs suit earlier releases
 	random          stream
 	randomization
 	unitG, unitH float64
@@ -42,7 +44,8 @@ func (s *searchSettings) floats() [9]*float64 {
 }
 
 func (s *searchSettings) appendTo(dst []int64) []int64 {
-	dst = append(dst, int64(s.position), int64(s.slots), int64(s.features), int64(s.minRows), int64(s.random), int64(s.thresholds))
+	minRows := int64(min(s.minRows, math.MaxInt32)) | int64(one(s.hasBounds))<<32
+	dst = append(dst, int64(s.position), int64(s.slots), int64(s.features), minRows, int64(s.random), int64(s.thresholds))
 	for _, x := range s.floats() {
 		dst = append(dst, int64(math.Float64bits(*x)))
 	}
@@ -50,7 +53,7 @@ func (s *searchSettings) appendTo(dst []int64) []int64 {
 }
 
 func decodeSettings(header []int64) searchSettings {
-	s := searchSettings{position: int(header[0]), slots: int(header[1]), features: int(header[2]), minRows: int(header[3])}
+	s := searchSettings{position: int(header[0]), slots: int(header[1]), features: int(header[2]), minRows: int(int32(header[3])), hasBounds: header[3]>>32 != 0}
 	s.random, s.thresholds = stream(header[4]), int(header[5])
 	for i, x := range s.floats() {
 		*x = math.Float64frombits(uint64(header[6+i]))
@@ -101,6 +104,9 @@ func Merge(dst []int64, payloads [][]int64) ([]int64, error) {
 			return nil, errPayload
 		}
 		dst = append(dst, rows, spread.high, spread.low, spread.h)
+		if s.hasBounds {
+			dst = append(dst, s.bounds.word())
+		}
 		for range histograms {
 			tag, entries, ok := s.readHistogram()
 			if !ok {
@@ -147,6 +153,9 @@ type searcher struct {
 	noise   float64 // the gain that one degree of freedom yields by chance
 	minH    int64   // the smallest Hessian of a child
 	penalty float64
+
+	bounds    bounds    // of the current leaf
+	direction Direction // of the current feature
 }
 
 // open reads the headers of the payloads, and sums their losses.
@@ -174,11 +183,16 @@ func (s *searcher) hasRest() bool {
 
 // readSlot sums the words that precede the histograms of the next slot.
 func (s *searcher) readSlot() (rows int64, spread squares, ok bool) {
+	words := 4 + one(s.hasBounds)
+	s.bounds = unbounded
 	for i, p := range s.rest {
-		if len(p) < 4 {
+		if len(p) < words {
 			return 0, spread, false
 		}
-		rows, s.rest[i] = rows+p[0], p[4:]
+		if s.hasBounds {
+			s.bounds = decodeBounds(p[4])
+		}
+		rows, s.rest[i] = rows+p[0], p[words:]
 		spread = squares{spread.high + p[1], spread.low + p[2], spread.h + p[3]}
 	}
 	return rows, spread, true
@@ -206,6 +220,7 @@ func (s *searcher) searchSlot(record []float32, random stream) bool {
 		}
 		s.rowH, s.penalty = float64(s.total.h)/float64(rows), s.l2/s.unitH
 		s.minH = max(1, int64(max((float64(s.minRows)-0.5)*s.rowH, s.minHessian/s.unitH)))
+		s.direction, tag = Direction(tag>>32), int64(int32(tag))
 		var c cut
 		draw := random.at(int(tag))
 		if tag&1 == 0 {
@@ -275,6 +290,9 @@ type cut struct {
 // bestPrefix moves entries to the left child one by one, which begins with start. It returns the cut with the largest
 // gain, without its bins, and the number of entries moved.
 func (s *searcher) bestPrefix(entries []entry, start sums, penalty float64) (c cut, n int) {
+	if s.direction != 0 || s.bounds != unbounded {
+		return s.bestConstrainedPrefix(entries, start, penalty)
+	}
 	total, minH := s.total, s.minH
 	parent := float64(total.g) * float64(total.g) / (float64(total.h) + penalty)
 	best, left := parent, start

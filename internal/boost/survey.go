@@ -32,6 +32,7 @@ type Survey struct {
 type labelSummary struct {
 	low, high, sum    float64 // sum is weighted
 	weight, maxWeight float64
+	exposure          float64 // the weighted sum of Rows.exposure
 	classWeights      []float64
 }
 
@@ -61,6 +62,7 @@ func (s *Survey) Add(rows Rows) error {
 		l.low, l.high, l.maxWeight = min(l.low, y), max(l.high, y), max(l.maxWeight, w)
 		l.sum += float64(w * y)
 		l.weight += w
+		l.exposure += float64(w * rows.exposure(s.config.Offset, i))
 		if s.config.Classes > 0 {
 			l.classWeights[int(label)] += w
 		}

@@ -12,14 +12,16 @@ import (
 // The serialization. An integer or a flag is an unsigned varint, a float is 8 bytes in little-endian order, and a list
 // or a string is its length followed by its elements.
 //
-//	file     "weirtree", format, link, link scale, [base score], [feature], [tree], CRC-32 of all that (4 bytes)
+//	file     "weirtree", format, link, link scale, [base score], [feature], [tree], offset, CRC-32 of all that (4 bytes)
+//	offset   feature, log; only in format 2, which is written only for a forest with an offset
 //	feature  name, categorical, [category], [key]
 //	tree     output, width, [vector element], [node]
 //	leaf     0, cover, value
 //	split    left, cover, right, feature, missing left, zero is missing, gain, [category], threshold if there is none
 const (
-	magic  = "weirtree"
-	format = 1
+	magic       = "weirtree"
+	formatFirst = 1
+	format      = 2
 )
 
 // MarshalBinary returns the canonical serialization of a valid forest. It omits the fields that a node does not use.
@@ -28,7 +30,11 @@ func (f *Forest) MarshalBinary() ([]byte, error) {
 		return nil, err
 	}
 	e := &encoder{[]byte(magic)}
-	e.uint(format)
+	if f.Offset == nil {
+		e.uint(formatFirst)
+	} else {
+		e.uint(format)
+	}
 	e.uint(uint64(f.Link))
 	e.float(f.LinkScale)
 	encodeList(e, f.Base, e.float)
@@ -44,6 +50,10 @@ func (f *Forest) MarshalBinary() ([]byte, error) {
 		encodeList(e, t.Vectors, e.float)
 		encodeList(e, t.Nodes, e.node)
 	})
+	if f.Offset != nil {
+		e.uint(uint64(f.Offset.Feature))
+		e.flag(f.Offset.Log)
+	}
 	return binary.LittleEndian.AppendUint32(e.data, crc32.ChecksumIEEE(e.data)), nil
 }
 
@@ -54,7 +64,8 @@ func (f *Forest) UnmarshalBinary(data []byte) error {
 		return errors.New("trees: unknown file format")
 	}
 	d := &decoder{data: data[len(magic):end]}
-	if version := d.uint(); version > format {
+	version := d.uint()
+	if version > format {
 		return fmt.Errorf("trees: the file has format version %d, but this release supports version %d", version, format)
 	}
 	damaged := errors.New("trees: the file is damaged or truncated")
@@ -68,6 +79,9 @@ func (f *Forest) UnmarshalBinary(data []byte) error {
 	f.Trees = decodeList(d, func() Tree {
 		return Tree{Output: int(d.index()), Width: int(d.index()), Vectors: decodeList(d, d.float), Nodes: decodeList(d, d.node)}
 	})
+	if version > formatFirst {
+		f.Offset = &Offset{Feature: int(d.index()), Log: d.flag()}
+	}
 	if d.failed || len(d.data) > 0 {
 		return damaged
 	}

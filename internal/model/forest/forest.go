@@ -23,13 +23,15 @@ const (
 const ZeroBand = float64(float32(1e-35))
 
 // Forest is an additive ensemble. The raw score of an output is the sum of the leaves that a row reaches, in the order
-// of the trees, plus the base score. The link turns raw scores into predictions.
+// of the trees, plus the base score and the offset. The link turns raw scores into predictions.
 type Forest struct {
 	Features []Feature
 	Trees    []Tree
 	// Base has one score per output. A binary classifier has one output, for its second class.
 	Base []float64
-	Link Link
+	// Offset is nil for most forests. It requires a single output.
+	Offset *Offset
+	Link   Link
 	// LinkScale multiplies the raw scores before the link is applied. 0 means 1.
 	LinkScale float64
 }
@@ -136,6 +138,8 @@ func (f *Forest) Validate() error {
 		return fmt.Errorf("%d features exceed the limit of %d", len(f.Features), MaxFeatures)
 	case len(f.Base) == 0 || len(f.Base) > MaxOutputs:
 		return fmt.Errorf("the number of outputs must be between 1 and %d, got %d", MaxOutputs, len(f.Base))
+	case f.Offset != nil && (len(f.Base) != 1 || f.Offset.Feature < 0 || f.Offset.Feature >= len(f.Features)):
+		return errors.New("the offset needs a single output and an existing feature")
 	case f.Link >= numLinks:
 		return fmt.Errorf("unknown link function %d", f.Link)
 	case !finite(f.Base...) || !finite(f.LinkScale):

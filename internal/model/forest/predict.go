@@ -68,6 +68,9 @@ func raw[T float32 | float64](p *Predictor, scores []float64, rows []T) {
 		for i, base := range p.forest.Base {
 			scores[r*numOutputs+i] += base
 		}
+		if o := p.forest.Offset; o != nil {
+			scores[r] += o.Of(float32(rows[r*numFeatures+o.Feature]))
+		}
 	}
 }
 

@@ -40,7 +40,8 @@ func (t *Tree) depth() int {
 
 // Contributions returns the SHAP values of one row. For each output it has one value per feature followed by the bias,
 // which is the mean raw score of the training data; together they add up to the row's raw score. This is the layout of
-// LightGBM's pred_contrib. It panics unless the row has one value per feature.
+// LightGBM's pred_contrib. An offset counts toward its feature and not toward the bias. It panics unless the row has one
+// value per feature.
 //
 // The values are those of path-dependent TreeSHAP (Lundberg, Erion & Lee 2018). That paper's recurrence loses all its
 // digits on paths with more than about 50 distinct features, so they are computed as integrals instead; see explainer.
@@ -68,6 +69,9 @@ func (p *Predictor) Contributions(row []float64) ([]float64, error) {
 	}
 	for output, base := range f.Base {
 		values[output*width+len(row)] += base
+	}
+	if o := f.Offset; o != nil {
+		values[o.Feature] += o.Of(float32(row[o.Feature]))
 	}
 	return values, nil
 }
