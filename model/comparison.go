@@ -134,7 +134,7 @@ const minCompared = 10
 // do not widen it:
 //
 //	accuracy   Agresti & Min 2005: adds half a record to each cell, for models that rarely disagree
-//	log_loss   Student's t on the differences of the losses; likewise pinball_loss and poisson_deviance
+//	log_loss   Student's t on the differences of the losses; likewise pinball_loss and the deviances
 //	rmse       Student's t on the squared errors, scaled by the delta method
 //	auc        DeLong et al. 1988, with Welch's degrees of freedom; for the mean over classes if multiclass
 //	group_auc  Student's t on the groups, weighted by their sizes
@@ -147,7 +147,7 @@ func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison,
 	score, hasScore := e.Metrics()[metric]
 	otherScore, hasOtherScore := other.Metrics()[metric] // Metrics also sorts the scores.
 	if !hasScore || !hasOtherScore {
-		if metric == evaluation.PoissonDeviance {
+		if metric == evaluation.PoissonDeviance || metric == evaluation.TweedieDeviance {
 			return Comparison{}, fmt.Errorf("%s is undefined, because a label is negative or a prediction is not positive; set 'metric: rmse'", metric)
 		}
 		return Comparison{}, fmt.Errorf("%s is undefined on these records; choose another metric, or use records that cover all classes", metric)

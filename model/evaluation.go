@@ -244,6 +244,7 @@ func predictClass(outputs []float32) (class int, margin float32) {
 //	rmse               root mean squared error, in the units of the label
 //	pinball_loss       for the quantile loss: mean pinball loss at the model's quantile
 //	poisson_deviance   for the poisson loss: mean Poisson deviance, unless a label is negative
+//	tweedie_deviance   likewise for the tweedie loss, at the model's variance power
 //
 // Any model with categories also has
 //

@@ -126,6 +126,9 @@ func (p *Predictor) CheckNumbers(features []float32) error {
 			}
 		}
 	}
+	if err := p.checkOffsets(features); err != nil {
+		return err
+	}
 	if kernel.Finite(features) {
 		return nil
 	}

@@ -13,13 +13,15 @@ func regressionLossOf(spec Spec) evaluation.Loss {
 	switch spec.Loss {
 	case boost.Poisson:
 		return evaluation.Loss{Metric: evaluation.PoissonDeviance}
+	case boost.Tweedie:
+		return evaluation.Loss{Metric: evaluation.TweedieDeviance, VariancePower: cmp.Or(spec.Trees.VariancePower, boost.DefaultVariancePower)}
 	case boost.Quantile:
 		return evaluation.Loss{Metric: evaluation.PinballLoss, Quantile: cmp.Or(spec.Trees.Quantile, 0.5)}
 	}
 	return evaluation.Loss{}
 }
 
-// RegressionLoss returns the main metric of a model with the poisson or quantile loss, and otherwise the zero value.
+// RegressionLoss returns the main metric of a model with the poisson, tweedie or quantile loss, and otherwise the zero value.
 func (m *Model) RegressionLoss() evaluation.Loss { return m.regressionLoss }
 
 // WithRegressionLoss returns the model for evaluation by the RegressionLoss of another, with which it is compared.

@@ -48,9 +48,13 @@ type Spec struct {
 	Group string `json:"group,omitempty"`
 	// LabelWeights multiplies the losses of some of several labels, by name. The default is 1.
 	LabelWeights map[string]float32 `json:"label_weights,omitempty"`
-	// Trees, if non-nil, replaces the layers by gradient-boosted trees, which also accept the losses "poisson" and
-	// "quantile". The schema of such a model is Unscaled.
+	// Trees, if non-nil, replaces the layers by gradient-boosted trees, which also accept the losses "poisson",
+	// "tweedie" and "quantile". The schema of such a model is Unscaled.
 	Trees *Trees `json:"trees,omitempty"`
+	// Monotone constrains trees to be "increasing" or "decreasing" in some numeric columns, by name.
+	Monotone map[string]string `json:"monotone,omitempty"`
+	// Offset is a numeric column, or "log(column)", that trees add to the logarithm of the predicted mean.
+	Offset string `json:"offset,omitempty"`
 	// Catalog, if non-nil, makes the model a retrieval model with two towers. Factors is then the size of their vectors.
 	Catalog *CatalogSpec `json:"catalog,omitempty"`
 	vector  int          // number of outputs, if the model is a tower
@@ -123,6 +127,9 @@ var errUnusedFactors = errors.New("model: 'factors' has no effect unless 'pairs'
 // Validate returns an error for the first setting that is unknown or out of range. New also checks the spec against the
 // data.
 func (s Spec) Validate() error {
+	if err := s.validateConstraints(); err != nil {
+		return err
+	}
 	if s.Catalog != nil {
 		return s.validateCatalog()
 	}

@@ -28,7 +28,9 @@ type Trees = boost.Params
 const treesTensor = "trees"
 
 // isTreeLoss reports whether only trees can be trained with a loss.
-func isTreeLoss(name string) bool { return name == boost.Poisson || name == boost.Quantile }
+func isTreeLoss(name string) bool {
+	return name == boost.Poisson || name == boost.Tweedie || name == boost.Quantile
+}
 
 // validateTrees is Validate for a spec with Trees.
 func (s Spec) validateTrees() error {
@@ -46,9 +48,11 @@ func (s Spec) validateTrees() error {
 	case s.Program != nil:
 		return errors.New("model: 'trees' cannot be combined with 'class', 'command', 'arguments' or 'code'; remove one of them")
 	case s.Loss != "" && s.Loss != boost.CrossEntropy && s.Loss != boost.MSE && !isTreeLoss(s.Loss):
-		return fmt.Errorf("model: loss %q does not apply to trees; use cross_entropy, mse, poisson or quantile", s.Loss)
+		return fmt.Errorf("model: loss %q does not apply to trees; use cross_entropy, mse, poisson, tweedie or quantile", s.Loss)
 	case s.Trees.Quantile != 0 && s.Loss != boost.Quantile:
 		return errors.New("model: trees: quantile applies only to the quantile loss; remove it, or set 'loss: quantile'")
+	case s.Trees.VariancePower != 0 && s.Loss != boost.Tweedie:
+		return errors.New("model: trees: variance_power applies only to the tweedie loss; remove it, or set 'loss: tweedie'")
 	}
 	if err := s.Trees.Validate(); err != nil {
 		return fmt.Errorf("model: %w", err)
@@ -67,6 +71,9 @@ func (m *Model) useTrees(spec Spec, schema Schema) error {
 	}
 	if i := slices.IndexFunc(categories, Category.IsList); i >= 0 {
 		return fmt.Errorf("model: trees need one value per record, but category %q is a list; remove it from the split step, or train a network", categories[i])
+	}
+	if _, _, err := spec.TreeConstraints(schema); err != nil {
+		return err
 	}
 	m.hasTrees, m.outputs, m.link = true, m.NumOutputs(), m.loss.link
 	m.regressionLoss = regressionLossOf(spec)
@@ -175,6 +182,9 @@ func (b *Bundle) TakeTrees(m *Model, encoded []byte) error {
 	if len(f.Features) != m.features+m.categories || f.Outputs() != m.outputs {
 		return fmt.Errorf("model: the trees have %d features and %d outputs, but the schema needs %d and %d", len(f.Features), f.Outputs(), m.features+m.categories, m.outputs)
 	}
+	if f.Offset != nil && f.Offset.Feature >= m.features {
+		return errors.New("model: the offset of the trees is not a numeric feature")
+	}
 	predictor, err := f.Compile()
 	if err != nil {
 		return fmt.Errorf("model: trees: %w", err)
@@ -228,7 +238,7 @@ func (s Schema) TreeFeatures() (names []string) {
 
 // Contributions returns the SHAP values of one record, for a model of trees. For each raw output there is one value for
 // each of Schema.TreeFeatures, followed by the bias. They add up to the raw output: the logit of the second of two
-// classes, the logit of each of more classes, the logarithm of a Poisson mean, or else the prediction.
+// classes, the logit of each of more classes, the logarithm of a Poisson or Tweedie mean, or else the prediction.
 func (p *Predictor) Contributions(r Records, record int) ([]float64, error) {
 	trees := p.Bundle.Trees()
 	if trees == nil {

@@ -27,8 +27,15 @@ func NewTrees(c *Config, seed uint64) (*Trees, error) {
 	}
 	c.Data.Schema = c.Data.Schema.Unscaled()
 	schema := &c.Data.Schema
+	monotone, offset, err := c.Model.TreeConstraints(*schema)
+	if err != nil {
+		return nil, err
+	}
+	if offset != nil {
+		schema.Features[offset.Feature].KeepMissing = false // There is no prediction without it.
+	}
 	t := &Trees{partitions: c.Partitions, Config: boost.Config{
-		Params: c.Model.Trees.WithDefaults(), Loss: c.Model.Loss, Classes: len(schema.Classes),
+		Params: c.Model.Trees.WithDefaults(), Loss: c.Model.Loss, Classes: len(schema.Classes), Monotone: monotone, Offset: offset,
 		Numbers: len(schema.Features), Categories: len(schema.Categories), Patience: c.Patience, Seed: seed,
 	}}
 	if leaves := t.Leaves * t.PerRound(); t.Rounds*leaves > maxTotalLeaves {

@@ -150,6 +150,9 @@ func rounding(read func(path []string) (string, error)) func(path []string) (str
 	}
 }
 
+// lateChoicesFormat is the log format of state.RuleLateChoices.
+const lateChoicesFormat = 7
+
 // checkResolved validates settings after their references were resolved. Compile cannot do that, because the outputs of
 // commands have no declared types.
 func checkResolved(run *weirv1.Run, op string, config any) (string, error) {
@@ -163,6 +166,7 @@ func checkResolved(run *weirv1.Run, op string, config any) (string, error) {
 			problem = fmt.Errorf(format, args...)
 		}
 	}}
+	check.LateChoices = run.GetLogFormat() >= lateChoicesFormat
 	checked, _ := check.Check(known.Settings, syntax.NodeOf(config, syntax.Span{}), operator.Location{})
 	if problem != nil {
 		return "", problem

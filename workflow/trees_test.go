@@ -47,23 +47,37 @@ func TestDefaultsOfTrees(t *testing.T) {
 func TestSettingsThatTreesReject(t *testing.T) {
 	const trees = "model: {trees: {}}, "
 	for with, want := range map[string]string{
-		trees + "optimizer: {name: sgd, rate: 1}":                 "'optimizer' does not apply to trees",
-		trees + "epochs: 10":                                      "set rounds under model.trees",
-		trees + "codec: none":                                     "'codec' does not apply to trees",
-		trees + "speculate_after: 2":                              "'speculate_after' does not apply to trees",
-		trees + "mode: async":                                     "trees require mode 'sync'",
-		trees + "patience: 5":                                     "patience requires a validation set",
-		trees + "workers: 4, replicas: 2":                         "4 workers for 2 replicas",
-		"model: {trees: {}, factors: 4}":                          "'factors' does not apply to trees",
-		"model: {trees: {}, loss: ranking}":                       `loss "ranking" does not apply to trees`,
-		"model: {trees: {quantile: 0.9}}":                         "quantile applies only to the quantile loss",
-		"model: {trees: {leaves: 1}}":                             "leaves must be",
-		"model: {loss: poisson}, optimizer: {name: sgd, rate: 1}": "applies only to trees",
+		trees + "optimizer: {name: sgd, rate: 1}":                                "'optimizer' does not apply to trees",
+		trees + "epochs: 10":                                                     "set rounds under model.trees",
+		trees + "codec: none":                                                    "'codec' does not apply to trees",
+		trees + "speculate_after: 2":                                             "'speculate_after' does not apply to trees",
+		trees + "mode: async":                                                    "trees require mode 'sync'",
+		trees + "patience: 5":                                                    "patience requires a validation set",
+		trees + "workers: 4, replicas: 2":                                        "4 workers for 2 replicas",
+		"model: {trees: {}, factors: 4}":                                         "'factors' does not apply to trees",
+		"model: {trees: {}, loss: ranking}":                                      `loss "ranking" does not apply to trees`,
+		"model: {trees: {quantile: 0.9}}":                                        "quantile applies only to the quantile loss",
+		"model: {trees: {leaves: 1}}":                                            "leaves must be",
+		"model: {loss: poisson}, optimizer: {name: sgd, rate: 1}":                "applies only to trees",
+		"model: {trees: {variance_power: 1.2}}":                                  "variance_power applies only to the tweedie loss",
+		"model: {trees: {}, offset: days}":                                       "'offset' applies only to trees with the poisson or tweedie loss",
+		"model: {trees: {}, monotone: {debt: 1}}":                                "increasing or decreasing",
+		"model: {trees: {}, monotone: {debt: increasing}, loss: quantile}":       "cannot be combined with the quantile loss",
+		"model: {monotone: {debt: increasing}}, optimizer: {name: sgd, rate: 1}": "'monotone' applies only to trees",
 		"model: {}": `the field "optimizer" is missing`,
 	} {
 		_, err := compileTrees(with)
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(with, "trees") && strings.Contains(err.Error(), "is missing") {
 			t.Errorf("%s: got %v, want %q", with, err, want)
+		}
+	}
+}
+
+func TestTweedieStartsOnlyInRunsThatNoEarlierReleaseApplies(t *testing.T) {
+	for format, want := range map[uint32]bool{6: false, 7: true} {
+		_, err := checkResolved(&weirv1.Run{LogFormat: format}, "train", map[string]any{"model": map[string]any{"loss": "tweedie"}})
+		if (err == nil) != want {
+			t.Errorf("log format %d: %v", format, err)
 		}
 	}
 }

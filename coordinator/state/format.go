@@ -234,6 +234,8 @@ const (
 	// RuleStreamAccounts: segments can have warnings, checkpoints report the losses of segments, a deployment can hold its
 	// checkpoint after a loss spike, and a restore adopts a stream's checkpoint only with its segments. See stream.go.
 	RuleStreamAccounts Rule = 7
+	// RuleLateChoices: a step can start with a choice of a setting that edition 4 added, such as the tweedie loss.
+	RuleLateChoices Rule = 7
 	// RuleDeployWarnings: the leader's warning about a deploy becomes a note. It added Deploying.warning.
 	RuleDeployWarnings Rule = 7
 	// RuleSkippedRounds: after a restore, the next round of a command gang has a number that no process can have had. It

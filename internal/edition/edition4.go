@@ -17,6 +17,10 @@ const (
 	SegmentLosses Edition = 4
 	// SparseModels is the setting zero_as_missing of export.
 	SparseModels Edition = 4
+	// TreeConstraints is the settings max_depth, monotone and offset of trees, and the tweedie loss.
+	TreeConstraints Edition = 4
+	// RecheckedChoices is the first edition whose new choices of a setting stay in that setting when a workflow is compiled.
+	RecheckedChoices Edition = 4
 	// DriftSettings is the setting drift of a deployment.
 	DriftSettings Edition = 4
 	// Rebalancing is the setting rebalance of a training job.

@@ -81,11 +81,13 @@ func TestPythonReportsEqualScikitLearn(t *testing.T) {
 			examples = append(examples, newExample(task, classes, variant&1 > 0, variant&2 > 0))
 		}
 	}
-	for _, loss := range []Loss{{PinballLoss, 0.9}, {PinballLoss, 0.25}, {Metric: PoissonDeviance}} {
+	for _, loss := range []Loss{
+		{Metric: PinballLoss, Quantile: 0.9}, {Metric: PinballLoss, Quantile: 0.25}, {Metric: PoissonDeviance}, {Metric: TweedieDeviance, VariancePower: 1.3},
+	} {
 		for variant := range 4 {
 			e := newExample(Regression, 0, variant&1 > 0, variant&2 > 0)
 			for i, p := range e.Predictions {
-				p[0]++ // The Poisson deviance needs positive predictions.
+				p[0]++ // A deviance needs positive predictions.
 				e.records.scores[i] = p[0]
 			}
 			e.Name, e.Loss, e.records.Loss = fmt.Sprint(e.Name, ", ", loss), loss, loss
@@ -212,7 +214,7 @@ func TestImportanceOfUsedAndUnusedColumns(t *testing.T) {
 func TestQuantileModelIsJudgedByItsPinballLoss(t *testing.T) {
 	plan := Permutation{Seed: 1, Records: 2000, Repeats: 3}
 	predict := func(_ int, order []int) (*Records, error) {
-		r := (&Records{Task: Regression, Loss: Loss{PinballLoss, 0.9}}).Empty()
+		r := (&Records{Task: Regression, Loss: Loss{Metric: PinballLoss, Quantile: 0.9}}).Empty()
 		if order == nil {
 			order = sequence(plan.Records)
 		}

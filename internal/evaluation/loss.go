@@ -10,29 +10,37 @@ import (
 const (
 	PinballLoss     = "pinball_loss"
 	PoissonDeviance = "poisson_deviance"
+	TweedieDeviance = "tweedie_deviance"
 )
 
 // Loss is the main metric of a regression model that is not trained on the squared error. The RMSE would misjudge such
 // a model: a good estimate of a high quantile is far from most labels. The zero value leaves the RMSE as the main
 // metric.
 type Loss struct {
-	// Metric is PinballLoss, PoissonDeviance or empty.
+	// Metric is PinballLoss, PoissonDeviance, TweedieDeviance or empty.
 	Metric string
 	// Quantile is the level of PinballLoss.
 	Quantile float64
+	// VariancePower is the power of TweedieDeviance, in (1, 2).
+	VariancePower float64
 }
 
-// Of returns the loss of one record, whose weighted mean is the metric. It is NaN where the Poisson deviance is
+// Of returns the loss of one record, whose weighted mean is the metric. It is NaN where a deviance is
 // undefined: for a negative label, and for a prediction that is not positive, unless both are 0.
 func (l Loss) Of(label, prediction float64) float64 {
 	residual := label - prediction
 	switch {
 	case l.Metric == PinballLoss:
 		return max(float64(l.Quantile*residual), float64((l.Quantile-1)*residual))
-	case label == 0 && prediction >= 0:
-		return 2 * prediction
+	case label == 0 && prediction == 0:
+		return 0
 	case label < 0 || prediction <= 0:
 		return math.NaN()
+	case l.Metric == TweedieDeviance:
+		a, b := 1-l.VariancePower, 2-l.VariancePower
+		return 2 * (formula.Pow(label, b)/(a*b) - label*formula.Pow(prediction, a)/a + formula.Pow(prediction, b)/b)
+	case label == 0:
+		return 2 * prediction
 	}
 	return 2 * (float64(label*formula.Log(label/prediction)) - residual)
 }

@@ -13,7 +13,9 @@ const minProbability = 0x1p-52
 
 // LowerIsBetter reports whether lower values of a metric are better.
 func LowerIsBetter(metric string) bool {
-	return slices.Contains([]string{"loss", "log_loss", "rmse", "mae", "calibration_error", NormalizedEntropy, PinballLoss, PoissonDeviance}, metric)
+	return slices.Contains([]string{
+		"loss", "log_loss", "rmse", "mae", "calibration_error", NormalizedEntropy, PinballLoss, PoissonDeviance, TweedieDeviance,
+	}, metric)
 }
 
 // mainMetric returns the metric by which the baseline and the importance of columns are judged.

@@ -120,7 +120,7 @@ func (s *Sampler) Take() bool {
 // Report returns the parts of the report that depend only on the records, of which there must be at least one. The
 // caller adds the rest, and any metrics that it has computed itself.
 func (r *Records) Report() *Report {
-	report := &Report{Format: Format, Task: r.Task, Quantile: r.Loss.Quantile, Baseline: r.baseline(), Worst: r.worst()}
+	report := &Report{Format: Format, Task: r.Task, Quantile: r.Loss.Quantile, VariancePower: r.Loss.VariancePower, Baseline: r.baseline(), Worst: r.worst()}
 	report.Metrics, report.Curves = r.measure()
 	report.Baseline.Beaten = beats(report.Baseline.Metric, report.Metrics, report.Baseline.Metrics)
 	if r.Task == Binary || r.Task == Ranking {

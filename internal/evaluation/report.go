@@ -49,15 +49,17 @@ type Report struct {
 	//	classifiers  accuracy, log_loss, auc, average_precision, precision, recall, f1
 	//	binary       also calibration, calibration_error, and group_auc if the records have groups
 	//	ranking      auc, average_precision, group_auc
-	//	regression   rmse, mae, r2, and pinball_loss or poisson_deviance for a model with that loss
+	//	regression   rmse, mae, r2, and pinball_loss, poisson_deviance or tweedie_deviance for a model with that loss
 	//	with groups  also ndcg, unless there are more than two classes
 	//
 	// With two classes, precision, recall and f1 are those of the second, positive class. With more, they are macro
 	// averages over the classes that occur or are predicted.
 	Metrics map[string]float64 `json:"metrics"`
 	// Quantile is the level of pinball_loss, whose values are comparable only at the same level.
-	Quantile float64  `json:"quantile,omitempty"`
-	Baseline Baseline `json:"baseline"`
+	Quantile float64 `json:"quantile,omitempty"`
+	// VariancePower is the same for tweedie_deviance.
+	VariancePower float64  `json:"variance_power,omitempty"`
+	Baseline      Baseline `json:"baseline"`
 	// Threshold is set if the model has a decision threshold. The predicted classes, and so accuracy, precision,
 	// recall, f1 and the confusion matrix, follow it.
 	Threshold *Threshold `json:"threshold,omitempty"`
@@ -102,7 +104,7 @@ type Baseline struct {
 	Prediction string `json:"prediction"`
 	// Metrics has the same names as Report.Metrics.
 	Metrics map[string]float64 `json:"metrics"`
-	// Metric is the main metric: log_loss, rmse, pinball_loss, poisson_deviance, or auc for ranking. Beaten reports
+	// Metric is the main metric: log_loss, rmse, pinball_loss, a deviance, or auc for ranking. Beaten reports
 	// whether the model is better by it.
 	Metric string `json:"metric"`
 	Beaten bool   `json:"beaten"`

@@ -76,7 +76,7 @@ func (w *writer) categoryCodes(x string, names []string) string {
 // treePredictions adds a forest and the graph's outputs. x holds the forest's rows, as a float64 matrix. classes is
 // empty for a model that predicts numbers. The file must import treesOpset.
 func (w *writer) treePredictions(f *forest.Forest, x string, classes []string) {
-	x = w.treeLink(f, w.treeScores(f, x))
+	x = w.treeLink(f, w.addOffset(f.Offset, w.treeScores(f, x), x))
 	output := func(name, x string, kind onnxpb.TensorProto_DataType, shape ...int64) {
 		if w.reserved[name] {
 			fail("a column is named %q, like an output; push the model again and rename the column with --columns", name)
@@ -96,6 +96,18 @@ func (w *writer) treePredictions(f *forest.Forest, x string, classes []string) {
 	default:
 		output(model.PredictionOutput, w.node("Reshape", nil, x, w.ints(-1)), onnxpb.TensorProto_FLOAT)
 	}
+}
+
+// addOffset adds the offset, if there is one, to the raw scores of the rows x.
+func (w *writer) addOffset(o *forest.Offset, scores, x string) string {
+	if o == nil {
+		return scores
+	}
+	term := w.node("Cast", intAttribute("to", int(onnxpb.TensorProto_FLOAT)), w.node("Gather", intAttribute("axis", 1), x, w.ints(int64(o.Feature))))
+	if o.Log {
+		term = w.node("Log", nil, term)
+	}
+	return w.node("Add", nil, scores, term)
 }
 
 func (w *writer) treeLink(f *forest.Forest, x string) string {

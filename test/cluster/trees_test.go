@@ -173,6 +173,10 @@ func TestTreesEqualThoseOfOneProcess(t *testing.T) {
 		{"three classes", "log_loss", treesJob{label: "grade", model: "{trees: {rounds: 4, leaves: 5}}", settings: "workers: 3, replicas: 7, servers: 2, partitions: 5, copies: 2,"}},
 		{"a number", "rmse", treesJob{label: "delay", model: "{trees: {rounds: 5}}", settings: "workers: 2, partitions: 1,"}},
 		{"poisson", "", treesJob{label: "delay", model: "{loss: poisson, trees: {rounds: 3}}"}},
+		{"constraints", "tweedie_deviance", treesJob{
+			label: "delay", model: "{loss: tweedie, offset: y, monotone: {x: increasing}, trees: {rounds: 5, max_depth: 3, variance_power: 1.2}}",
+			settings: "workers: 3, servers: 2,",
+		}},
 		{"a quantile", "", treesJob{label: "delay", model: "{loss: quantile, trees: {rounds: 3, quantile: 0.9}}", settings: "workers: 2,"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -188,6 +192,9 @@ func TestTreesEqualThoseOfOneProcess(t *testing.T) {
 				}
 				// The exported trees must predict what training computed from the bins.
 				score, _ := strconv.ParseFloat(run.Steps[1].Outputs["score"], 64)
+				if tt.metric == "tweedie_deviance" {
+					score *= 2 // The loss is half the deviance.
+				}
 				if got, _ := strconv.ParseFloat(run.Steps[3].Outputs[tt.metric], 64); score == 0 || math.Abs(got-score) > 1e-5 {
 					t.Errorf("evaluate reports the %s %v, and training %v", tt.metric, got, score)
 				}

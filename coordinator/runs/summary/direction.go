@@ -24,7 +24,7 @@ var (
 		msle rmsle squarederror rootsquarederror absoluteerror absolutepercentageerror squaredlogerror rootsquaredlogerror
 		calibrationerror expectedcalibrationerror worderrorrate charerrorrate charactererrorrate editdistance l1loss l2loss
 		huberloss hingeloss hammingloss focalloss diceloss perplexity ppl wer cer brier deviance nll ece regret latency fid lpips
-		daviesbouldin pinballloss poissondeviance normalizedentropy`)
+		daviesbouldin pinballloss poissondeviance tweediedeviance normalizedentropy`)
 	maximizedMetrics = strings.Fields(`accuracy acc auc auroc rocauc aucroc aucpr prauc auprc groupauc f1 precision recall specificity
 		reward r2 bleu sacrebleu rouge rougel rougelsum meteor iou miou dice map ndcg mrr mcc psnr ssim return exactmatch
 		silhouette explainedvariance neglogloss negbrier negsquarederror negrootsquarederror negabsoluteerror

@@ -18,7 +18,8 @@ var metricInCondition = regexp.MustCompile(`\bsteps\.([\w-]+)\.([\w-]+)`)
 // commonMetrics lists common evaluation metrics, most preferred first. anyScore marks the position of all unlisted
 // metrics for which higher is better.
 var commonMetrics = []string{
-	"groupauc", "auc", "accuracy", "f1", "reward", "r2", "pinballloss", "poissondeviance", "rmse", "mae", "logloss", "perplexity", anyScore, "loss",
+	"groupauc", "auc", "accuracy", "f1", "reward", "r2", "pinballloss", "poissondeviance", "tweediedeviance",
+	"rmse", "mae", "logloss", "perplexity", anyScore, "loss",
 }
 
 const anyScore = "*"

@@ -15,6 +15,8 @@ func isComparable(metric string, a, b *evaluation.Report) bool {
 		return false
 	case metric == evaluation.PinballLoss:
 		return a.Quantile == b.Quantile
+	case metric == evaluation.TweedieDeviance:
+		return a.VariancePower == b.VariancePower
 	}
 	m, err := evaluation.ParseMetric(metric)
 	return a.Positive == b.Positive || !evaluation.DependsOnPositive(metric) && (err != nil || !m.UsesRanks())

@@ -27,7 +27,7 @@ const (
 // metricOrder lists the metrics in the order in which they are shown.
 var metricOrder = []string{
 	"accuracy", "precision", "recall", "f1", "auc", "group_auc", "average_precision", "ndcg", "log_loss", "calibration",
-	"calibration_error", "pinball_loss", "poisson_deviance", "rmse", "mae", "r2",
+	"calibration_error", "pinball_loss", "poisson_deviance", "tweedie_deviance", "rmse", "mae", "r2",
 }
 
 // metricNames returns metricOrder, followed by the further metrics that were requested for any of the reports.
@@ -218,7 +218,9 @@ func (p *page) curves(r *evaluation.Report) {
 }
 
 func (p *page) slices(r *evaluation.Report) {
-	names := slices.DeleteFunc([]string{"accuracy", "precision", "recall", "auc", "log_loss", "pinball_loss", "poisson_deviance", "rmse", "mae"}, func(name string) bool {
+	names := slices.DeleteFunc([]string{
+		"accuracy", "precision", "recall", "auc", "log_loss", "pinball_loss", "poisson_deviance", "tweedie_deviance", "rmse", "mae",
+	}, func(name string) bool {
 		return !slices.ContainsFunc(r.Slices, func(s evaluation.Slice) bool { return metric(s.Metrics, name) != "-" })
 	})
 	header := []string{"SLICE", "VALUE", "RECORDS"}

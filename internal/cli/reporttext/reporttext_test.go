@@ -90,3 +90,15 @@ func TestRequestedMetricsAreShown(t *testing.T) {
 		}
 	}
 }
+
+func TestTweedieDeviancesAreComparedOnlyAtOnePower(t *testing.T) {
+	report := func(power, loss float64) *evaluation.Report {
+		return &evaluation.Report{VariancePower: power, Metrics: map[string]float64{evaluation.TweedieDeviance: loss}}
+	}
+	for power, want := range map[float64]bool{1.5: true, 1.2: false} {
+		text := SideBySide("first", "second", report(1.5, 2), report(power, 1))
+		if regexp.MustCompile(`tweedie_deviance .* second\n`).MatchString(text) != want {
+			t.Errorf("power %v:\n%s", power, text)
+		}
+	}
+}

@@ -46,7 +46,7 @@ func SideBySide(nameA, nameB string, a, b *evaluation.Report) string {
 	})
 	p.confusion("confusion matrix of "+nameA, a.Confusion)
 	p.confusion("confusion matrix of "+nameB, b.Confusion)
-	if main := a.Baseline.Metric; main == b.Baseline.Metric && a.Quantile == b.Quantile {
+	if main := a.Baseline.Metric; main == b.Baseline.Metric && a.Quantile == b.Quantile && a.VariancePower == b.VariancePower {
 		pair(main+" by slice", "SLICE", func(r *evaluation.Report) (list []entry) {
 			for _, s := range r.Slices {
 				list = append(list, entry{s.Slice + "=" + s.Value, cell(s.Slice) + "=" + cell(s.Value), metric(s.Metrics, main)})

@@ -192,7 +192,9 @@ func printSlices(w io.Writer, step *weirv1.Step) {
 	if json.Unmarshal([]byte(step.GetOutputs()["slices"]), &dataSlices) != nil || len(dataSlices) == 0 {
 		return
 	}
-	columns := slices.DeleteFunc([]string{"slice", "value", "records", "accuracy", "log_loss", "auc", "group_auc", "calibration", "pinball_loss", "poisson_deviance", "rmse"}, func(column string) bool {
+	columns := slices.DeleteFunc([]string{
+		"slice", "value", "records", "accuracy", "log_loss", "auc", "group_auc", "calibration", "pinball_loss", "poisson_deviance", "tweedie_deviance", "rmse",
+	}, func(column string) bool {
 		return !slices.ContainsFunc(dataSlices, func(slice map[string]any) bool { return slice[column] != nil })
 	})
 	rows := [][]string{strings.Split(strings.ToUpper(strings.ReplaceAll(strings.Join(columns, " "), "_", "-")), " ")}

@@ -29,6 +29,8 @@ def metrics_of(task, y, p, w, groups, loss):
             want["pinball_loss"] = metrics.mean_pinball_loss(y, p[:, 0], sample_weight=w, alpha=loss["Quantile"])
         elif loss["Metric"] == "poisson_deviance":
             functions["poisson_deviance"] = metrics.mean_poisson_deviance
+        elif loss["Metric"] == "tweedie_deviance":
+            want["tweedie_deviance"] = metrics.mean_tweedie_deviance(y, p[:, 0], sample_weight=w, power=loss["VariancePower"])
         return want | {name: f(y, p[:, 0], sample_weight=w) for name, f in functions.items()}
     scores = p if task == "multiclass" else p[:, 1]
     want["auc"] = metrics.roc_auc_score(y, scores, sample_weight=w, multi_class="ovr")

@@ -18,6 +18,7 @@ const known = new Map<string, { title: string; better: number }>([
   ['calibration_error', { title: 'Calibration error', better: -1 }],
   ['pinball_loss', { title: 'Pinball loss', better: -1 }],
   ['poisson_deviance', { title: 'Poisson deviance', better: -1 }],
+  ['tweedie_deviance', { title: 'Tweedie deviance', better: -1 }],
   ['rmse', { title: 'RMSE', better: -1 }],
   ['mae', { title: 'MAE', better: -1 }],
   ['r2', { title: 'R²', better: 1 }],

@@ -30,6 +30,8 @@ type Checker struct {
 	// the replicated state machine, so it must give the same result in every release: it adds no defaults and ignores
 	// unknown fields, aliases and newer choices.
 	Recheck bool
+	// LateChoices makes a recheck accept the choices from edition.RecheckedChoices on. No earlier release may apply the run.
+	LateChoices bool
 	// EncodeCollections converts a list or mapping to a JSON string if the setting allows that; see Type.JSON.
 	EncodeCollections bool
 	// EncodeNull does the same for null.
@@ -339,7 +341,10 @@ func (c *Checker) checkLength(t Type, count int, n *syntax.Node, loc Location) b
 func (c *Checker) checkString(t Type, n *syntax.Node, loc Location) (any, bool) {
 	if c.Recheck && t.minEditionOf != nil {
 		// Earlier releases reject a newer choice here, and the state must not differ; see SplitConfig.Robust.
-		t.Choices = slices.DeleteFunc(slices.Clone(t.Choices), func(choice string) bool { return t.minEditionOf(choice) > edition.First })
+		t.Choices = slices.DeleteFunc(slices.Clone(t.Choices), func(choice string) bool {
+			since := t.minEditionOf(choice)
+			return since > edition.First && (!c.LateChoices || since < edition.RecheckedChoices)
+		})
 	}
 	text, isText := n.Value.(string)
 	isFreeForm := len(t.Choices) == 0 && t.Pattern == ""

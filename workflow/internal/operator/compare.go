@@ -36,7 +36,7 @@ var _ = register(Operator{
 		Setting{Name: "data", Required: true, Type: Type{Kind: Records}, Doc: "Data to compare on: the test set of a split step, or a table such as clicks-exam@1. Neither model should have been trained on it."},
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model}, Doc: "New model."},
 		Setting{Name: "against", Type: Type{Kind: Model}, Doc: "Baseline model. If there is no baseline yet, the new model counts as better."},
-		Setting{Name: "metric", Type: comparedMetricType, Doc: "Metric to compare. Default: the metric that matches the model's objective, which is log_loss for classification, rmse for regression, pinball_loss or poisson_deviance for the quantile or poisson loss, and auc or group_auc for ranking."},
+		Setting{Name: "metric", Type: comparedMetricType, Doc: "Metric to compare. Default: the metric that matches the model's objective, which is log_loss for classification, rmse for regression, pinball_loss, poisson_deviance or tweedie_deviance for the quantile, poisson or tweedie loss, and auc or group_auc for ranking."},
 		Setting{Name: "confidence", Default: 0.95, Type: Type{Kind: Number, Range: Between(0.5, 0.9999)}, Doc: "Confidence level of the interval that the outputs 'low' and 'high' report."},
 		Setting{Name: "at_least", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement."},
 		Setting{Name: "tolerance", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily."},
