@@ -117,6 +117,8 @@ if TYPE_CHECKING:
         """Factor by which the values of each tree are scaled. A lower rate needs more rounds and usually generalizes better. Default: 0.05."""
         leaves: int
         """Maximum number of leaves of a tree. Default: 16."""
+        max_depth: int
+        """Maximum number of splits from the root of a tree to a leaf. 'leaves' also applies. Default: no limit."""
         min_leaf_rows: int
         """Minimum number of training records in a leaf. Default: 5."""
         feature_fraction: float
@@ -129,6 +131,8 @@ if TYPE_CHECKING:
         """Maximum number of bins of a feature. A categorical feature distinguishes this many of its most frequent values. Default: 255."""
         quantile: float
         """For 'loss: quantile': the quantile to predict. Default: 0.5, the median."""
+        variance_power: float
+        """For 'loss: tweedie': the power of the mean to which the variance is proportional. Near 1 the loss resembles the Poisson loss, and near 2 the gamma loss. Default: 1.5."""
 
     TrainModelWords = TypedDict("TrainModelWords", {"class": str | type[Any]}, total=False)
 
@@ -141,12 +145,16 @@ if TYPE_CHECKING:
         """Embedding dimension of each categorical value, in addition to its linear weight. The embeddings are inputs to the layers and to the pairwise interactions. With a catalog, it is the size of the query and item vectors."""
         pairs: bool
         """Add pairwise interactions between the embeddings of the categorical features, as in a factorization machine or DeepFM. With false, the model is Wide & Deep. Default: true for binary classification and regression."""
-        loss: Literal["cross_entropy", "mse", "ranking", "softmax", "poisson", "quantile"]
-        """Loss function: 'cross_entropy' for classification, 'mse' (mean squared error) for regression, or 'ranking', which requires two classes and ranks records of the second class above those of the first. With 'ranking', predictions are scores, not probabilities. Trees also accept 'poisson' for counts, and 'quantile'. A model with a catalog accepts 'softmax', its default, and 'ranking'. Default: cross_entropy or mse, depending on the label."""
+        loss: Literal["cross_entropy", "mse", "ranking", "softmax", "poisson", "quantile", "tweedie"]
+        """Loss function: 'cross_entropy' for classification, 'mse' (mean squared error) for regression, or 'ranking', which requires two classes and ranks records of the second class above those of the first. With 'ranking', predictions are scores, not probabilities. Trees also accept 'poisson' for counts, 'tweedie' for amounts that are often 0, and 'quantile'. A model with a catalog accepts 'softmax', its default, and 'ranking'. Default: cross_entropy or mse, depending on the label."""
         label_weights: Mapping[str, float]
         """With several labels: factor of each label's loss, such as {buy: 5}. Default: 1."""
         trees: TrainModelTrees
         """Gradient-boosted trees to use instead of 'layers'; write {} for the defaults. They take no 'optimizer', 'batch' or 'epochs'. See docs/guides/trees.md."""
+        monotone: Mapping[str, Literal["increasing", "decreasing"]]
+        """For trees: monotone constraints by numeric column, such as {debt: increasing}. They apply to the predicted number, or to the probability of the second of two classes."""
+        offset: str
+        """For trees with the poisson or tweedie loss: a numeric column, or log(COLUMN), that is added to the logarithm of the prediction. With log(exposure), the prediction is proportional to the column exposure."""
         command: Sequence[str]
         """Program and arguments of a model plugin to use instead of 'layers'. See docs/guides/plugins.md for the protocol."""
         arguments: Mapping[str, Any]
@@ -639,7 +647,7 @@ def train(
 class Evaluate(graph.Outputs):
     """Outputs of evaluate."""
 
-    _kinds = {"accuracy": "number", "log_loss": "number", "auc": "number", "group_auc": "number", "calibration": "number", "calibration_error": "number", "rmse": "number", "precision": "number", "recall": "number", "f1": "number", "average_precision": "number", "ndcg": "number", "mae": "number", "r2": "number", "pinball_loss": "number", "poisson_deviance": "number", "baseline": "number", "beats_baseline": "boolean", "report": "table", "model_digest": "string", "unknown_share": "number", "records": "integer", "labels": "list", "queries": "integer", "items": "integer", "slices": "list"}
+    _kinds = {"accuracy": "number", "log_loss": "number", "auc": "number", "group_auc": "number", "calibration": "number", "calibration_error": "number", "rmse": "number", "precision": "number", "recall": "number", "f1": "number", "average_precision": "number", "ndcg": "number", "mae": "number", "r2": "number", "pinball_loss": "number", "poisson_deviance": "number", "tweedie_deviance": "number", "baseline": "number", "beats_baseline": "boolean", "report": "table", "model_digest": "string", "unknown_share": "number", "records": "integer", "labels": "list", "queries": "integer", "items": "integer", "slices": "list"}
     accuracy: float
     """Classification: fraction of the records whose class was predicted correctly."""
     log_loss: float
@@ -672,8 +680,10 @@ class Evaluate(graph.Outputs):
     """For the quantile loss: mean pinball loss at the model's quantile, in the units of the label."""
     poisson_deviance: float
     """For the poisson loss: mean Poisson deviance."""
+    tweedie_deviance: float
+    """For the tweedie loss: mean Tweedie deviance at the model's variance power."""
     baseline: float
-    """Main metric of the best constant prediction: log_loss, rmse, pinball_loss, poisson_deviance, or auc for ranking. With a catalog, it is the ndcg@10 of the most popular items."""
+    """Main metric of the best constant prediction: log_loss, rmse, pinball_loss, poisson_deviance, tweedie_deviance, or auc for ranking. With a catalog, it is the ndcg@10 of the most popular items."""
     beats_baseline: bool
     """Whether the model is better than the baseline."""
     report: Table
@@ -899,7 +909,7 @@ def compare(
     data: Data to compare on: the test set of a split step, or a table such as clicks-exam@1. Neither model should have been trained on it.
     model: New model.
     against: Baseline model. If there is no baseline yet, the new model counts as better.
-    metric: Metric to compare. Default: the metric that matches the model's objective, which is log_loss for classification, rmse for regression, pinball_loss or poisson_deviance for the quantile or poisson loss, and auc or group_auc for ranking.
+    metric: Metric to compare. Default: the metric that matches the model's objective, which is log_loss for classification, rmse for regression, pinball_loss, poisson_deviance or tweedie_deviance for the quantile, poisson or tweedie loss, and auc or group_auc for ranking.
     confidence: Confidence level of the interval that the outputs 'low' and 'high' report. Default: 0.95.
     at_least: Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement.
     tolerance: Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily.
