@@ -126,8 +126,10 @@ func (p *Predictor) CheckNumbers(features []float32) error {
 			}
 		}
 	}
-	if err := p.checkOffsets(features); err != nil {
-		return err
+	if trees := p.Bundle.Trees(); trees != nil {
+		if i, err := trees.Forest().Offset.Check(features, len(p.Numeric)); err != nil {
+			return &RecordError{Record: i / len(p.Numeric), Column: p.Numeric[i%len(p.Numeric)].Name, IsNumber: true, Err: err}
+		}
 	}
 	if kernel.Finite(features) {
 		return nil

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/boost"
 	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/edition"
@@ -127,8 +128,11 @@ var errUnusedFactors = errors.New("model: 'factors' has no effect unless 'pairs'
 // Validate returns an error for the first setting that is unknown or out of range. New also checks the spec against the
 // data.
 func (s Spec) Validate() error {
-	if err := s.validateConstraints(); err != nil {
-		return err
+	if len(s.Monotone) > 0 && (s.Trees == nil || s.Loss == boost.Quantile) {
+		return errors.New("model: 'monotone' applies only to trees, and not to the quantile loss; set 'trees' and another loss, or remove it")
+	}
+	if s.Offset != "" && (s.Trees == nil || s.Loss != boost.Poisson && s.Loss != boost.Tweedie) {
+		return errors.New("model: 'offset' applies only to trees with the poisson or tweedie loss; set 'trees' and 'loss', or remove it")
 	}
 	if s.Catalog != nil {
 		return s.validateCatalog()

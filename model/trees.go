@@ -49,12 +49,8 @@ func (s Spec) validateTrees() error {
 		return errors.New("model: 'trees' cannot be combined with 'class', 'command', 'arguments' or 'code'; remove one of them")
 	case s.Loss != "" && s.Loss != boost.CrossEntropy && s.Loss != boost.MSE && !isTreeLoss(s.Loss):
 		return fmt.Errorf("model: loss %q does not apply to trees; use cross_entropy, mse, poisson, tweedie or quantile", s.Loss)
-	case s.Trees.Quantile != 0 && s.Loss != boost.Quantile:
-		return errors.New("model: trees: quantile applies only to the quantile loss; remove it, or set 'loss: quantile'")
-	case s.Trees.VariancePower != 0 && s.Loss != boost.Tweedie:
-		return errors.New("model: trees: variance_power applies only to the tweedie loss; remove it, or set 'loss: tweedie'")
 	}
-	if err := s.Trees.Validate(); err != nil {
+	if err := boost.ValidateParams(*s.Trees, s.Loss); err != nil {
 		return fmt.Errorf("model: %w", err)
 	}
 	return nil
@@ -71,9 +67,6 @@ func (m *Model) useTrees(spec Spec, schema Schema) error {
 	}
 	if i := slices.IndexFunc(categories, Category.IsList); i >= 0 {
 		return fmt.Errorf("model: trees need one value per record, but category %q is a list; remove it from the split step, or train a network", categories[i])
-	}
-	if _, _, err := spec.TreeConstraints(schema); err != nil {
-		return err
 	}
 	m.hasTrees, m.outputs, m.link = true, m.NumOutputs(), m.loss.link
 	m.regressionLoss = regressionLossOf(spec)
@@ -179,11 +172,8 @@ func (b *Bundle) TakeTrees(m *Model, encoded []byte) error {
 	if err := f.UnmarshalBinary(encoded); err != nil {
 		return fmt.Errorf("model: %w", err)
 	}
-	if len(f.Features) != m.features+m.categories || f.Outputs() != m.outputs {
+	if len(f.Features) != m.features+m.categories || f.Outputs() != m.outputs || f.Offset != nil && f.Offset.Feature >= m.features {
 		return fmt.Errorf("model: the trees have %d features and %d outputs, but the schema needs %d and %d", len(f.Features), f.Outputs(), m.features+m.categories, m.outputs)
-	}
-	if f.Offset != nil && f.Offset.Feature >= m.features {
-		return errors.New("model: the offset of the trees is not a numeric feature")
 	}
 	predictor, err := f.Compile()
 	if err != nil {

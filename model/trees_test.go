@@ -87,28 +87,6 @@ func TestTreesRejectUnsuitableData(t *testing.T) {
 	}
 }
 
-func TestTreesRejectConstraintsThatCannotHold(t *testing.T) {
-	rising := func(column string) map[string]string { return map[string]string{column: "increasing"} }
-	for want, spec := range map[string]Spec{
-		`'monotone' names column "city", which is not a numeric feature`: {Monotone: rising("city")},
-		`'offset' names column "day", which is not a numeric feature`:    {Loss: "poisson", Offset: "log(day)"},
-		`category "bin(age, 10)" also reads it`:                          {Monotone: rising("age")},
-		"which is the offset":                                            {Loss: "tweedie", Offset: "log(days)", Monotone: rising("days")},
-		"has 3 classes":                                                  {Loss: "cross_entropy", Monotone: rising("days")},
-	} {
-		schema := Schema{
-			Label: "y", Target: &Feature{Scale: 1}, Features: []Feature{{Name: "age", Scale: 1}, {Name: "days", Scale: 1}},
-			Categories: []string{"city", "bin(age, 10)"},
-		}
-		if spec.Trees = new(Trees); spec.Loss == "cross_entropy" {
-			schema.Target, schema.Classes = nil, []string{"a", "b", "c"}
-		}
-		if _, err := New(spec, schema); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
-		}
-	}
-}
-
 func TestTreesAreComparedByTheirOwnLoss(t *testing.T) {
 	for metric, c := range map[string]struct {
 		spec       Spec

@@ -3,8 +3,10 @@ package training
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/weir-ml/weir/internal/boost"
+	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/training/treelog"
@@ -16,6 +18,8 @@ const maxTotalLeaves = 1 << 22
 // Trees holds the decoded settings of a job that trains gradient-boosted trees.
 type Trees struct {
 	boost.Config
+	// Schema encodes the rows. Unlike the model's, it lets a missing offset through, for which boost has a specific error.
+	Schema     model.Schema
 	partitions int
 }
 
@@ -27,17 +31,18 @@ func NewTrees(c *Config, seed uint64) (*Trees, error) {
 	}
 	c.Data.Schema = c.Data.Schema.Unscaled()
 	schema := &c.Data.Schema
-	monotone, offset, err := c.Model.TreeConstraints(*schema)
+	monotone, offset, err := treeConstraints(c.Model, *schema)
 	if err != nil {
 		return nil, err
 	}
-	if offset != nil {
-		schema.Features[offset.Feature].KeepMissing = false // There is no prediction without it.
-	}
-	t := &Trees{partitions: c.Partitions, Config: boost.Config{
+	t := &Trees{Schema: *schema, partitions: c.Partitions, Config: boost.Config{
 		Params: c.Model.Trees.WithDefaults(), Loss: c.Model.Loss, Classes: len(schema.Classes), Monotone: monotone, Offset: offset,
 		Numbers: len(schema.Features), Categories: len(schema.Categories), Patience: c.Patience, Seed: seed,
 	}}
+	if offset != nil { // There is no prediction without it.
+		schema.Features = slices.Clone(schema.Features)
+		schema.Features[offset.Feature].KeepMissing = false
+	}
 	if leaves := t.Leaves * t.PerRound(); t.Rounds*leaves > maxTotalLeaves {
 		return nil, fmt.Errorf("trees: %d rounds with %d leaves each exceed the limit of %d leaves in total; lower rounds or leaves", t.Rounds, leaves, maxTotalLeaves)
 	}

@@ -38,12 +38,13 @@ func (t *trainer) openTreeData(ctx context.Context, config *training.Trees) (d *
 	if err := operator.RequireMemory(t.step.Spec, t.treeMemory(config)); err != nil {
 		return nil, nil, err
 	}
-	if d.training, release, err = operator.OpenTable(ctx, t.step, t.config.Data); err != nil {
+	data := t.config.Data.WithSchema(config.Schema)
+	if d.training, release, err = operator.OpenTable(ctx, t.step, data); err != nil {
 		return nil, nil, err
 	}
 	releaseTraining := release
 	if d.problem, err = d.survey(ctx); err == nil && t.config.Validation != nil {
-		data := t.config.Validation.WithSchema(t.config.Data.Schema) // The records must be encoded as in training.
+		data = t.config.Validation.WithSchema(config.Schema) // The records must be encoded as in training.
 		var releaseValidation func()
 		if d.validation, releaseValidation, err = operator.OpenTable(ctx, t.step, data); err != nil {
 			err = fmt.Errorf("validation: %w", err)

@@ -62,7 +62,7 @@ func TestSettingsThatTreesReject(t *testing.T) {
 		"model: {trees: {variance_power: 1.2}}":                                  "variance_power applies only to the tweedie loss",
 		"model: {trees: {}, offset: days}":                                       "'offset' applies only to trees with the poisson or tweedie loss",
 		"model: {trees: {}, monotone: {debt: 1}}":                                "increasing or decreasing",
-		"model: {trees: {}, monotone: {debt: increasing}, loss: quantile}":       "cannot be combined with the quantile loss",
+		"model: {trees: {}, monotone: {debt: increasing}, loss: quantile}":       "not to the quantile loss",
 		"model: {monotone: {debt: increasing}}, optimizer: {name: sgd, rate: 1}": "'monotone' applies only to trees",
 		"model: {}": `the field "optimizer" is missing`,
 	} {

@@ -351,6 +351,7 @@ func TestRefusals(t *testing.T) {
 		"offset is the only feature": {Config{Loss: Poisson, Offset: &forest.Offset{}}, one(0)},
 		"rows without exposure":      {Config{Loss: Poisson, Categories: 1, Offset: &forest.Offset{Log: true}}, offset(0)},
 		"'offset: log(COLUMN)'":      {Config{Loss: Poisson, Categories: 1, Offset: &forest.Offset{}}, offset(365)},
+		"is never imputed":           {Config{Loss: Poisson, Categories: 1, Offset: &forest.Offset{}}, offset(float32(math.NaN()))},
 		"not one of 2 classes":       {Config{Classes: 2}, one(2)},
 		"the label NaN":              {Config{}, one(float32(math.NaN()))},
 		"the weight -1":              {Config{}, one(0, -1)},

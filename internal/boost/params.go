@@ -93,6 +93,17 @@ func (p Params) Validate() error {
 	return nil
 }
 
+// ValidateParams is Params.Validate, and also rejects the settings of another loss.
+func ValidateParams(p Params, loss string) error {
+	switch {
+	case loss != Quantile && p.Quantile != 0:
+		return errors.New("trees: quantile applies only to the quantile loss; remove it, or set 'loss: quantile'")
+	case loss != Tweedie && p.VariancePower != 0:
+		return errors.New("trees: variance_power applies only to the tweedie loss; remove it, or set 'loss: tweedie'")
+	}
+	return p.Validate()
+}
+
 // Config is everything but the rows that determines the trees.
 type Config struct {
 	Params
@@ -122,7 +133,7 @@ func (c Config) withDefaults() Config {
 
 // Validate returns an error if trees cannot be trained with c.
 func (c Config) Validate() error {
-	if err := c.Params.Validate(); err != nil {
+	if err := ValidateParams(c.Params, c.Loss); err != nil {
 		return err
 	}
 	c = c.withDefaults()
@@ -133,10 +144,6 @@ func (c Config) Validate() error {
 		return fmt.Errorf("trees: cross_entropy needs a label with 2 to %d classes, got %d", MaxClasses, c.Classes)
 	case c.Loss != CrossEntropy && c.Classes != 0:
 		return fmt.Errorf("trees: %s needs a numeric label; use cross_entropy for classes", c.Loss)
-	case c.Loss != Quantile && c.Quantile != 0:
-		return errors.New("trees: quantile applies only to the quantile loss; remove it, or set loss: quantile")
-	case c.Loss != Tweedie && c.VariancePower != 0:
-		return errors.New("trees: variance_power applies only to the tweedie loss; remove it, or set loss: tweedie")
 	case len(c.Monotone) > 0 && (c.Loss == Quantile || c.Classes > 2 || len(c.Monotone) > c.Numbers):
 		return errors.New("trees: monotone constraints apply only to numbers, and neither to the quantile loss nor to more than two classes")
 	case c.Offset != nil && (!c.isLogLinear() || c.Offset.Feature < 0 || c.Offset.Feature >= c.Numbers):

@@ -1,6 +1,7 @@
 package boost
 
 import (
+	"errors"
 	"fmt"
 	"math"
 
@@ -73,16 +74,23 @@ func (r Rows) check(c Config) error {
 		case c.isLogLinear() && y < 0:
 			return fmt.Errorf("trees: a row has the label %v; %s needs labels of at least 0, so use mse", y, c.Loss)
 		case c.Offset != nil && !(math.Abs(r.offset(c.Offset, i)) <= maxOffset):
-			x := r.Numbers[i*c.Numbers+c.Offset.Feature]
-			if c.Offset.Log {
-				return fmt.Errorf("trees: a row has the value %v in the column of the offset, whose logarithm must be between %d and %d; "+
-					"remove the rows without exposure", x, -maxOffset, maxOffset)
-			}
-			return fmt.Errorf("trees: a row has the offset %v; offsets are logarithms between %d and %d, so write 'offset: log(COLUMN)' for an exposure",
-				x, -maxOffset, maxOffset)
+			return offsetError(c.Offset, r.Numbers[i*c.Numbers+c.Offset.Feature])
 		}
 	}
 	return nil
+}
+
+// offsetError describes a value of the offset's column that training cannot take.
+func offsetError(o *forest.Offset, x float32) error {
+	switch {
+	case x != x:
+		return errors.New("trees: a row has no value in the column of the offset, which is never imputed; remove such rows in a transform step")
+	case o.Log:
+		return fmt.Errorf("trees: a row has the value %v in the column of the offset, whose logarithm must be between %d and %d; "+
+			"remove the rows without exposure in a transform step", x, -maxOffset, maxOffset)
+	}
+	return fmt.Errorf("trees: a row has the offset %v; offsets are logarithms between %d and %d, so write 'offset: log(COLUMN)' for an exposure",
+		x, -maxOffset, maxOffset)
 }
 
 // maxLabel keeps squared errors within the range of float32.

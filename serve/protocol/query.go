@@ -337,6 +337,9 @@ func (q *Query) WrapError(err error) error {
 	if errors.Is(recordErr.Err, model.ErrInfinite) {
 		return Errorf(codeBadRequest, "input %q, record %d: the value of %s is infinite", model.FeaturesInput, recordErr.Record+1, recordErr.Column)
 	}
+	if !errors.Is(recordErr.Err, model.ErrNoValue) {
+		return Errorf(codeBadRequest, "input %q, record %d, column %s: %v", model.FeaturesInput, recordErr.Record+1, recordErr.Column, recordErr.Err)
+	}
 	return Errorf(codeBadRequest, "input %q, record %d: %s is missing, and the model has no value to impute; see the 'missing' setting of the split operator",
 		model.FeaturesInput, recordErr.Record+1, recordErr.Column)
 }
