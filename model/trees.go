@@ -28,7 +28,9 @@ type Trees = boost.Params
 const treesTensor = "trees"
 
 // isTreeLoss reports whether only trees can be trained with a loss.
-func isTreeLoss(name string) bool { return name == boost.Poisson || name == boost.Quantile }
+func isTreeLoss(name string) bool {
+	return name == boost.Poisson || name == boost.Tweedie || name == boost.Quantile
+}
 
 // validateTrees is Validate for a spec with Trees.
 func (s Spec) validateTrees() error {
@@ -46,11 +48,9 @@ func (s Spec) validateTrees() error {
 	case s.Program != nil:
 		return errors.New("model: 'trees' cannot be combined with 'class', 'command', 'arguments' or 'code'; remove one of them")
 	case s.Loss != "" && s.Loss != boost.CrossEntropy && s.Loss != boost.MSE && !isTreeLoss(s.Loss):
-		return fmt.Errorf("model: loss %q does not apply to trees; use cross_entropy, mse, poisson or quantile", s.Loss)
-	case s.Trees.Quantile != 0 && s.Loss != boost.Quantile:
-		return errors.New("model: trees: quantile applies only to the quantile loss; remove it, or set 'loss: quantile'")
+		return fmt.Errorf("model: loss %q does not apply to trees; use cross_entropy, mse, poisson, tweedie or quantile", s.Loss)
 	}
-	if err := s.Trees.Validate(); err != nil {
+	if err := boost.ValidateParams(*s.Trees, s.Loss); err != nil {
 		return fmt.Errorf("model: %w", err)
 	}
 	return nil
@@ -172,7 +172,7 @@ func (b *Bundle) TakeTrees(m *Model, encoded []byte) error {
 	if err := f.UnmarshalBinary(encoded); err != nil {
 		return fmt.Errorf("model: %w", err)
 	}
-	if len(f.Features) != m.features+m.categories || f.Outputs() != m.outputs {
+	if len(f.Features) != m.features+m.categories || f.Outputs() != m.outputs || f.Offset != nil && f.Offset.Feature >= m.features {
 		return fmt.Errorf("model: the trees have %d features and %d outputs, but the schema needs %d and %d", len(f.Features), f.Outputs(), m.features+m.categories, m.outputs)
 	}
 	predictor, err := f.Compile()
@@ -228,7 +228,7 @@ func (s Schema) TreeFeatures() (names []string) {
 
 // Contributions returns the SHAP values of one record, for a model of trees. For each raw output there is one value for
 // each of Schema.TreeFeatures, followed by the bias. They add up to the raw output: the logit of the second of two
-// classes, the logit of each of more classes, the logarithm of a Poisson mean, or else the prediction.
+// classes, the logit of each of more classes, the logarithm of a Poisson or Tweedie mean, or else the prediction.
 func (p *Predictor) Contributions(r Records, record int) ([]float64, error) {
 	trees := p.Bundle.Trees()
 	if trees == nil {

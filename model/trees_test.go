@@ -94,6 +94,7 @@ func TestTreesAreComparedByTheirOwnLoss(t *testing.T) {
 	}{
 		"pinball_loss":     {Spec{Loss: "quantile", Trees: &Trees{Quantile: 0.9}}, 0.2, 1},
 		"poisson_deviance": {Spec{Loss: "poisson", Trees: &Trees{}}, 4, 4 * math.Ln2},
+		"tweedie_deviance": {Spec{Loss: "tweedie", Trees: &Trees{}}, 4, 8*math.Sqrt2 - 8},
 	} {
 		// The labels are 0 and 4. The trees predict 4, and a linear model with a normalized label predicts 2.
 		schema := Schema{Label: "y", Target: &Feature{Scale: 1}, Features: []Feature{{Name: "x", Scale: 1}}}

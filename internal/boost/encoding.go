@@ -28,7 +28,7 @@ type tally struct {
 	sums []float64
 }
 
-// tallyRow adds a training row to the tallies of its categories.
+// tallyRow adds a training row to the tallies of its categories. With an offset, y is a rate, and w includes the exposure.
 func (s *Survey) tallyRow(row int, keys []uint64, y, w float64) {
 	width, output, fold := 1+s.config.outputs(), 0, s.config.foldOf(row)
 	if s.config.Classes > 2 {
@@ -146,7 +146,7 @@ func (s *Survey) meanLabels() []float64 {
 		sums = slices.Clone(s.labels.classWeights)
 	}
 	for i := range sums {
-		sums[i] /= s.labels.weight
+		sums[i] /= s.labels.exposure
 	}
 	return sums
 }
@@ -156,7 +156,7 @@ func (s *Survey) meanLabels() []float64 {
 func (s *Survey) priorWeight(t *tally, means []float64) float64 {
 	total, between, sums := s.labels.squares, 0.0, make([]float64, 1+len(means))
 	for _, mean := range means {
-		total -= float64(s.labels.weight * mean * mean)
+		total -= float64(s.labels.exposure * mean * mean)
 	}
 	for i := range t.keys {
 		t.without(sums, i, allFolds)
@@ -171,5 +171,5 @@ func (s *Survey) priorWeight(t *tally, means []float64) float64 {
 	if signal := between - float64(float64(len(t.keys)-1)*within); signal > 0 {
 		rows = max(minPriorRows, min(within*float64(s.rows)/signal, maxPriorRows))
 	}
-	return rows * s.labels.weight / float64(s.rows)
+	return rows * s.labels.exposure / float64(s.rows)
 }

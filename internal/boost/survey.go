@@ -35,6 +35,7 @@ type labelSummary struct {
 	low, high, sum    float64 // sum is weighted
 	weight, maxWeight float64
 	squares           float64 // weighted; only with tallies
+	exposure          float64 // the weighted sum of Rows.exposure
 	classWeights      []float64
 }
 
@@ -68,11 +69,13 @@ func (s *Survey) Add(rows Rows) error {
 		l.low, l.high, l.maxWeight = min(l.low, y), max(l.high, y), max(l.maxWeight, w)
 		l.sum += float64(w * y)
 		l.weight += w
+		exposure := rows.exposure(s.config.Offset, i)
+		l.exposure += float64(w * exposure)
 		if s.config.Classes > 0 {
 			l.classWeights[int(label)] += w
 		}
 		if n := len(s.tallies); n > 0 {
-			s.tallyRow(s.added+i, rows.Keys[i*n:][:n], y, w)
+			s.tallyRow(s.added+i, rows.Keys[i*n:][:n], y/exposure, float64(w*exposure))
 		}
 		if random.picks(s.added+i, s.share) {
 			row := rows.Slice(i, i+1)

@@ -12,14 +12,18 @@ import (
 // The serialization. An integer or a flag is an unsigned varint, a float is 8 bytes in little-endian order, and a list
 // or a string is its length followed by its elements.
 //
-//	file     "weirtree", format, link, link scale, [base score], [feature], [tree], CRC-32 of all that (4 bytes)
-//	feature  name, categorical, [category], [key], and from format 2 [code]
+//	file     "weirtree", format, link, link scale, [base score], [feature], [tree], has offset*, offset*, CRC-32 of all that (4 bytes)
+//	feature  name, categorical, [category], [key], [code]*
+//	offset   feature, log
 //	tree     output, width, [vector element], [node]
 //	leaf     0, cover, value
 //	split    left, cover, right, feature, missing left, zero is missing, gain, [category], threshold if there is none
+//
+// Format 1 lacks the parts with an asterisk, and is written unless the forest needs them.
 const (
-	magic  = "weirtree"
-	format = 2 // Format 1 is written unless a feature has codes.
+	magic       = "weirtree"
+	formatFirst = 1
+	format      = 2
 )
 
 // MarshalBinary returns the canonical serialization of a valid forest. It omits the fields that a node does not use.
@@ -28,8 +32,11 @@ func (f *Forest) MarshalBinary() ([]byte, error) {
 		return nil, err
 	}
 	e := &encoder{[]byte(magic)}
-	hasCodes := f.SharesCodes()
-	e.uint(uint64(1 + bit(hasCodes)))
+	version := uint64(formatFirst)
+	if f.Offset != nil || f.SharesCodes() {
+		version = format
+	}
+	e.uint(version)
 	e.uint(uint64(f.Link))
 	e.float(f.LinkScale)
 	encodeList(e, f.Base, e.float)
@@ -37,7 +44,7 @@ func (f *Forest) MarshalBinary() ([]byte, error) {
 		e.string(c.Name)
 		e.flag(c.Categorical)
 		encodeList(e, c.Categories, e.string)
-		if encodeList(e, c.Keys, e.uint); hasCodes {
+		if encodeList(e, c.Keys, e.uint); version > formatFirst {
 			encodeList(e, c.Codes, e.index)
 		}
 	})
@@ -47,6 +54,13 @@ func (f *Forest) MarshalBinary() ([]byte, error) {
 		encodeList(e, t.Vectors, e.float)
 		encodeList(e, t.Nodes, e.node)
 	})
+	if version > formatFirst {
+		e.flag(f.Offset != nil)
+	}
+	if f.Offset != nil {
+		e.uint(uint64(f.Offset.Feature))
+		e.flag(f.Offset.Log)
+	}
 	return binary.LittleEndian.AppendUint32(e.data, crc32.ChecksumIEEE(e.data)), nil
 }
 
@@ -68,7 +82,7 @@ func (f *Forest) UnmarshalBinary(data []byte) error {
 	*f = Forest{Link: Link(min(d.uint(), uint64(numLinks))), LinkScale: d.float(), Base: decodeList(d, d.float)}
 	f.Features = decodeList(d, func() Feature {
 		c := Feature{Name: d.string(), Categorical: d.flag(), Categories: decodeList(d, d.string), Keys: decodeList(d, d.uint)}
-		if version >= 2 {
+		if version > formatFirst {
 			c.Codes = decodeList(d, d.index)
 		}
 		return c
@@ -76,6 +90,9 @@ func (f *Forest) UnmarshalBinary(data []byte) error {
 	f.Trees = decodeList(d, func() Tree {
 		return Tree{Output: int(d.index()), Width: int(d.index()), Vectors: decodeList(d, d.float), Nodes: decodeList(d, d.node)}
 	})
+	if version > formatFirst && d.flag() {
+		f.Offset = &Offset{Feature: int(d.index()), Log: d.flag()}
+	}
 	if d.failed || len(d.data) > 0 {
 		return damaged
 	}
