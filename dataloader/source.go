@@ -120,6 +120,9 @@ func (s Source) Read(ctx context.Context, open Opener, columns []string, visit f
 	return nil
 }
 
+// ErrRecordCount means that the Source of a dataset has visited all its records, but not as many as the dataset states.
+var ErrRecordCount = errors.New("dataset: record count mismatch")
+
 // readSelected is Read for the Source of a dataset.
 func (s Source) readSelected(ctx context.Context, open Opener, columns []string, visit func(fields []string, at *Place) error) error {
 	d, err := s.dataset.assigned(ctx, open)
@@ -148,7 +151,7 @@ func (s Source) readSelected(ctx context.Context, open Opener, columns []string,
 		}
 	}
 	if records != d.Records {
-		return fmt.Errorf("dataset: record count mismatch: the files have %d records, expected %d", records, d.Records)
+		return fmt.Errorf("%w: the files have %d records, expected %d", ErrRecordCount, records, d.Records)
 	}
 	return nil
 }

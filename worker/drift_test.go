@@ -58,6 +58,7 @@ func TestOnlyShiftedRecordsDrift(t *testing.T) {
 		{"softmax regression", "grade", "plan", model.Spec{}, nil},
 		{"downsampled class", "rare", "plan", model.Spec{}, func(d *split) { d.Stratify = true }},
 		{"weighted records", "sold", "plan", model.Spec{}, func(d *split) { d.Weight = "cost" }},
+		{"a validation set too", "sold", "plan", model.Spec{}, func(d *split) { d.Validation = 0.1 }},
 		{"network", "sold", "plan", model.Spec{Layers: dense, Factors: 2}, nil},
 		{"regression network", "price", "zip", model.Spec{Layers: dense, Factors: 2}, nil},
 		{"factorization machine", "sold", "zip", model.Spec{Factors: 2}, nil},

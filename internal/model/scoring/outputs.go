@@ -1,6 +1,7 @@
 package scoring
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ func OutputBaseline(ctx context.Context, p *model.Predictor, data dataloader.Dat
 	var scored [2]drift.Scored
 	for i, set := range sets {
 		s, err := scoreSample(ctx, m, set.Source(), open, set.Records, "")
-		if err != nil {
+		if isBound := i > 0 && errors.Is(err, dataloader.ErrRecordCount); err != nil && !isBound {
 			return nil, err
 		}
 		scored[i] = s.Scored
@@ -119,8 +120,8 @@ func scoreSample(ctx context.Context, m Model, source dataloader.Source, open da
 		}
 		return flush()
 	})
-	if err == nil && builder.Rows() > 0 {
-		err = flush()
+	if hasReadAll := err == nil || errors.Is(err, dataloader.ErrRecordCount); hasReadAll && builder.Rows() > 0 {
+		err = cmp.Or(flush(), err)
 	}
 	return s, err
 }
