@@ -41,6 +41,9 @@ func (c *compiler) referToRun(name string, at syntax.Span) (operator.Referent, b
 		return operator.Referent{}, false
 	}
 	c.need.Add(edition.FailureValues, "${"+name+"}")
+	if _, err := timetable.ParseShift(name); err == nil {
+		c.need.Add(edition.TimeArithmetic, "${"+name+"}")
+	}
 	c.capture(owner, name)
 	kind := Text
 	switch name {

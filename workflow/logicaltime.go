@@ -43,8 +43,14 @@ func (c *compiler) compileTiming(w *Workflow, settings map[string]any) {
 // timeValue returns the value of a reference such as ${run.date} as JSON. ok is false for other references.
 func timeValue(run *weirv1.Run, name string) (encoded string, ok bool, err error) {
 	value, ok := timetable.Value(run.LogicalTime, name)
-	if ok && run.LogicalTime == nil {
+	shift, err := timetable.ParseShift(name)
+	isShifted := err == nil
+	if (ok || isShifted) && run.LogicalTime == nil {
 		return "", true, fmt.Errorf("${%s}: the run has no logical time, because an earlier release started it; submit it again", name)
+	}
+	if isShifted {
+		value, err = shift.Value(run.LogicalTime)
+		return syntax.EncodeJSON(value), true, err
 	}
 	return syntax.EncodeJSON(value), ok, nil
 }

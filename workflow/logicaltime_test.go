@@ -40,3 +40,15 @@ func TestCachedStepsCannotReadTheTimeFromTheEnvironment(t *testing.T) {
 		t.Errorf("another step gets %v", got)
 	}
 }
+
+func TestTimeArithmeticNeedsTheFourthEdition(t *testing.T) {
+	compile := func(reference string) (*workflow.Workflow, error) {
+		return workflow.Compile("w.yaml", `{apiVersion: weir/v1, kind: Workflow, name: w, steps: {x: {operator: command, with: {command: ["`+reference+`"]}}}}`, workflow.Options{})
+	}
+	if w, err := compile("since ${run.date - 7d}"); err != nil || w.Edition() != edition.TimeArithmetic {
+		t.Errorf("it does not need edition 4; error %v", err)
+	}
+	if _, err := compile("${run.date - 1.5d}"); !strings.Contains(fmt.Sprint(err), "${run.date - 1.5d}: invalid amount") {
+		t.Errorf("got error %v", err)
+	}
+}

@@ -17,6 +17,10 @@ const (
 	SegmentLosses Edition = 4
 	// SparseModels is the setting zero_as_missing of export.
 	SparseModels Edition = 4
+	// QueryEngines is the setting engine of sql.
+	QueryEngines Edition = 4
+	// TimeArithmetic lets a reference shift a logical time, as in ${run.date - 7d}.
+	TimeArithmetic Edition = 4
 	// DriftSettings is the setting drift of a deployment.
 	DriftSettings Edition = 4
 	// Rebalancing is the setting rebalance of a training job.

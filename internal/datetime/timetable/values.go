@@ -44,7 +44,8 @@ func References() (names []string) {
 	return append(names, BackfillReference)
 }
 
-// Value returns the value of a reference such as run.date. ok is false if the name refers to something else.
+// Value returns the value of a reference such as run.date. ok is false if the name refers to something else. See Shift for
+// references with arithmetic.
 func Value(t *weirv1.LogicalTime, reference string) (value any, ok bool) {
 	for _, v := range values {
 		if v.reference == reference {

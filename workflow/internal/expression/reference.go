@@ -6,6 +6,7 @@
 package expression
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -70,11 +71,14 @@ func References(s string) ([]Reference, *referenceError) {
 				return nil, &referenceError{i, i + 2, `"${" without "}": ` + syntaxHint}
 			}
 			r := Reference{Start: i, End: i + length + 1, Path: strings.Split(strings.TrimSpace(s[i+2:i+length]), ".")}
-			if r.Path[0] == "run" && !isReferencePath(r.Path) {
+			switch _, err := timetable.ParseShift(strings.Join(r.Path, ".")); {
+			case err == nil: // The amount is part of the last name, so that the value is captured and looked up like any other.
+			case !errors.Is(err, timetable.ErrNoShift):
+				return nil, &referenceError{r.Start, r.End, syntax.Shorten(s[r.Start:r.End]) + ": " + err.Error()}
+			case r.Path[0] == "run" && !isReferencePath(r.Path):
 				known := strings.Join(runValues[slices.Index(runValues, "run.number"):], ", ")
 				return nil, &referenceError{r.Start, r.End, syntax.Shorten(s[r.Start:r.End]) + " refers to nothing; use one of " + known}
-			}
-			if !isReferencePath(r.Path) {
+			case !isReferencePath(r.Path):
 				return nil, &referenceError{r.Start, r.End, syntax.Shorten(s[r.Start:r.End]) + " refers to nothing: " + syntaxHint}
 			}
 			if len(found) == maxReferences {
