@@ -30,7 +30,11 @@ func checkQueries(ctx context.Context, w *workflow.Workflow, files []*weirv1.Inp
 			columns := declaredColumns(ctx, config.Tables[name], config.Read[name], files)
 			query.Tables = append(query.Tables, sqlquery.Table{Name: name, Columns: columns, Indexes: config.IndexesOf(name), Types: config.Read[name].Types})
 		}
-		err := sqlquery.Check(query)
+		check := sqlquery.Check
+		if config.Engine == workflow.EngineDuckDB {
+			check = sqlquery.CheckDuckDB
+		}
+		err := check(query)
 		if e, ok := errors.AsType[*sqlquery.Error](err); ok && config.File == "" {
 			return e.Problem, e.Start, e.End
 		} else if err != nil {

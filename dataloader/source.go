@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"slices"
 	"strconv"
@@ -183,6 +184,35 @@ func (s Source) readFile(ctx context.Context, open Opener, f File, invalid []int
 	}
 	_, err = in.verify(f)
 	return cmp.Or(err, failure)
+}
+
+// IsPlainParquet reports whether the table consists of all records of Parquet files outside archives, so that another
+// program can read them. The constants in a file's options add columns to it.
+func (s Source) IsPlainParquet() bool {
+	return s.dataset == nil && !slices.ContainsFunc(s.Files, func(f File) bool {
+		format, _ := f.format()
+		return format != formatParquet || f.Skip > 0 || hasExtension(f.Path, ".zip")
+	})
+}
+
+// Copy writes the bytes of a file to w. It fails afterward if the file has changed since the run was submitted.
+func (f File) Copy(ctx context.Context, open Opener, w io.Writer) error {
+	in, err := openInput(ctx, open, f, tabular.Rules{})
+	if err != nil {
+		return err
+	}
+	defer in.close()
+	if _, err = io.Copy(w, in); err == nil {
+		_, err = in.verify(f)
+	}
+	return err
+}
+
+// HasEmptyStrings reports whether the field's column has had an empty string so far that its Parquet file distinguishes
+// from null. Read returns both as "".
+func (p *Place) HasEmptyStrings(field int) bool {
+	r, ok := p.reader.(*parquet.Reader)
+	return ok && r.HasEmptyStrings(p.columns[field])
 }
 
 // Plain returns a field of the record in the canonical form that datasets use, which is the form that a model was

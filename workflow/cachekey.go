@@ -79,6 +79,9 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 			content = []any{content, "software"} // Leaders that ignore the software never find these results.
 		}
 	}
+	if runsDuckDB(step) && len(step.Groups) > 0 { // Spilling to disk changes the order of records.
+		content = []any{content, "python", LockOf(run, step).GetDigest(), step.Groups[0].GetResources().GetMemoryBytes()}
+	}
 	if step.Image != "" {
 		content = []any{content, "image", step.Image}
 	}

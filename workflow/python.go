@@ -29,13 +29,15 @@ var (
 	)
 	pythonSetting = Setting{
 		Name: "python", Since: edition.PythonEnvironments, Type: pythonType,
-		Doc: "Python environment of a step that runs your code, such as {requirements: requirements.txt}. The requirements are locked at submission, and each node installs them once. A trained model keeps the environment of its step. Default: the workflow's 'python', or else the node's own interpreter. See docs/guides/environments.md.",
+		Doc: "Python environment of a step that runs your code, such as {requirements: requirements.txt}. The requirements are locked at submission, and each node installs them once. A trained model keeps the environment of its step. Default: the workflow's 'python', or else the node's own interpreter. A sql step with 'engine: duckdb' defaults to an environment with only DuckDB. See docs/guides/environments.md.",
 	}
 	defaultPythonSetting = Setting{
 		Name: "python", Since: edition.PythonEnvironments, Type: pythonType,
 		Doc: "Default Python environment of the steps in this file that run your code. A step's own 'python' replaces it.",
 	}
 )
+
+const duckDBRequirement = "duckdb==" + DuckDBVersion
 
 // lockPrefix starts the base name of a lock in Run.code.
 const lockPrefix = ".python-lock-"
@@ -51,9 +53,14 @@ const (
 func (c *compiler) compilePython(step *weirv1.Step, f syntax.Field) {
 	n := f.Value.Get("python")
 	_, runsCode := CodeOf(step)
-	if n == nil || n.Form == syntax.FormNull {
+	switch isSet := n != nil && n.Form != syntax.FormNull; {
+	case runsDuckDB(step): // The default of the file is for the user's code.
+		if runsCode = true; !isSet {
+			n = syntax.NodeOf(map[string]any{"requirements": []any{duckDBRequirement}}, f.At)
+		}
+	case !isSet:
 		n = c.root.Get("python")
-	} else if !runsCode {
+	case !runsCode:
 		c.Report(n.At, "%s runs no user code of its own, and a model keeps the environment in which it was trained; remove 'python'", step.Operator)
 	}
 	if n == nil || n.Form == syntax.FormNull || !runsCode {
@@ -177,6 +184,9 @@ func locksDiffer(run, from *weirv1.Run, step *weirv1.Step) bool {
 func DescribePython(e *weirv1.PythonEnvironment) string {
 	if e.GetFile() != "" {
 		return e.GetFile()
+	}
+	if slices.Equal(e.GetRequirements(), []string{duckDBRequirement}) {
+		return "[" + duckDBRequirement + "] (for 'engine: duckdb')"
 	}
 	return "[" + syntax.Shorten(strings.Join(e.GetRequirements(), ", ")) + "]"
 }

@@ -3,6 +3,7 @@ package workflow
 import (
 	"encoding/json"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -14,6 +15,18 @@ type (
 	// SQLReadOptions describes how the sql operator reads one table.
 	SQLReadOptions = operator.SQLReadOptions
 )
+
+// The engine of the sql operator that runs in a Python environment, and its version.
+const (
+	EngineDuckDB  = operator.EngineDuckDB
+	DuckDBVersion = operator.DuckDBVersion
+)
+
+// runsDuckDB reports whether a step runs a query on DuckDB.
+func runsDuckDB(step *weirv1.Step) bool {
+	var config struct{ Engine string }
+	return TraitsOf(step.GetOperator()).Queries && json.Unmarshal([]byte(step.GetConfig()), &config) == nil && config.Engine == EngineDuckDB
+}
 
 // CheckQueries reports the mistakes that check finds in the workflow's SQL queries. The caller provides the database
 // engine, which a pure package cannot import. check returns a problem or "", and its bytes in config.Query if it knows
@@ -38,7 +51,7 @@ func (w *Workflow) CheckQueries(check func(config SQLConfig) (problem string, st
 		if json.Unmarshal([]byte(settings), &config) != nil || config.Query == "" && config.File == "" {
 			continue // Some settings come from another step.
 		}
-		if found, _ := expression.References(syntax.EncodeJSON([]any{config.Query, config.Types, config.Indexes, config.Read})); len(found) > 0 {
+		if found, _ := expression.References(syntax.EncodeJSON([]any{config.Engine, config.Query, config.Types, config.Indexes, config.Read})); len(found) > 0 {
 			continue
 		}
 		config.Query = expression.Unescape(config.Query)

@@ -51,9 +51,10 @@ var functionAdvice = map[string]string{
 	"year": partAdvice, "month": partAdvice, "day": partAdvice, "hour": partAdvice, "date_part": partAdvice,
 	"date_trunc": "SQLite has no such function; write date(at), or date(at, 'start of month')",
 	"date_diff":  dateAdvice, "datediff": dateAdvice, "date_add": dateAdvice, "dateadd": dateAdvice,
-	"greatest": "write max(a, b)", "least": "write min(a, b)",
+	"greatest":    "write coalesce(max(a, b), a, b), because max(a, b) is NULL if either is, " + engineAdvice,
+	"least":       "write coalesce(min(a, b), a, b), because min(a, b) is NULL if either is, " + engineAdvice,
 	"stddev_samp": "write stddev(x)", "var_samp": "write variance(x)",
-	"median": "SQLite has no such function; docs/guides/sql.md has a query for it",
+	"median": "SQLite has no such function; docs/guides/sqlite.md has a query for it",
 }
 
 // defineFunctions adds Weir's functions and collation to a connection.

@@ -16,24 +16,37 @@ import (
 const placeholderColumn = `"(no columns)"`
 
 // addTable validates an input, and creates an empty table with its columns.
-func (d *database) addTable(input Table) (*table, error) {
+func (d *database) addTable(input Table) error {
+	t, err := newTable(input)
+	if err != nil {
+		return err
+	}
+	var definitions []string
+	for _, name := range input.Columns {
+		definitions = append(definitions, quoteName(name))
+	}
+	d.tables = append(d.tables, t)
+	return d.create(t, definitions)
+}
+
+// newTable validates an input.
+func newTable(input Table) (*table, error) {
 	if len(input.Columns) > sqlite.MaxColumns {
 		return nil, fmt.Errorf("it has %d columns, but at most %d are allowed; select some with a transform step", len(input.Columns), sqlite.MaxColumns)
 	}
-	t, definitions := &table{Table: input}, []string{}
+	t := &table{Table: input}
 	for _, name := range input.Columns {
 		if other := t.column(name); other != nil {
 			return nil, fmt.Errorf("SQL cannot distinguish the columns %q and %q; rename one with a transform step", other.name, name)
 		}
-		t.columns, definitions = append(t.columns, &column{name: name}), append(definitions, quoteName(name))
+		t.columns = append(t.columns, &column{name: name})
 	}
 	for _, name := range slices.Concat(input.Indexes...) {
 		if t.Columns != nil && t.column(name) == nil {
 			return nil, fmt.Errorf("indexes: unknown column %q%s", name, humanize.Suggest(name, t.Columns))
 		}
 	}
-	d.tables = append(d.tables, t)
-	return t, errors.Join(checkTypes(t.Types, t.Columns), d.create(t, definitions))
+	return t, checkTypes(t.Types, t.Columns)
 }
 
 func (t *table) column(name string) *column {
@@ -73,18 +86,20 @@ func (d *database) declare(c *column) string {
 // load replaces an empty table by one with the records of the columns that the query uses, and indexes it.
 func (d *database) load(ctx context.Context, t *table) error {
 	if !t.isUsed {
-		d.host.Warnf("table %s: the query does not read it; remove it from 'tables'", t.Name)
+		d.warnOfUnused(t)
 		return nil
 	}
-	used := slices.DeleteFunc(slices.Clone(t.columns), func(c *column) bool { return !c.isUsed })
-	if len(used) == 0 && len(t.columns) > 0 { // The query counts the records, and a reader needs a column for that.
-		used = []*column{{name: t.columns[0].name, Type: textType}}
-	} else if err := d.inferTypes(ctx, t, used); err != nil {
+	used, err := d.typedColumns(ctx, t)
+	if err != nil {
 		return err
 	}
-	var definitions, described []string
+	var definitions []string
 	for _, c := range used {
-		definitions, described = append(definitions, d.declare(c)), append(described, c.name+" "+c.String())
+		definitions = append(definitions, d.declare(c))
+		if c.Storage == dataloader.StoreDecimal && c.Decimals > 0 && d.computesWith(c) {
+			d.host.Warnf("table %s, column %s: SQLite computes with decimals as floats, so round() and CAST can be off by one in the last place; "+
+				"to accept that, set read: {%[1]s: {types: {%[2]s: double}}}, %[3]s", t.Name, c.name, engineAdvice)
+		}
 	}
 	d.conn.Authorize(nil)
 	if err := errors.Join(d.conn.Exec("DROP TABLE "+quoteName(t.Name)), d.create(t, definitions)); err != nil || len(used) == 0 {
@@ -95,13 +110,34 @@ func (d *database) load(ctx context.Context, t *table) error {
 		return err
 	}
 	d.records += records
-	d.host.Logger.Info("table loaded", "table", t.Name, "records", records, "columns", humanize.Truncate(strings.Join(described, ", "), 2000))
+	d.logLoaded(t, used, records)
 	for i, index := range t.Indexes {
 		if err := d.createIndex(t, fmt.Sprintf("%s#%d", t.Name, i+1), index); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (d *database) warnOfUnused(t *table) {
+	d.host.Warnf("table %s: the query does not read it; remove it from 'tables'", t.Name)
+}
+
+// typedColumns returns the columns to read from a table, with their types.
+func (d *database) typedColumns(ctx context.Context, t *table) ([]*column, error) {
+	used := slices.DeleteFunc(slices.Clone(t.columns), func(c *column) bool { return !c.isUsed })
+	if len(used) == 0 && len(t.columns) > 0 { // The query counts the records, and a reader needs a column for that.
+		return []*column{{name: t.columns[0].name, Type: textType}}, nil
+	}
+	return used, d.inferTypes(ctx, t, used)
+}
+
+func (d *database) logLoaded(t *table, columns []*column, records int64) {
+	var described []string
+	for _, c := range columns {
+		described = append(described, c.name+" "+c.String())
+	}
+	d.host.Logger.Info("table loaded", "table", t.Name, "records", records, "columns", humanize.Truncate(strings.Join(described, ", "), 2000))
 }
 
 // createIndex indexes a table, and records the classes of the keys (SQ5).
@@ -207,6 +243,21 @@ func (d *database) insert(ctx context.Context, t *table, columns []*column) (rec
 		return 0, err
 	}
 	defer s.Close()
+	return d.scan(ctx, t, columns, func(values []sqlite.Value) error {
+		for i, c := range columns {
+			c.estimate.add(estimateOf(values[i]))
+		}
+		if err := s.Bind(values); err != nil {
+			return err
+		}
+		_, err := s.Step()
+		return err
+	})
+}
+
+// scan calls visit with the typed values of each record. The slice is valid until visit returns.
+func (d *database) scan(ctx context.Context, t *table, columns []*column, visit func([]sqlite.Value) error) (records int64, err error) {
+	hasEmpty := make([]bool, len(columns))
 	values, markers := make([]sqlite.Value, len(columns)), t.Source.Markers()
 	err = t.Source.Read(ctx, d.host.Open, namesOf(columns), func(fields []string, at *dataloader.Place) error {
 		for i, c := range columns {
@@ -216,6 +267,7 @@ func (d *database) insert(ctx context.Context, t *table, columns []*column) (rec
 				return at.Wrong(i, fmt.Errorf("SQL has no lists; leave the column out, or read it as a string such as a|b with read: {%s: {types: {%s: text}}}", t.Name, c.name))
 			case fields[i] == "", (!isText || t.Source.MissingValues != nil) && markers.Missing(text, !isText):
 				values[i] = sqlite.Value{}
+				hasEmpty[i] = hasEmpty[i] || isText && c.isUsed && at.HasEmptyStrings(i)
 			case isText: // NA is a valid string, unless the step lists it as missing.
 				values[i] = sqlite.TextOf(fields[i])
 			default:
@@ -228,12 +280,13 @@ func (d *database) insert(ctx context.Context, t *table, columns []*column) (rec
 		if records++; records == 1 {
 			d.warnOfDurations(t, columns, at.PandasTypes())
 		}
-		if err := s.Bind(values); err != nil {
-			return err
-		}
-		_, err := s.Step()
-		return err
+		return visit(values)
 	})
+	for i, c := range columns {
+		if hasEmpty[i] {
+			d.host.Warnf("table %s, column %s: its empty strings are read as NULL; to keep them, use 'engine: duckdb' without 'read'", t.Name, c.name)
+		}
+	}
 	return records, err
 }
 

@@ -50,11 +50,11 @@ const (
 var dialectAdvice = map[string]string{
 	"qualify":  "SQLite has no QUALIFY, so compute the window function in a subquery and filter its result",
 	"interval": dateAdvice,
-	"ilike":    "LIKE already ignores the case of ASCII letters",
+	"ilike":    "LIKE already ignores the case of ASCII letters; for other letters, set 'engine: duckdb'",
 	"extract":  "write CAST(strftime('%H', at) AS INTEGER) for a part of a time",
 	"exclude":  "SQLite has no SELECT * EXCLUDE, so list the columns",
 	"top":      "write LIMIT at the end of the query",
-	":":        "write CAST(x AS INTEGER) instead of x::integer",
+	":":        "write CAST(round(x) AS INTEGER) instead of x::integer, and CAST(x AS REAL) instead of x::double",
 	"date":     "write a date as a plain string, such as '2026-03-01'",
 }
 
@@ -154,7 +154,7 @@ func (d *database) syntaxAdvice(index int) string {
 	if t := d.tokens.at(index); t.kind == wordToken && slices.Contains(d.columnNames(), t.text) {
 		return "if this is the column, write it in double quotes"
 	}
-	return "check the text before it against SQLite's dialect"
+	return "check the text before it against SQLite's dialect, " + engineAdvice
 }
 
 func (d *database) findString(values ...string) token {
@@ -165,7 +165,7 @@ func (d *database) unknownFunction(at token, name string) error {
 	if advice := functionAdvice[fold(name)]; advice != "" {
 		return d.errorAt(at, "%s(): %s", name, advice)
 	}
-	advice := "; docs/guides/sql.md lists the functions"
+	advice := "; docs/guides/sqlite.md lists the functions"
 	if closest := humanize.Closest(name, slices.Sorted(maps.Keys(allowedFunctions))); closest != "" {
 		advice = fmt.Sprintf(" (did you mean %q?)", closest)
 	}
@@ -182,7 +182,7 @@ func (d *database) checkPitfalls() error {
 			return d.errorAt(t, "%s is a subtraction; write the date in single quotes, or pass it under 'parameters'", text[:t.end-t.start])
 		case t.is("ASOF", "SEMI", "ANTI", "POSITIONAL") && d.tokens.at(i+1).is("JOIN", "LEFT") && !d.tokens.at(i-1).is("AS", "FROM", "JOIN"):
 			// SQLite would take the word for an alias, and run an ordinary join.
-			return d.errorAt(t, "SQLite has no %s JOIN; use a correlated subquery, as docs/guides/sql.md shows", strings.ToUpper(t.text))
+			return d.errorAt(t, "SQLite has no %s JOIN; use a correlated subquery, as docs/guides/sqlite.md shows, or set 'engine: duckdb'", strings.ToUpper(t.text))
 		case !d.tokens.at(i-1).is("AS") || !d.tokens.at(t.opener-1).is("CAST"):
 		case t.is("date", "datetime", "time", "timestamp", "timestamptz"):
 			return d.errorAt(t, "CAST to %s yields a number in SQLite; write date(x), time(x) or datetime(x)", t.text)

@@ -21,7 +21,7 @@ import (
 // recipes returns the queries of the guide, by heading.
 func recipes(t testing.TB) map[string]string {
 	t.Helper()
-	guide, err := os.ReadFile("../../docs/guides/sql.md")
+	guide, err := os.ReadFile("../../docs/guides/sqlite.md")
 	if err != nil {
 		t.Fatal(err)
 	}

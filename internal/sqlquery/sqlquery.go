@@ -1,6 +1,7 @@
-// Package sqlquery runs one read-only SQL query over tables, on an embedded SQLite. It copies the columns that the
-// query uses into a private database, and converts the result back to typed columns. DESIGN.md has the rules that keep
-// the query confined and its result deterministic. Start with Run and Check.
+// Package sqlquery runs one read-only SQL query over tables, on an embedded SQLite or on DuckDB. For SQLite, it copies
+// the columns that the query uses into a private database, and converts the result back to typed columns. DuckDB runs in
+// a Python process, on Parquet files. DESIGN.md has the rules that keep the query confined and its result deterministic.
+// Start with Run, Check and DuckDB.
 package sqlquery
 
 import (
@@ -107,13 +108,14 @@ func (d *database) run(ctx context.Context) (*Result, error) {
 		return nil, err
 	}
 	d.warnOfZones()
+	d.warnOfDifferences()
 	result, err := d.execute()
 	return result, d.explain(err, false)
 }
 
 // database is the state of one query.
 type database struct {
-	conn   *sqlite.Conn
+	conn   *sqlite.Conn // nil for DuckDB
 	host   Host
 	query  Query
 	tokens tokens
@@ -149,14 +151,23 @@ type column struct {
 	// then the type of its values.
 	isChronological bool
 	timeType        Type
+	// estimate describes the values that SQLite has loaded.
+	estimate estimate
+}
+
+func checkText(query string) error {
+	if len(query) > MaxQueryBytes {
+		return fmt.Errorf("query: it exceeds %s; pass data as a table", humanize.Bytes(MaxQueryBytes))
+	}
+	if strings.ContainsRune(query, 0) { // The database would ignore the rest.
+		return errors.New("query: it contains a zero byte; save it as UTF-8")
+	}
+	return nil
 }
 
 func open(q Query, path string, host Host) (*database, error) {
-	if len(q.Text) > MaxQueryBytes {
-		return nil, fmt.Errorf("query: it exceeds %s; pass data as a table", humanize.Bytes(MaxQueryBytes))
-	}
-	if strings.ContainsRune(q.Text, 0) { // SQLite would ignore the rest.
-		return nil, errors.New("query: it contains a zero byte; save it as UTF-8")
+	if err := checkText(q.Text); err != nil {
+		return nil, err
 	}
 	conn, err := sqlite.Open(path)
 	if err != nil {
@@ -181,11 +192,10 @@ func (d *database) analyze() error {
 	}
 	isComplete := true
 	for _, input := range d.query.Tables {
-		t, err := d.addTable(input)
-		if err != nil {
+		if err := d.addTable(input); err != nil {
 			return fmt.Errorf("table %s: %w", input.Name, err)
 		}
-		isComplete = isComplete && t.Columns != nil
+		isComplete = isComplete && input.Columns != nil
 	}
 	s, err := d.prepare(d.query.Text)
 	if e, ok := errors.AsType[*sqlite.Error](err); ok && !isComplete && !isIndependentOfColumns(e) {
@@ -315,7 +325,7 @@ func (d *database) decodeParameters() error {
 			continue
 		}
 		if !ok {
-			return d.errorAt(t, "unknown parameter %q%s; set it under 'parameters'", t.text, humanize.Suggest(t.text, slices.Sorted(maps.Keys(d.query.Parameters))))
+			return d.unknownParameter(t)
 		}
 		v, err := decodeValue(encoded)
 		if err != nil {

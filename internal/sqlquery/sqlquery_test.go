@@ -224,7 +224,7 @@ func TestMistakes(t *testing.T) {
 		"SELECT 'a":                                                  "line 1, column 8: syntax error",
 		"SELECT id FROM orders QUALIFY rank() OVER () = 1":           "no QUALIFY",
 		"SELECT id FROM orders ASOF JOIN customers USING (customer)": "column 23: SQLite has no ASOF JOIN",
-		"SELECT id::text FROM orders":                                "CAST(x AS INTEGER)",
+		"SELECT id::text FROM orders":                                "CAST(round(x) AS INTEGER)",
 		"SELECT at - INTERVAL 1 DAY FROM orders":                     "date(at, '-7 days')",
 		"SELECT rond(1)":                                             `did you mean "round"?`,
 		"SELECT :ned":                                                `line 1, column 8: unknown parameter "ned" (did you mean "end"?)`,

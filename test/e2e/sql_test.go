@@ -42,6 +42,13 @@ steps:
   split: {operator: split, with: {data: "${steps.features.table}", label: is_large, categories: [customer, hour(at)], missing: mean}}
   train: {operator: train, with: {data: "${steps.split.train}", epochs: 1, optimizer: {name: sgd, rate: 0.01}}}
   predict: {operator: predict, with: {data: "${steps.features.table}", model: "${steps.train.model}"}}
+  lookback: # The query fails unless a child run gets the shifted time.
+    each: [1]
+    operator: sql
+    with:
+      parameters: {start: "${run.time - 1w}", end: "${run.time}"}
+      query: SELECT iif(unixepoch(:end) - unixepoch(:start) = 604800, 1, 'wrong') AS ok
+      types: {ok: boolean}
   unseen:
     operator: sql
     with:
@@ -81,7 +88,8 @@ func TestQueryInAWorkflow(t *testing.T) {
 	}
 }
 
-// The workflows of the guide run as they are written, except that DuckDB is already installed.
+// The workflows of the guide and the example run as they are written, except that they need no package index: DuckDB is
+// already installed, and the workflow in Python uses SQLite.
 func TestPythonSQLGuide(t *testing.T) {
 	t.Parallel()
 	interpreter, root := python.With(t, "duckdb", "pandas", "pyarrow"), t.TempDir()
@@ -91,10 +99,21 @@ func TestPythonSQLGuide(t *testing.T) {
 		t.Fatal(err)
 	}
 	blocks := regexp.MustCompile("(?s)```(?:yaml|python)\n(.*?)```").FindAllStringSubmatch(string(guide), -1)
+	example, err := os.ReadFile(absPath(t, "..", "..", "examples", "sql", "features.yaml"), "--time", "2026-02-11T17:00:01+01:00")
+	if err != nil {
+		t.Fatal(err)
+	}
+	installed := strings.NewReplacer(
+		"operator: sql\n", "operator: sql\n    python: {requirements: [], preinstalled: [duckdb]}\n",
+		"../tips", absPath(t, "..", "..", "examples", "tips"),
+		`engine="duckdb",`, "",
+	)
 	saveFiles(t, root, map[string]string{
-		"orders.csv": ordersTable(), "features.yaml": blocks[0][1],
-		"duckdb.yaml": strings.NewReplacer("python: {requirements: [duckdb]}", "", "- python", "- "+interpreter).Replace(blocks[2][1]),
-		"totals.py": "import pandas\nimport weir\n" + blocks[1][1] + `
+		"orders.csv": ordersTable(), "example.yaml": installed.Replace(string(example)),
+		"features.yaml": installed.Replace(blocks[0][1]) + `      to: week.csv
+  check: {operator: check, with: {data: "${steps.features.table}", expect: [count() == 17, amount > 0]}}
+`,
+		"totals.py": "import pandas\nimport weir\n" + installed.Replace(blocks[1][1]) + `
 @weir.operator
 def describe(frame: pandas.DataFrame) -> int:
     assert frame["customer"].min() == "000" and str(frame["at"].dt.tz) == "UTC", frame
@@ -105,13 +124,12 @@ def frames(orders: weir.Table):
     return {"records": describe(weir.steps.sql(tables={"t": orders}, query="SELECT * FROM t").table)}
 
 if __name__ == "__main__":
-    pandas.read_csv("orders.csv").to_parquet("orders.parquet")
     for workflow in totals, frames:
         run = workflow.submit("orders.csv").wait()
         assert run.state == "succeeded", run
 `,
 	})
-	c.mustSucceed(t, filepath.Join(root, "features.yaml"))
+	c.mustSucceed(t, filepath.Join(root, "features.yaml"), "--time", "2026-02-11T17:00:01+01:00")
 	c.runPython(t, interpreter, root, "totals.py")
-	c.mustSucceed(t, filepath.Join(root, "duckdb.yaml"))
+	c.mustSucceed(t, filepath.Join(root, "example.yaml"))
 }

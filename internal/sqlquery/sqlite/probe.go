@@ -12,7 +12,8 @@ import (
 // SQLite has no hook for the operands of an instruction, so probes work like the breakpoints of a debugger. A probed
 // instruction is replaced by a jump to a copy of it after the end of the program. There, an IsType tests each probed
 // register, and a ResultRow returns control to Step unless the value's class passes. This relies on the bytecode
-// (https://sqlite.org/opcode.html), which is not a stable interface; the tests of SQ5 check it after an upgrade.
+// (https://sqlite.org/opcode.html), which is not a stable interface; strict_test.go checks it after an upgrade. The set of
+// probes is frozen: a new one would fail queries that work, and other semantics are what DuckDB is for.
 
 type instruction = lib.TVdbeOp
 

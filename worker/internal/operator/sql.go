@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"maps"
 	"math"
@@ -12,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/sqlquery"
@@ -32,35 +34,83 @@ func runSQL(ctx context.Context, step Step, config workflow.SQLConfig) (map[stri
 		return nil, err
 	}
 	defer os.RemoveAll(dir) // On failure, the agent removes it.
-	release := reserveOutsideHeap(sqlquery.BufferBytes)
-	result, err := sqlquery.Run(ctx, query, sqlquery.Host{Dir: dir, Open: step.files().Open, Logger: step.Logger, Warnf: step.Notes.Notef})
-	release()
-	switch {
-	case err != nil && ctx.Err() != nil:
-		return nil, context.Cause(ctx)
-	case sqlquery.IsSystemError(err):
-		return nil, fmt.Errorf("%s: %w; the step needs disk space for its tables and its result", dir, err)
-	case err != nil:
-		return nil, DataError(err)
+	run := step.runSQLite
+	if config.Engine == workflow.EngineDuckDB {
+		run = step.runDuckDB
 	}
-	defer result.Close()
-	// Only NULL is missing in the result.
-	output, err := newTableOutput(ctx, step, config.To, result.Fields, model.NewMarkers(edition.Newest, []string{}), "")
+	table, records, err := run(ctx, query, sqlquery.Host{Dir: dir, Open: step.files().Open, Logger: step.Logger, Warnf: step.Notes.Notef}, config.To)
 	if err != nil {
 		return nil, err
 	}
-	if err := result.Each(ctx, func(record []string) error { return output.add(ctx, record) }); err != nil {
-		return nil, err
-	}
-	table, err := output.close(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if result.Records == 0 {
+	if records == 0 {
 		step.Notes.Notef("the query returned no records; check its conditions and parameters")
 	}
-	step.Logger.Info("query finished", "records", result.Records, "bytes", table.Bytes)
-	return map[string]any{"table": table, "records": result.Records}, nil
+	step.Logger.Info("query finished", "records", records, "bytes", table.Bytes)
+	return map[string]any{"table": table, "records": records}, nil
+}
+
+func (step Step) runSQLite(ctx context.Context, query sqlquery.Query, host sqlquery.Host, to string) (table cas.File, records int, err error) {
+	release := reserveOutsideHeap(sqlquery.BufferBytes)
+	result, err := sqlquery.Run(ctx, query, host)
+	release()
+	if err != nil {
+		return table, 0, queryError(ctx, host, err)
+	}
+	defer result.Close()
+	table, err = step.storeRecords(ctx, to, result.Fields, result.Each)
+	return table, result.Records, err
+}
+
+func (step Step) runDuckDB(ctx context.Context, query sqlquery.Query, host sqlquery.Host, to string) (table cas.File, records int, err error) {
+	engine := sqlquery.DuckDB{Version: workflow.DuckDBVersion, MemoryBytes: int64(step.Spec.GetResources().GetMemoryBytes())}
+	release := reserveOutsideHeap(engine.MemoryBytes)
+	result, err := engine.Run(ctx, query, host)
+	release()
+	if err != nil {
+		return table, 0, queryError(ctx, host, err)
+	}
+	defer result.Close() // read only
+	if format, _ := dataloader.FormatOf(to); format == "parquet" {
+		if err := dataloader.CheckWritable(to); err != nil {
+			return table, 0, Permanent(err)
+		}
+		writer := cas.New(step.Store).Writer(ctx)
+		if _, err := io.Copy(writer, result); err != nil {
+			return table, 0, err
+		}
+		ref, err := writer.Close()
+		return cas.File{Name: to, Bytes: ref.Bytes, Digest: ref.Digest}, result.Records, err
+	}
+	fields, err := result.Fields(ctx)
+	if err == nil {
+		table, err = step.storeRecords(ctx, to, fields, result.Each)
+	}
+	return table, result.Records, err
+}
+
+// queryError marks the errors of a query that a retry would repeat.
+func queryError(ctx context.Context, host sqlquery.Host, err error) error {
+	switch {
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case sqlquery.IsProcessError(err):
+		return err
+	case sqlquery.IsSystemError(err):
+		return fmt.Errorf("%s: %w; the step needs disk space for its tables and its result", host.Dir, err)
+	}
+	return DataError(err)
+}
+
+// storeRecords writes the result of a query as a table. Only NULL is missing in it.
+func (step Step) storeRecords(ctx context.Context, to string, fields []dataloader.Field, each func(context.Context, func([]string) error) error) (cas.File, error) {
+	output, err := newTableOutput(ctx, step, to, fields, model.NewMarkers(edition.Newest, []string{}), "")
+	if err != nil {
+		return cas.File{}, err
+	}
+	if err := each(ctx, func(record []string) error { return output.add(ctx, record) }); err != nil {
+		return cas.File{}, err
+	}
+	return output.close(ctx)
 }
 
 // reserveOutsideHeap lowers the memory limit of the Go runtime, if it has one, until release is called. The garbage

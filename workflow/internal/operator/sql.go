@@ -14,8 +14,17 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
+const (
+	// EngineDuckDB is the engine that runs in a Python environment.
+	EngineDuckDB = "duckdb"
+	// DuckDBVersion is the only version that the engine accepts. Another one can give other results, so it needs a new edition.
+	DuckDBVersion = "2.0.1"
+)
+
 // SQLConfig holds the settings of the sql operator.
 type SQLConfig struct {
+	// Engine is EngineDuckDB, or else selects SQLite.
+	Engine string `json:"engine,omitempty"`
 	// Tables maps the names that the query uses to files, directories, globs or datasets.
 	Tables map[string]string `json:"tables,omitempty"`
 	// Query is the statement, and File the file that holds it. Exactly one is set.
@@ -66,19 +75,20 @@ var sqlReadType = ObjectOf(slices.Concat(readSetting.Type.Settings, []Setting{
 var _ = register(Operator{
 	Name:     "sql",
 	Traits:   Traits{ReadsTables: true, Queries: true, Spills: true},
-	Doc:      "Create a table by running a SQL query over other tables, on an embedded SQLite. The query can use window functions and any kind of join, and can read nothing but its inputs. See docs/guides/sql.md.",
+	Doc:      "Create a table by running a SQL query over other tables, on DuckDB or an embedded SQLite. The query can use window functions and any kind of join, and can read nothing but its inputs. See docs/guides/sql.md.",
 	Since:    edition.Third,
 	Computes: true,
 	Settings: withHints(map[string]string{
 		"data":   "; name each table under 'tables', such as tables: {orders: \"${inputs.orders}\"}",
 		"params": "; write 'parameters'",
 	},
+		Setting{Name: "engine", Since: edition.QueryEngines, Early: true, Type: OneOf(EngineDuckDB, "sqlite"), Doc: "Database that runs the query. 'duckdb' has an analytical dialect and is much faster, but needs Python on the submitting machine and the nodes. Default: sqlite."},
 		Setting{Name: "tables", Type: Type{Kind: Map, Items: &Type{Kind: File, Table: true}, AtMost: 64}, Doc: "Input tables, by the names that the query uses, such as {orders: \"${inputs.orders}\"}. Each is a file, directory, glob or set of a split step, in any format that the split operator reads."},
-		Setting{Name: "query", Type: Type{Kind: Text}, Doc: "A single SELECT statement in SQLite's dialect. Set either this or 'file'."},
+		Setting{Name: "query", Type: Type{Kind: Text}, Doc: "A single SELECT statement in the dialect of the engine. Set either this or 'file'."},
 		Setting{Name: "file", Type: Type{Kind: File}, Doc: "File that contains the query, such as ${inputs.query}."},
-		Setting{Name: "parameters", Type: Type{Kind: Map, Items: &Type{Kind: JSON}, AtMost: 1000}, Doc: "Values that the query uses as :NAME, such as {day: \"${run.date}\"}. They are bound, so they cannot change the statement. A list is passed as JSON, for json_each(:NAME)."},
-		Setting{Name: "types", Type: sqlTypes, Doc: "Types of result columns, such as {is_large: boolean}. Default: the type of the input column that a column copies, or else the one that fits all values."},
-		Setting{Name: "indexes", Type: Type{Kind: Map, Items: &Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 16}}, Doc: "Indexes to build on each table, such as {prices: [\"product, at\"]}. As-of joins and other correlated subqueries need one."},
+		Setting{Name: "parameters", Type: Type{Kind: Map, Items: &Type{Kind: JSON}, AtMost: 1000}, Doc: "Values that the query uses as :NAME, such as {day: \"${run.date}\"}. They are bound, so they cannot change the statement. Use a list as x IN :NAME in DuckDB, or as json_each(:NAME)."},
+		Setting{Name: "types", Type: sqlTypes, Doc: "Types of result columns, such as {is_large: boolean}. Default: DuckDB's type. In SQLite, the type of the input column that a column copies, or else the one that fits all values."},
+		Setting{Name: "indexes", Type: Type{Kind: Map, Items: &Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 16}}, Doc: "For SQLite: indexes to build on each table, such as {prices: [\"product, at\"]}. As-of joins and other correlated subqueries need one."},
 		Setting{Name: "read", Type: Type{Kind: Map, Items: &sqlReadType}, Doc: "Parsing options for each table, such as {orders: {types: {zip: text}}}."},
 		toSetting("table.parquet"),
 	),
@@ -96,6 +106,8 @@ func sqlRule(config map[string]any, with *syntax.Node) (setting, problem string)
 		return "query", "the query is missing; set 'query' to a SELECT statement, or 'file' to a file that contains one"
 	case config["query"] != nil && config["file"] != nil:
 		return "file", "'query' and 'file' cannot be combined; remove one"
+	case config["engine"] == EngineDuckDB && config["indexes"] != nil:
+		return "indexes", "DuckDB needs no indexes; remove 'indexes', and write ASOF JOIN for a point-in-time lookup"
 	}
 	tables, isKnown := config["tables"].(map[string]any)
 	names := slices.Sorted(maps.Keys(tables))

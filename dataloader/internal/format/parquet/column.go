@@ -25,6 +25,8 @@ type columnReader struct {
 	width     int  // words per value
 	isFeature bool // The word holds the bits of a float32.
 	isVector  bool // Each word holds the float32 bits of one list element.
+	// hasEmptyString is set once an empty string has been converted exactly.
+	hasEmptyString bool
 	// isOptional means that a value may be missing. Its word then holds the bits of NaN.
 	isOptional bool
 	layout     *tabular.Layout // nil if the conversion does not depend on it

@@ -77,6 +77,11 @@ func (r *Reader) StoresStrings(column int) bool {
 	return false
 }
 
+// HasEmptyStrings reports whether ReadStrings has decoded an empty string in a column, which it returns like a null.
+func (r *Reader) HasEmptyStrings(column int) bool {
+	return slices.ContainsFunc(r.featureColumns, func(c *columnReader) bool { return c.index == column && c.hasEmptyString })
+}
+
 // WrapError implements tabular.Reader.
 func (r *Reader) WrapError(column int, err error) error {
 	row := r.row - int64(r.stringRows.rows-r.stringRows.next) - 1 // r.row is the end of the buffered block.
@@ -109,7 +114,8 @@ func (c *columnReader) decodeAsStrings() {
 	c.convert = func(v *parquet.Value, words []uint64) error {
 		words[0] = uint64(len(c.strings))
 		if c.layout != nil && c.layout.IsExact(c.index) {
-			c.strings = append(c.strings, c.exactText(v))
+			text := c.exactText(v)
+			c.strings, c.hasEmptyString = append(c.strings, text), c.hasEmptyString || text == "" && v.Kind() == parquet.ByteArray && !v.IsNull()
 			return nil
 		}
 		c.strings = append(c.strings, c.text(v))
