@@ -34,7 +34,7 @@ if TYPE_CHECKING:
         cpu: float
         """CPU cores reserved for the process, in increments of 0.001. A deployment without this setting reserves none, because an idle model uses almost no CPU; under load, it gets the CPU share of 0.25 cores. Default: 0.25."""
         memory: int | str
-        """Memory for the process, such as 256MiB. Workers default to 1GiB for a PyTorch module, and to 1GiB per replica in a replicate step. In steps that train with PyTorch or load a model, the default grows if the model needs more. Default: 268435456."""
+        """Memory for the process, such as 256MiB. Workers default to 1GiB for a PyTorch module or DuckDB, and to 1GiB per replica in a replicate step. In steps that train with PyTorch or load a model, the default grows if the model needs more. Default: 268435456."""
         disk: int | str
         """Limit on the scratch disk space of each process, such as 10GiB: its work directory, the inputs copied there, and $TMPDIR. A process that uses more is killed and its step fails. The space is not reserved. No limit by default."""
         gpus: int
@@ -62,7 +62,7 @@ if TYPE_CHECKING:
         secrets: Any
         """Team secrets to expose to the step's programs as environment variables, such as [HF_TOKEN], or {HF_TOKEN: research_token} to give the variable a different name. Create them with 'weir secret set'. Their values are masked in logs and are not part of the cache key."""
         python: OptionsPython
-        """Python environment of a step that runs your code, such as {requirements: requirements.txt}. The requirements are locked at submission, and each node installs them once. A trained model keeps the environment of its step. Default: the workflow's 'python', or else the node's own interpreter. See docs/guides/environments.md."""
+        """Python environment of a step that runs your code, such as {requirements: requirements.txt}. The requirements are locked at submission, and each node installs them once. A trained model keeps the environment of its step. Default: the workflow's 'python', or else the node's own interpreter. A sql step with 'engine: duckdb' defaults to an environment with only DuckDB. See docs/guides/environments.md."""
         image: str
         """Container image of the step's processes, such as pytorch/pytorch@sha256:DIGEST. The image does not need Weir. The step then runs only on a Kubernetes engine. The name is part of the cache key, so give a digest instead of a tag if the step is cached. Default: the image of the engine's pod template."""
         nodes: Mapping[str, str]
@@ -1192,6 +1192,7 @@ class Sql(graph.Outputs):
 
 def sql(
     *,
+    engine: Literal["duckdb", "sqlite"] | None = None,
     tables: Mapping[str, File] | None = None,
     query: str | None = None,
     file: File | None = None,
@@ -1202,14 +1203,15 @@ def sql(
     to: str | None = None,
     **options: Unpack[Options],
 ) -> Sql:
-    """Create a table by running a SQL query over other tables, on an embedded SQLite. The query can use window functions and any kind of join, and can read nothing but its inputs. See docs/guides/sql.md.
+    """Create a table by running a SQL query over other tables, on DuckDB or an embedded SQLite. The query can use window functions and any kind of join, and can read nothing but its inputs. See docs/guides/sql.md.
 
+    engine: Database that runs the query. 'duckdb' has an analytical dialect and is much faster, but needs Python on the submitting machine and the nodes. Default: sqlite.
     tables: Input tables, by the names that the query uses, such as {orders: "${inputs.orders}"}. Each is a file, directory, glob or set of a split step, in any format that the split operator reads.
-    query: A single SELECT statement in SQLite's dialect. Set either this or 'file'.
+    query: A single SELECT statement in the dialect of the engine. Set either this or 'file'.
     file: File that contains the query, such as ${inputs.query}.
-    parameters: Values that the query uses as :NAME, such as {day: "${run.date}"}. They are bound, so they cannot change the statement. A list is passed as JSON, for json_each(:NAME).
-    types: Types of result columns, such as {is_large: boolean}. Default: the type of the input column that a column copies, or else the one that fits all values.
-    indexes: Indexes to build on each table, such as {prices: ["product, at"]}. As-of joins and other correlated subqueries need one.
+    parameters: Values that the query uses as :NAME, such as {day: "${run.date}"}. They are bound, so they cannot change the statement. Use a list as x IN :NAME in DuckDB, or as json_each(:NAME).
+    types: Types of result columns, such as {is_large: boolean}. Default: DuckDB's type. In SQLite, the type of the input column that a column copies, or else the one that fits all values.
+    indexes: For SQLite: indexes to build on each table, such as {prices: ["product, at"]}. As-of joins and other correlated subqueries need one.
     read: Parsing options for each table, such as {orders: {types: {zip: text}}}.
     to: Name of the output file. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst. Default: "table.parquet".
     """
