@@ -186,7 +186,7 @@ func DescribePython(e *weirv1.PythonEnvironment) string {
 		return e.GetFile()
 	}
 	if slices.Equal(e.GetRequirements(), []string{duckDBRequirement}) {
-		return "[" + duckDBRequirement + "] (for 'engine: duckdb')"
+		return "[" + duckDBRequirement + "] (for 'engine: duckdb', which needs Python 3.11 or newer)"
 	}
 	return "[" + syntax.Shorten(strings.Join(e.GetRequirements(), ", ")) + "]"
 }

@@ -92,14 +92,14 @@ func TestQueryInAWorkflow(t *testing.T) {
 // already installed, and the workflow in Python uses SQLite.
 func TestPythonSQLGuide(t *testing.T) {
 	t.Parallel()
-	interpreter, root := python.With(t, "duckdb", "pandas", "pyarrow"), t.TempDir()
+	interpreter, root := python.With(t, "duckdb", "pandas", "pyarrow", "uv"), t.TempDir()
 	c := newPythonCluster(t, interpreter)
 	guide, err := os.ReadFile(absPath(t, "..", "..", "docs", "guides", "sql.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	blocks := regexp.MustCompile("(?s)```(?:yaml|python)\n(.*?)```").FindAllStringSubmatch(string(guide), -1)
-	example, err := os.ReadFile(absPath(t, "..", "..", "examples", "sql", "features.yaml"), "--time", "2026-02-11T17:00:01+01:00")
+	example, err := os.ReadFile(absPath(t, "..", "..", "examples", "sql", "features.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}

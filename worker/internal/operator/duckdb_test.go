@@ -9,7 +9,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/test/python"
+	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -34,8 +34,10 @@ func cpuOf(b *testing.B, f func()) time.Duration {
 // BenchmarkDuckDB compares the CPU time of the operator with that of DuckDB alone, with its default settings, on a million
 // rows from Parquet to Parquet. The ratio excludes the start-up of both, which is the time for SELECT 1.
 func BenchmarkDuckDB(b *testing.B) {
-	interpreter, dir := python.With(b, "duckdb"), b.TempDir()
-	b.Setenv("WEIR_PYTHON", interpreter)
+	interpreter, dir := plugin.Interpreter(), b.TempDir()
+	if err := exec.Command(interpreter, "-c", "import duckdb").Run(); err != nil {
+		b.Skip("set WEIR_PYTHON to an interpreter that has DuckDB")
+	}
 	alone := func(query, to string) {
 		cmd := exec.Command(interpreter, "-c", "import sys, duckdb; duckdb.sql(sys.argv[1]).write_parquet(sys.argv[2])",
 			"WITH orders AS NOT MATERIALIZED (FROM 'orders.parquet') "+query, to)
