@@ -161,7 +161,7 @@ func (d *database) estimateName(name string, seen map[string]bool) estimate {
 	}
 	seen[name] = true
 	for i, t := range list {
-		if fold(t.text) == name && list.at(i-1).is("AS") {
+		if len(t.text) == len(name) && list.at(i-1).is("AS") && fold(t.text) == name {
 			from := i - 1
 			for from > t.opener+1 && (list[from-1].opener != t.opener || !list[from-1].is(",", "SELECT", "FROM", "JOIN")) {
 				from--
