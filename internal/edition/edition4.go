@@ -23,6 +23,10 @@ const (
 	TreeConstraints Edition = 4
 	// RecheckedChoices is the first edition whose new choices of a setting stay in that setting when a workflow is compiled.
 	RecheckedChoices Edition = 4
+	// QueryEngines is the setting engine of sql.
+	QueryEngines Edition = 4
+	// TimeArithmetic lets a reference shift a logical time, as in ${run.date - 7d}.
+	TimeArithmetic Edition = 4
 	// DriftSettings is the setting drift of a deployment.
 	DriftSettings Edition = 4
 	// Rebalancing is the setting rebalance of a training job.
