@@ -179,6 +179,7 @@ func (b *builder) addNumbers(decoded *tabular.Block) error {
 		}
 	}
 	schema.Normalize(features, decoded.Features)
+	schema.SetElapsed(features, model.ElapsedColumns(b.categoryDefs), decoded.Times)
 	if !kernel.Finite(features) && overflows(schema, features) {
 		return errors.New("cannot normalize the features: a value is too large and overflows float32")
 	}

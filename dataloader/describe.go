@@ -211,7 +211,7 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 		return Parts{}, err
 	}
 	categories, err := model.Schema{Edition: d.Edition, Zone: d.Zone}.ParseCategories(d.Categories)
-	if err != nil {
+	if err = cmp.Or(err, checkElapsed(categories, d.Edition)); err != nil {
 		return Parts{}, err
 	}
 	files, err := sortFiles(d.Files, d.Edition)
@@ -350,6 +350,7 @@ type splitter struct {
 	file      *tabular.Layout             // layout of the current file
 	spellings map[string]*model.Spellings // by categorical column
 
+	elapsed        []elapsedColumn
 	baselineSample baselineSample
 }
 
@@ -357,7 +358,7 @@ func newSplitter(d Description, categories []model.Category, numericLabels bool,
 	return &splitter{
 		Description: d, categories: categories, numericLabels: numericLabels, badRecords: bad, classes: newClassIndex(d.Edition, d.Classes), seen: make([]bool, len(d.Classes)),
 		perClass: make([]int, len(d.Classes)), classWeights: make([]float64, len(d.Classes)),
-		spellings: make(map[string]*model.Spellings),
+		spellings: make(map[string]*model.Spellings), elapsed: newElapsedColumns(categories),
 	}
 }
 
@@ -463,6 +464,7 @@ func (s *splitter) add(b *tabular.Block) error {
 	s.training.filter(b, first)
 	s.sampleBaseline(b)
 	s.countTasks(b)
+	s.addTimes(b)
 	for _, class := range b.Classes {
 		s.perClass[class]++
 	}
@@ -529,6 +531,7 @@ func (s *splitter) schema() model.Schema {
 	for column := range s.features {
 		s.addFeatures(&schema, column)
 	}
+	s.addElapsed(&schema)
 	switch {
 	case s.Labels != nil:
 		s.addTasks(&schema)

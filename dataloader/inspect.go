@@ -106,6 +106,9 @@ type Column struct {
 	InOneCase []ValueCount `json:"in_one_case,omitempty"`
 	// Words is the mean number of words per value in a text column.
 	Words float64 `json:"words,omitempty"`
+	// Runs is the number of stretches of consecutive records with the same value. It equals Distinct if the records of
+	// each value are adjacent.
+	Runs int `json:"-"`
 	// Sample has the value hashes of a sample of records, which is the same for all columns. 0 means missing.
 	Sample []uint64 `json:"-"`
 	// SampleNumbers has the values of the same records in a column of numbers; NaN stands for any other value. In a

@@ -46,6 +46,8 @@ type columnProfiler struct {
 	moments   moments
 	histogram evenSample // sample for the histogram
 	extent    rangeSketch
+	runs      int    // see Column.Runs
+	last      []byte // value of the current run
 	sample    []uint64
 	// sampleNumbers is parallel to sample.
 	sampleNumbers []float64
@@ -75,6 +77,9 @@ func (c *columnProfiler) add(text string, locate func(error) string) {
 		return
 	}
 	c.numPresent++
+	if text != string(c.last) {
+		c.runs, c.last = c.runs+1, append(c.last[:0], text...)
+	}
 	c.values.add(text)
 	isTime := c.times.count() > c.numNumbers && c.times.add(text) // A value of only digits follows the majority of the column.
 	isNumber := !isTime && c.addNumber(text)
@@ -168,7 +173,7 @@ func (c *columnProfiler) describe(records int) Column {
 			c.values.addMany(text, records)
 		}
 	}
-	column := Column{Name: c.name, Missing: records - c.numPresent, Sample: c.sample}
+	column := Column{Name: c.name, Missing: records - c.numPresent, Sample: c.sample, Runs: c.runs}
 	column.Distinct, column.Estimated, column.Frequent = c.values.summary(maxListedValues)
 	c.values.describeSpellings(&column)
 	if c.shape == tabular.List && c.numPresent > 0 {

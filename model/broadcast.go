@@ -25,7 +25,7 @@ type broadcast struct {
 
 // begin prepares the lookups of r. It reports false if no category is shared.
 func (b *broadcast) begin(ctx context.Context, p *Predictor, c *scratch, r Records) (bool, error) {
-	if len(r.Shared) == 0 || r.Count < 2 || c.keys == nil {
+	if len(r.Shared) == 0 || r.Count < 2 || c.keys == nil || len(p.elapsed) > 0 {
 		return false, nil
 	}
 	categories := b.varying.categories[:0]

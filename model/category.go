@@ -44,7 +44,7 @@ func ParseCategory(text string) (c Category, err error) {
 	} else {
 		c, err = parsePooled(text)
 	}
-	if err != nil {
+	if err = cmp.Or(err, c.checkElapsed()); err != nil {
 		if !errors.As(err, new(crossError)) {
 			err = fmt.Errorf("category %q: %w", text, err)
 		}

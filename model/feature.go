@@ -20,6 +20,10 @@ type Feature struct {
 	KeepMissing bool `json:"keep_missing,omitempty"`
 	// Indicator makes the feature 1 if the preceding feature's value is missing, and 0 otherwise. It reads no column.
 	Indicator bool `json:"indicator,omitempty"`
+	// Elapsed, if not empty, is a column of times that a category reads. The feature's value is then the seconds since
+	// Origin, which is a Unix time; see Schema.SetElapsed.
+	Elapsed string `json:"elapsed,omitempty"`
+	Origin  int64  `json:"origin,omitempty"`
 }
 
 // Optional reports whether a record may lack the value.
@@ -33,11 +37,11 @@ func (f *Feature) Normalize(raw float32) float32 {
 	return (raw - f.Offset) * f.Scale
 }
 
-// Numeric returns the features that read a column, in the order in which Schema.Normalize expects their values.
+// Numeric returns the features that read a numeric column, in the order in which Schema.Normalize expects their values.
 func (s Schema) Numeric() []Feature {
 	var numeric []Feature
 	for _, f := range s.Features {
-		if !f.Indicator {
+		if !f.Indicator && f.Elapsed == "" {
 			numeric = append(numeric, f)
 		}
 	}
@@ -46,7 +50,8 @@ func (s Schema) Numeric() []Feature {
 
 // Normalize writes the feature vectors of records to dst. Each record of raw starts with the values of the Numeric
 // columns, where NaN means missing, and may have more values after them. dst may alias raw if their records have the
-// same length. Data loading and serving both call it, which prevents training-serving skew.
+// same length. Data loading and serving both call it, which prevents training-serving skew. It leaves elapsed times to
+// SetElapsed.
 func (s Schema) Normalize(dst, raw []float32) {
 	width := len(s.Features)
 	if len(dst) == 0 {
@@ -59,6 +64,9 @@ func (s Schema) Normalize(dst, raw []float32) {
 	stride, column := len(raw)/rows, -1
 	for i := range s.Features {
 		f := &s.Features[i]
+		if f.Elapsed != "" {
+			continue
+		}
 		if !f.Indicator {
 			column++
 		}
@@ -95,11 +103,13 @@ func (f *Feature) fill(dst []float32, width int, raw []float32, stride, rows int
 // data, with NaN for a missing one, and a numeric label is in its own units. It accepts exactly the records that s
 // accepts, so a required value stays required.
 func (s Schema) Unscaled() Schema {
-	numeric := s.Numeric()
-	for i, f := range numeric {
-		numeric[i] = Feature{Name: f.Name, Scale: 1, KeepMissing: f.Optional()}
+	var features []Feature
+	for _, f := range s.Features {
+		if !f.Indicator {
+			features = append(features, Feature{Name: f.Name, Scale: 1, KeepMissing: f.Optional(), Elapsed: f.Elapsed, Origin: f.Origin})
+		}
 	}
-	s.Features = numeric
+	s.Features = features
 	if s.Target != nil {
 		s.Target = &Feature{Name: s.Target.Name, Scale: 1}
 	}

@@ -22,6 +22,7 @@ type Keys struct {
 	markers    Markers
 	weighted   []weightedList // for Check
 	hasGaps    bool           // a term keeps gaps
+	times      []*uint64      // the values of the secondsTerm of each elapsed category
 }
 
 // weightedList is a category with weights.
@@ -97,13 +98,18 @@ func BindCategories(categories []Category, column func(name string) (int, error)
 				k.columns = append(k.columns, keyColumn{index: index, isSet: true})
 			}
 			if b := &k.columns[i]; b.find(&term) < 0 {
-				b.add(term)
+				if b.add(term); c.IsElapsed() {
+					b.add(term.secondsTerm())
+				}
 			}
 		}
 	}
 	for i, c := range categories {
 		k.categories = append(k.categories, k.bind(c))
 		k.hasGaps = k.hasGaps || slices.ContainsFunc(c.Terms, Term.KeepsGaps)
+		if c.IsElapsed() {
+			k.times = append(k.times, k.bind(Category{Terms: []Term{c.Terms[0].secondsTerm()}}).terms[0])
+		}
 		if c.IsWeighted() {
 			place, _ := column(c.Terms[len(c.Terms)-1].Column) // It has succeeded above.
 			k.weighted = append(k.weighted, weightedList{i, place, c.Terms[slices.IndexFunc(c.Terms, Term.IsList)].Column})

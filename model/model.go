@@ -87,6 +87,9 @@ func New(spec Spec, schema Schema) (*Model, error) {
 	if err := spec.Validate(); err != nil {
 		return nil, err
 	}
+	if err := schema.checkElapsed(spec); err != nil {
+		return nil, err
+	}
 	if spec.Catalog != nil {
 		return newTwoTower(spec, schema)
 	}

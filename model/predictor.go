@@ -35,6 +35,7 @@ type Predictor struct {
 	Markers Markers
 	// Query computes the query vectors of a model with a catalog. It is nil for other models.
 	Query   *Predictor
+	elapsed []string  // see ElapsedColumns
 	scratch sync.Pool // of *scratch
 }
 
@@ -76,6 +77,7 @@ type scratch struct {
 	counts    []uint32 // number of keys per category and record
 	unknown   []int    // indices of the keys that have no row
 	fields    []string
+	times     []float64 // see Keys.AppendTimes
 	batch     Batch
 	broadcast broadcast
 
@@ -93,7 +95,7 @@ func NewPredictor(bundle *Bundle, m *Model) (*Predictor, error) {
 	}
 	p := &Predictor{
 		Bundle: bundle, Model: m, Categories: categories, Columns: Columns(categories), Numeric: bundle.Schema.Numeric(), Markers: bundle.Schema.Markers(),
-		Raw: bundle.Schema.RawNames(),
+		Raw: bundle.Schema.RawNames(), elapsed: ElapsedColumns(categories),
 	}
 	p.scratch.New = p.newScratch
 	if m.towers != nil {
@@ -157,7 +159,7 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 	if p.Query != nil {
 		return p.scorePairs(ctx, r, out, unknown)
 	}
-	inputs, outputs := p.Model.NumFeatures(), p.Model.NumOutputs()
+	outputs := p.Model.NumOutputs()
 	c := p.scratch.Get().(*scratch)
 	defer p.scratch.Put(c)
 	rows := predictedRows
@@ -188,8 +190,7 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 				unknown(c.counts, c.unknown)
 			}
 		}
-		c.batch.Rows, c.batch.Features = end-first, sparse.Resize(c.batch.Features, (end-first)*inputs)
-		p.Bundle.Schema.Normalize(c.batch.Features, r.Features[first*len(p.Numeric):end*len(p.Numeric)])
+		p.setFeatures(c, r, first, end)
 		c.batch.Raw = c.batch.Raw[:0]
 		for i := first; i < end && len(p.Raw) > 0; i++ {
 			for _, column := range r.Columns[len(p.Columns):] {
@@ -206,10 +207,18 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 	return nil
 }
 
+// setFeatures writes the feature vectors of records [first, end) to c.batch. It must follow lookupRows.
+func (p *Predictor) setFeatures(c *scratch, r Records, first, end int) {
+	c.batch.Rows, c.batch.Features = end-first, sparse.Resize(c.batch.Features, (end-first)*p.Model.NumFeatures())
+	p.Bundle.Schema.Normalize(c.batch.Features, r.Features[first*len(p.Numeric):end*len(p.Numeric)])
+	p.Bundle.Schema.SetElapsed(c.batch.Features, p.elapsed, c.times)
+}
+
 // lookupRows loads the embedding rows of records [first, end) into c.batch. It returns where it stopped, which is
 // before end if there are too many rows.
 func (p *Predictor) lookupRows(ctx context.Context, c *scratch, r Records, first, end int) (int, error) {
 	c.rowKeys, c.counts, c.batch.ListWeights = c.rowKeys[:0], c.counts[:0], c.batch.ListWeights[:0]
+	c.times = c.times[:0]
 	for i := first; i < end; i++ {
 		for j, column := range r.Columns[:len(p.Columns)] {
 			c.fields[j] = column[i]
@@ -220,6 +229,7 @@ func (p *Predictor) lookupRows(ctx context.Context, c *scratch, r Records, first
 			return i, &RecordError{Record: i, Column: p.Columns[column], Err: err}
 		}
 		c.counts, c.batch.ListWeights = c.keys.AppendCounts(c.counts), c.keys.AppendWeights(c.batch.ListWeights)
+		c.times = c.keys.AppendTimes(c.times)
 		if len(c.rowKeys) >= maxNamedRows {
 			end = i + 1
 		}

@@ -20,6 +20,7 @@ import (
 // Term is a column or a function of a column:
 //
 //	minute, hour, day, weekday, month, year, dayofyear   of a time; Sunday is weekday 0
+//	elapsed(date)                  whether the time is missing; the time itself becomes a numeric feature
 //	month(day, DMY)                with an explicit order for dates such as 1/5/2023; see datetime.Order
 //	bin(age, 10)                   equal-width intervals
 //	bucket(age, 18, 25, 35)        intervals with these boundaries: below 18, from 18, from 25, from 35
@@ -88,7 +89,9 @@ func (t Term) IsList() bool { return t.Separator != "" }
 func (t Term) KeepsGaps() bool { return t.keepsGaps }
 
 // TakesTimes reports whether the term requires a time, or a list of times.
-func (t Term) TakesTimes() bool { return slices.Contains(timeFunctions, t.Function) }
+func (t Term) TakesTimes() bool {
+	return t.Function == elapsedFunction || slices.Contains(calendarFunctions, t.Function)
+}
 
 // TakesNumbers reports whether the term requires a number, or a list of numbers.
 func (t Term) TakesNumbers() bool {
@@ -234,7 +237,7 @@ func (t *Term) readArguments(text string, arguments []string) (err error) {
 			return t.readOrder(text, arguments)
 		}
 		if t.Function != logFunction && t.Function != exactFunction {
-			return fmt.Errorf("unknown function %q (available: %s, bin, bucket, log, hash, vocabulary, exact, each, words)", t.Function, strings.Join(timeFunctions, ", "))
+			return fmt.Errorf("unknown function %q (available: %s, bin, bucket, log, hash, vocabulary, exact, each, words)", t.Function, strings.Join(calendarFunctions, ", "))
 		}
 		if len(arguments) > 0 {
 			return fmt.Errorf("%s takes exactly one column", t.Function)

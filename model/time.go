@@ -2,6 +2,7 @@ package model
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -9,8 +10,9 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 )
 
-// timeFunctions are the functions of a term that take a time.
-var timeFunctions = []string{"minute", "hour", "day", "weekday", "month", "year", "dayofyear"}
+// calendarFunctions are the functions of a term that yield a part of a time. The error for an unknown function lists
+// them and can be stored in the log, so the list is final.
+var calendarFunctions = []string{"minute", "hour", "day", "weekday", "month", "year", "dayofyear"}
 
 // timeParser configures how a term parses times.
 type timeParser struct {
@@ -109,6 +111,10 @@ func (t *Term) Time(at time.Time) uint64 {
 		return uint64(at.Day())
 	case "year":
 		return uint64(at.Year())
+	case elapsedFunction:
+		return 0
+	case secondsFunction:
+		return math.Float64bits(wallSeconds(at))
 	}
 	return uint64(at.YearDay())
 }

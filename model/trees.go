@@ -220,10 +220,16 @@ const treeMemoryFactor = 10
 
 // TreeFeatures returns the names of the features of a forest that is trained with this schema.
 func (s Schema) TreeFeatures() (names []string) {
-	for _, f := range s.Numeric() {
+	for _, f := range s.Unscaled().Features {
 		names = append(names, f.Name)
 	}
-	return append(names, s.Categories...)
+	for _, text := range s.Categories {
+		if c, err := ParseCategory(text); err == nil && c.IsElapsed() { // The feature has the name of the term.
+			text = "missing(" + c.Terms[0].Column + ")"
+		}
+		names = append(names, text)
+	}
+	return names
 }
 
 // Contributions returns the SHAP values of one record, for a model of trees. For each raw output there is one value for
@@ -241,10 +247,9 @@ func (p *Predictor) Contributions(r Records, record int) ([]float64, error) {
 			return nil, err
 		}
 	}
-	b := c.batch
-	b.Rows, b.Features = 1, r.Features[record*len(p.Numeric):][:len(p.Numeric)]
+	p.setFeatures(c, r, record, record+1)
 	var row []float64
-	for _, x := range p.Model.treeRows(c.workspace, b) {
+	for _, x := range p.Model.treeRows(c.workspace, c.batch) {
 		row = append(row, float64(x))
 	}
 	return trees.Contributions(row)

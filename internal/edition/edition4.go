@@ -17,6 +17,8 @@ const (
 	SegmentLosses Edition = 4
 	// SparseModels is the setting zero_as_missing of export.
 	SparseModels Edition = 4
+	// ElapsedTime is the term elapsed in the categories of a split.
+	ElapsedTime Edition = 4
 	// DriftSettings is the setting drift of a deployment.
 	DriftSettings Edition = 4
 	// Rebalancing is the setting rebalance of a training job.

@@ -25,6 +25,7 @@ type Block struct {
 	Groups   []uint64  // empty without Layout.Group
 
 	ListWeights []float32 // parallel to Keys; empty unless model.Keys.HasWeights
+	Times       []float64 // Rows × the number of elapsed times; see model.Keys.AppendTimes
 }
 
 // Hash passes a hash of each record's features, keys and classes to visit. The hashes are stored, so they must not change.
@@ -33,11 +34,15 @@ func (b *Block) Hash(visit func(hash uint64)) {
 		return
 	}
 	width, numCounts, numClasses, numKeys := len(b.Features)/b.Rows, len(b.Counts)/b.Rows, len(b.Classes)/b.Rows, len(b.Keys)/b.Rows
+	numTimes := len(b.Times) / b.Rows
 	var encoded []byte
 	for row, keys := 0, b.Keys; row < b.Rows; row++ {
 		encoded = encoded[:0]
 		for _, x := range b.Features[row*width : (row+1)*width] {
 			encoded = binary.LittleEndian.AppendUint32(encoded, math.Float32bits(x))
+		}
+		for _, seconds := range b.Times[row*numTimes : (row+1)*numTimes] {
+			encoded = binary.LittleEndian.AppendUint64(encoded, math.Float64bits(seconds))
 		}
 		for _, class := range b.Classes[row*numClasses : (row+1)*numClasses] {
 			encoded = binary.LittleEndian.AppendUint32(encoded, uint32(class))
@@ -62,7 +67,7 @@ func (b *Block) Filter(keep func(row int) bool) {
 		return
 	}
 	width, numCounts, numClasses := len(b.Features)/b.Rows, len(b.Counts)/b.Rows, len(b.Classes)/b.Rows
-	numKeys, numWeights, numGroups := len(b.Keys)/b.Rows, len(b.Weights)/b.Rows, len(b.Groups)/b.Rows
+	numKeys, numWeights, numGroups, numTimes := len(b.Keys)/b.Rows, len(b.Weights)/b.Rows, len(b.Groups)/b.Rows, len(b.Times)/b.Rows
 	kept, from, to := 0, 0, 0 // records kept; read and write offsets in Keys
 	for row := range b.Rows {
 		if numCounts > 0 {
@@ -78,6 +83,7 @@ func (b *Block) Filter(keep func(row int) bool) {
 				copyRow(b.Classes, kept, row, numClasses)
 				copyRow(b.Weights, kept, row, numWeights)
 				copyRow(b.Groups, kept, row, numGroups)
+				copyRow(b.Times, kept, row, numTimes)
 				copy(b.Keys[to:to+numKeys], b.Keys[from:])
 				if len(b.ListWeights) > 0 {
 					copy(b.ListWeights[to:to+numKeys], b.ListWeights[from:])
@@ -91,7 +97,7 @@ func (b *Block) Filter(keep func(row int) bool) {
 	b.Rows, b.Features, b.Keys = kept, b.Features[:kept*width], b.Keys[:to]
 	b.ListWeights = b.ListWeights[:min(to, len(b.ListWeights))]
 	b.Counts, b.Classes = b.Counts[:kept*numCounts], b.Classes[:kept*numClasses]
-	b.Weights, b.Groups = b.Weights[:kept*numWeights], b.Groups[:kept*numGroups]
+	b.Weights, b.Groups, b.Times = b.Weights[:kept*numWeights], b.Groups[:kept*numGroups], b.Times[:kept*numTimes]
 }
 
 // copyRow copies row from over row to.
@@ -121,7 +127,7 @@ func (r *BlockReader) ReadBlock(b *Block) error {
 	l := r.Columns()
 	width := len(l.Features)
 	b.Rows, b.Features, b.Keys, b.Classes = 0, slices.Grow(b.Features[:0], BlockRows*width), b.Keys[:0], b.Classes[:0]
-	b.Counts, b.ListWeights = b.Counts[:0], b.ListWeights[:0]
+	b.Counts, b.ListWeights, b.Times = b.Counts[:0], b.ListWeights[:0], b.Times[:0]
 	hasLists := l.Categories.HasLists()
 	for !r.done && b.Rows < BlockRows {
 		b.Features = b.Features[:(b.Rows+1)*width]
@@ -156,7 +162,7 @@ func (r *BlockReader) ReadBlock(b *Block) error {
 			}
 			b.Classes = append(b.Classes, r.class)
 		}
-		b.Keys = append(b.Keys, l.Keys...)
+		b.Keys, b.Times = append(b.Keys, l.Keys...), l.Categories.AppendTimes(b.Times)
 		if hasLists {
 			b.Counts = l.Categories.AppendCounts(b.Counts)
 			b.ListWeights = l.Categories.AppendWeights(b.ListWeights)

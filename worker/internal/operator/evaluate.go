@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -20,6 +21,9 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	categories, err := config.Model.Schema.ParseCategories(config.Slices)
 	if err != nil {
 		return nil, Permanent(fmt.Errorf("slices: %w", err))
+	}
+	if columns := model.ElapsedColumns(categories); columns != nil {
+		return nil, Permanent(fmt.Errorf("slices: elapsed(%s) is a number; use a part of the time, such as year(%[1]s)", columns[0]))
 	}
 	if config.Data.Selection != nil && (config.Weight != "" || config.Group != "") {
 		return nil, Permanent(errors.New("'weight' and 'group' apply only to a table, but the data is a set of a split; set them in the split step"))

@@ -91,7 +91,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 			step.Notes.Notef("column %s: %d values have several spellings, such as %q and %q, which are merged%s", column, values, example[0], example[1], advice)
 		},
 		Coarse: func(column string, resolution float64) {
-			step.Notes.Notef("column %s: the values are large and close together, so the model sees them with a resolution of only %g; subtract a constant offset from them, both in training and in prediction requests", column, resolution)
+			step.Notes.Notef("column %s: the values are large and close together, so the model sees them with a resolution of only %g; subtract a constant offset from them, both in training and in prediction requests, or, if they are times, add elapsed(%[1]s) to 'categories'", column, resolution)
 		},
 		ConstantLabel: func() { constant = true },
 		Outlier: func(column string, o dataloader.Outlier) {

@@ -119,7 +119,7 @@ var _ = register(Operator{
 		Setting{Name: "downsample", Since: edition.Downsampling, Type: Type{Kind: Map, Items: &Type{Kind: Number, Range: Between(0.000001, 1)}}, Doc: "Share of the records of each listed class to train on, such as {\"0\": 0.1}. Their weights are divided by the share, so predicted probabilities need no correction. The validation and test sets stay complete."},
 		Setting{Name: "threshold", Type: Type{Kind: Number}, Doc: "Convert a numeric label into two classes: below the threshold, and at or above it."},
 		Setting{Name: "ignore", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns to exclude from the features."},
-		Setting{Name: "categories", Type: Type{Kind: List, Items: &categoryType, AtMost: 1000}, Doc: "Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. sum(each(genres)) and mean(each(history), ratings) change how a list is pooled, and each(history) as item shares the embedding rows of another category. See docs/reference/expressions.md."},
+		Setting{Name: "categories", Type: Type{Kind: List, Items: &categoryType, AtMost: 1000}, Doc: "Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. elapsed(date) adds the time itself as a numeric feature. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. sum(each(genres)) and mean(each(history), ratings) change how a list is pooled, and each(history) as item shares the embedding rows of another category. See docs/reference/expressions.md."},
 		Setting{Name: "text", Since: edition.RawRecords, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: 100}, Doc: "Columns to keep as raw text, for a PyTorch module that tokenizes them in its 'prepare' method. See docs/guides/text-and-images.md."},
 		Setting{Name: "zone", Type: Type{Kind: Text}, Doc: "Time zone for the time functions, such as Europe/Berlin. Timestamps with an offset or Z, Unix times in seconds, and UTC-adjusted Parquet timestamps are converted to this zone. Timestamps without an offset are not converted. Predictions use the same zone. Default: UTC."},
 		Setting{Name: "missing", Type: Type{Kind: Map, Items: &imputationType, All: dataloader.AllColumns}, Doc: "Imputation of missing numeric values: 'mean' (the column's mean in the training set), a constant such as 0, 'keep', which only trees support, or 'fail', which rejects the record. Trees see every value that is not rejected as missing, without imputation. Specify one value for all columns, or a mapping such as {age: mean, income: 0}, in which \"*\" matches the remaining columns. Predictions use the same imputation. A missing categorical value needs no setting: it is treated as a category of its own. Default: fail, or keep if the split trains only trees."},
@@ -282,7 +282,11 @@ var normalizeType = Type{Kind: Text, Choices: []string{"standard", "together", "
 
 // categoryType is the type of the entries of the setting "categories".
 var categoryType = Type{Kind: Text, minEditionOf: func(text string) edition.Edition {
-	if c, err := model.ParseCategory(text); err == nil && (c.Shares != "" || c.Sums || c.IsWeighted() || strings.HasPrefix(strings.TrimSpace(text), "mean(")) {
+	c, err := model.ParseCategory(text)
+	if err == nil && c.IsElapsed() {
+		return edition.ElapsedTime
+	}
+	if err == nil && (c.Shares != "" || c.Sums || c.IsWeighted() || strings.HasPrefix(strings.TrimSpace(text), "mean(")) {
 		return edition.ListPooling
 	}
 	return edition.First

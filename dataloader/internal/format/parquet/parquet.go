@@ -135,7 +135,7 @@ func (r *Reader) fillBlock(b *tabular.Block, rows int) {
 			b.Classes = append(b.Classes, int32(class))
 		}
 	}
-	b.Keys, b.Counts, b.ListWeights = b.Keys[:0], b.Counts[:0], b.ListWeights[:0]
+	b.Keys, b.Counts, b.ListWeights, b.Times = b.Keys[:0], b.Counts[:0], b.ListWeights[:0], b.Times[:0]
 	if r.Categories.HasLists() {
 		r.appendListKeys(b)
 		return
@@ -144,6 +144,7 @@ func (r *Reader) fillBlock(b *tabular.Block, rows int) {
 		r.values[i] = c.words
 	}
 	b.Keys = r.Categories.AppendRows(b.Keys, rows, r.values)
+	b.Times = r.Categories.AppendRowTimes(b.Times, rows, r.values)
 }
 
 // appendListKeys computes the keys of a block whose categories may be lists.
@@ -152,7 +153,7 @@ func (r *Reader) appendListKeys(b *tabular.Block) {
 		for i, c := range r.termColumns {
 			r.Categories.Restore(i, c.lists[c.words[row]])
 		}
-		b.Keys = r.Categories.Append(b.Keys)
+		b.Keys, b.Times = r.Categories.Append(b.Keys), r.Categories.AppendTimes(b.Times)
 		b.Counts = r.Categories.AppendCounts(b.Counts)
 		b.ListWeights = r.Categories.AppendWeights(b.ListWeights)
 		if index, err := r.Categories.Check(); err != nil {
