@@ -44,13 +44,14 @@ func (t *trial) descent(name string, propose func(proposal.Shape) proposal.Train
 				break
 			}
 			training.Epochs = epochs
-			loss := 0.0
-			for _, f := range t.folds {
+			loss, foldLosses := 0.0, make([]float64, len(t.folds))
+			for i, f := range t.folds {
 				predictions, err := t.fit(ctx, m, training, f)
 				if err != nil {
 					return best, err
 				}
-				loss += t.loss(f, predictions)
+				part := t.loss(f, predictions)
+				loss, foldLosses[i] = loss+part, part/t.share(f)
 			}
 			if best.Training != nil && !t.improves(loss, best.Loss, 0.001) {
 				break
@@ -66,7 +67,7 @@ func (t *trial) descent(name string, propose func(proposal.Shape) proposal.Train
 			if name == "linear" && !shape.Words {
 				final.Why = "A linear model with one weight per column and value."
 			}
-			best = proposal.TrialEntry{Model: name, Loss: loss, Training: &final}
+			best = proposal.TrialEntry{Model: name, Loss: loss, FoldLosses: foldLosses, Training: &final}
 		}
 		return best, nil
 	}

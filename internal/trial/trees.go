@@ -43,7 +43,7 @@ func (t *trial) trees() []candidate {
 	for _, leaves := range sizes {
 		c := boost.Config{
 			Params: boost.Params{Leaves: leaves, LearningRate: 0.05}, Seed: seed,
-			Classes: len(t.schema.Classes), Numbers: len(t.schema.Numeric()), Categories: len(categories),
+			Classes: len(t.schema.Classes), Numbers: len(t.schema.Unscaled().Features), Categories: len(categories),
 		}
 		if c.Rounds = min(maxRounds, int(treeBudget/t.roundCost(c))); c.Rounds < slowRounds {
 			c.LearningRate = min(0.3, math.Round(5*slowRounds/float64(max(c.Rounds, 1)))/100)
@@ -91,6 +91,9 @@ func (t *trial) boost(ctx context.Context, c boost.Config) (proposal.TrialEntry,
 		if best == 0 || t.improves(loss, entry.Loss, 0.0005) {
 			best, entry.Loss = round, loss
 		}
+	}
+	for _, job := range jobs {
+		entry.FoldLosses = append(entry.FoldLosses, job.History()[best].Validation)
 	}
 	final := proposal.Training{Trees: &c.Params}
 	if t.isSample() || c.Rounds < maxRounds && best+proposal.TreePatience > c.Rounds {

@@ -6,20 +6,17 @@
 package trial
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 	"runtime"
 	"slices"
-	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/proposal"
 )
@@ -27,11 +24,6 @@ import (
 const (
 	// minRecords gives each fold two records. Even so few show which models overfit badly.
 	minRecords = 10
-	// Below fewRecords, a fifth of the records is too few to score models, and independent draws could leave a fold empty.
-	fewRecords = 40
-	// A fold holds a fifth of the records. A trial uses as many folds as it takes to score enoughRecords.
-	maxFolds      = 5
-	enoughRecords = 4000
 	// seed is that of a generated workflow.
 	seed = 1
 )
@@ -44,11 +36,10 @@ func MaxRecords(schema model.Schema) int {
 	return max(1000, min(100_000, 2_000_000/max(1, len(schema.Features)+len(schema.Categories))))
 }
 
-// fold divides the records, by their indexes.
-type fold struct{ training, validation []int }
-
 // trial holds what the candidates share. It is immutable.
 type trial struct {
+	data dataloader.Dataset
+	// schema is that of data, or has fewer categories.
 	schema model.Schema
 	// scaled has the records as gradient descent needs them, and raw has them in their own units.
 	scaled, raw *dataloader.Table
@@ -56,7 +47,9 @@ type trial struct {
 	labels, weights []float32
 	groups          []uint64 // nil without groups
 	folds           []fold
-	records         int // of the whole training set
+	isForward       bool   // see proposal.Trial
+	time            string // see proposal.Trial
+	records         int    // of the whole training set
 	constantLoss    float64
 }
 
@@ -70,6 +63,22 @@ func Run(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, r
 	if err != nil {
 		return proposal.Trial{}, err
 	}
+	entries, err := t.compare(ctx, models)
+	if err != nil {
+		return proposal.Trial{}, err
+	}
+	reduced, err := t.reduce(ctx, open, entries)
+	if err != nil {
+		return proposal.Trial{}, err
+	}
+	if !slices.ContainsFunc(entries, isTrained) && reduced == nil {
+		return proposal.Trial{}, errors.New(entries[0].Skipped)
+	}
+	return t.result(rank(append(entries, proposal.TrialEntry{Model: "constant", Loss: t.constantLoss})), reduced), nil
+}
+
+// compare returns the ranked entries of the given kinds of model.
+func (t *trial) compare(ctx context.Context, models []string) ([]proposal.TrialEntry, error) {
 	var candidates []candidate
 	if slices.Contains(models, "network") {
 		candidates = append(candidates, t.descent("network", proposal.Shape.Network))
@@ -90,30 +99,41 @@ func Run(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, r
 		})
 	}
 	if err := group.Wait(); err != nil {
-		return proposal.Trial{}, err
+		return nil, err
 	}
-	if !slices.ContainsFunc(entries, func(e proposal.TrialEntry) bool { return e.Training != nil }) {
-		return proposal.Trial{}, errors.New(entries[0].Skipped)
-	}
-	return t.rank(append(entries, proposal.TrialEntry{Model: "constant", Loss: t.constantLoss})), nil
+	return rank(entries), nil
 }
 
 // rank orders the entries, and keeps the best of each kind.
-func (t *trial) rank(entries []proposal.TrialEntry) proposal.Trial {
-	result := proposal.Trial{Metric: model.LogLoss, Folds: len(t.folds)}
+func rank(entries []proposal.TrialEntry) (ranked []proposal.TrialEntry) {
+	slices.SortStableFunc(entries, proposal.TrialEntry.Compare)
+	for _, e := range entries {
+		if !slices.ContainsFunc(ranked, func(better proposal.TrialEntry) bool { return better.Model == e.Model }) {
+			ranked = append(ranked, e)
+		}
+	}
+	return ranked
+}
+
+// result describes the trial, and converts the losses of its entries to its metric.
+func (t *trial) result(entries, reduced []proposal.TrialEntry) proposal.Trial {
+	result := proposal.Trial{
+		Metric: model.LogLoss, Folds: len(t.folds), Effective: t.effectiveRecords(), Entries: entries, Reduced: reduced,
+		IsForward: t.isForward, Time: t.time, Group: t.schema.Group,
+	}
 	for _, f := range t.folds {
 		result.Records += len(f.validation)
 	}
-	result.Effective = t.effectiveRecords()
-	slices.SortStableFunc(entries, func(a, b proposal.TrialEntry) int {
-		return cmp.Or(strings.Compare(a.Skipped, b.Skipped), cmp.Compare(a.Loss, b.Loss))
-	})
-	for _, e := range entries {
-		if t.schema.IsNumber() {
-			result.Metric, e.Loss = model.RMSE, math.Sqrt(e.Loss)
-		}
-		if !slices.ContainsFunc(result.Entries, func(better proposal.TrialEntry) bool { return better.Model == e.Model }) {
-			result.Entries = append(result.Entries, e)
+	if !t.schema.IsNumber() {
+		return result
+	}
+	result.Metric = model.RMSE
+	for _, list := range [][]proposal.TrialEntry{entries, reduced} {
+		for i := range list {
+			list[i].Loss = math.Sqrt(list[i].Loss)
+			for j, loss := range list[i].FoldLosses {
+				list[i].FoldLosses[j] = math.Sqrt(loss)
+			}
 		}
 	}
 	return result
@@ -141,12 +161,8 @@ func load(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, 
 	if data.Records < minRecords {
 		return nil, fmt.Errorf("%d training records are too few to compare models", data.Records)
 	}
-	t = &trial{schema: data.Schema, records: records}
-	if t.scaled, err = dataloader.Open(ctx, open, data); err != nil {
-		return nil, err
-	}
-	data.Schema = data.Schema.Unscaled()
-	if t.raw, err = dataloader.Open(ctx, open, data); err != nil {
+	t = &trial{data: data, schema: data.Schema, records: records}
+	if err := t.read(ctx, open); err != nil {
 		return nil, err
 	}
 	all := t.raw.Block(0, data.Records)
@@ -158,7 +174,7 @@ func load(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, 
 		t.weights = slices.Repeat([]float32{1}, data.Records)
 	}
 	s := data.Selection
-	t.folds = divide(data.Records, all.Groups, s != nil && (s.From > 0 || s.Middle > 0 || s.Last))
+	t.divide(s != nil && (s.From > 0 || s.Middle > 0 || s.Last))
 	for _, f := range t.folds {
 		if t.weight(f.training) == 0 || t.weight(f.validation) == 0 {
 			return nil, errors.New("too few groups or records with a weight to compare models")
@@ -168,49 +184,16 @@ func load(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, 
 	return t, nil
 }
 
-// divide returns the folds. If the test set follows the training set in time, so does the one validation set, unless
-// it would be tiny. Otherwise the folds are random, and keep the records of a group together.
-func divide(records int, groups []uint64, ordered bool) []fold {
-	folds := make([]fold, min(maxFolds, (enoughRecords*maxFolds+records-1)/records))
-	if ordered = ordered && records >= fewRecords; ordered {
-		folds = folds[:1]
+// read loads the columns of t.schema.
+func (t *trial) read(ctx context.Context, open dataloader.Opener) (err error) {
+	data := t.data
+	data.Schema = t.schema
+	if t.scaled, err = dataloader.Open(ctx, open, data); err != nil {
+		return err
 	}
-	draw := func(unit uint64) uint64 {
-		return random.Uint64(random.Key{Seed: seed, Purpose: random.Split, Stream: 1}, unit)
-	}
-	var draws []uint64 // of a small table, whose units are dealt to the folds in this order
-	if records < fewRecords {
-		for r := range records {
-			draws = append(draws, draw(unitOf(r, groups)))
-		}
-		slices.Sort(draws)
-		draws = slices.Compact(draws)
-	}
-	for r := range records {
-		drawn := draw(unitOf(r, groups))
-		in := int(drawn % maxFolds)
-		if ordered {
-			in = (records - 1 - r) * maxFolds / records
-		} else if draws != nil {
-			in = slices.Index(draws, drawn) % maxFolds
-		}
-		for i := range folds {
-			if f := &folds[i]; i == in {
-				f.validation = append(f.validation, r)
-			} else {
-				f.training = append(f.training, r)
-			}
-		}
-	}
-	return folds
-}
-
-// unitOf identifies the records that must share a fold.
-func unitOf(record int, groups []uint64) uint64 {
-	if groups != nil {
-		return groups[record]
-	}
-	return uint64(record)
+	data.Schema = t.schema.Unscaled()
+	t.raw, err = dataloader.Open(ctx, open, data)
+	return err
 }
 
 func (t *trial) weight(records []int) (sum float64) {

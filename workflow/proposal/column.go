@@ -1,6 +1,7 @@
 package proposal
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strings"
@@ -139,7 +140,7 @@ func isCategoricalInteger(c dataloader.Column, present int) bool {
 	return c.Padded && 2*c.Distinct <= present // Zero-padded values that rarely repeat are useless as categories, and may be quantities.
 }
 
-// addTime adds the cyclic parts of a date or time column as categorical features.
+// addTime adds the cyclic parts of a date or time column as categorical features, and its elapsed time.
 func (p *Proposal) addTime(c dataloader.Column) {
 	p.timeColumns = append(p.timeColumns, c)
 	part, why := "hour", ""
@@ -151,10 +152,13 @@ func (p *Proposal) addTime(c dataloader.Column) {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: %s; if that is wrong, correct its entries under 'categories'", oneLine(c.Name), why))
 	}
 	p.Categories = append(p.Categories, Decision{c.TimeTerm(part), why}, Decision{c.TimeTerm("weekday"), why})
+	if p.usesElapsed && c.Distinct > 1 {
+		p.Categories = append(p.Categories, Decision{c.TimeTerm("elapsed"), cmp.Or(why, "The time itself as a number, for trends.")})
+	}
 	if c.Offset != "" {
 		p.zonedColumns = append(p.zonedColumns, c)
 	}
-	if c.Sorted && c.Distinct > 1 && p.Order == "" {
+	if c.Sorted && c.Distinct > 1 && p.Order == "" && p.Group == "" {
 		p.Order = c.Name
 	}
 	p.allowBadRecords(c.Odd, c.FirstOdd)

@@ -29,6 +29,8 @@ type Proposal struct {
 	Ignore, Categories []Decision
 	// Order, if not empty, is a time column by which the records are sorted. The last records are then held out.
 	Order string
+	// Group, if not empty, is a column that identifies entities, each of which is held out as a whole.
+	Group string
 	// Read has the options with which the files were read.
 	Read dataloader.ReadOptions
 	// Header has the column names if the files have no header row. MissingValues are the strings that mark a missing
@@ -56,6 +58,11 @@ type Proposal struct {
 	codeColumns []string
 	// timeColumns are the columns of times, and zonedColumns those with an offset from UTC.
 	timeColumns, zonedColumns []dataloader.Column
+	// usesElapsed makes the elapsed time of each a feature. trend is a column of times over which the label has a trend.
+	usesElapsed bool
+	trend       string
+	// hasFixedColumns is set if the user's settings replace Ignore or Categories.
+	hasFixedColumns bool
 	// markedCodes are the columns whose NA is probably a value.
 	markedCodes []string
 	// Warnings describe issues with the columns that a user should review before trusting the model.
@@ -99,6 +106,21 @@ type Options struct {
 	Roles []string
 	// Edition is the newest edition that the workflow may require.
 	Edition edition.Edition
+	// Class and Settings are those of the Overrides that will be applied.
+	Class    string
+	Settings map[string]string
+
+	keepsEntity bool // An entity column stays a feature.
+}
+
+// sets reports whether the name of a setting starts with one of the prefixes.
+func (o Options) sets(prefixes ...string) bool {
+	for name := range o.Settings {
+		if slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+			return true
+		}
+	}
+	return false
 }
 
 // New returns a proposal for the table at data, which has the given profile.
@@ -139,6 +161,10 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	}
 	p := &Proposal{Data: data, Label: target.Name, Classes: target.Distinct, Header: profile.Header, MissingValues: profile.MissingValues}
 	p.FixedMemory = !o.Edition.Has(edition.FrozenBase)
+	// A model that the user specifies may not support elapsed times, and may give groups another meaning.
+	hasOwnModel := o.sets("train.model", "train.catalog", "split.categories")
+	p.usesElapsed = o.Edition.Has(edition.ElapsedTime) && o.Class == "" && !hasOwnModel
+	p.hasFixedColumns = o.sets("split.categories", "split.ignore")
 	if o.Edition.Has(edition.RobustScaling) {
 		p.Normalize = "robust"
 	}
@@ -168,10 +194,14 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 			p.ClassNames = append(p.ClassNames, class.Value)
 		}
 	}
+	if !p.Ratings && !o.sets("split.group") {
+		entity, evidence := findEntity(profile, labelIndex, o.Roles)
+		p.useEntity(entity, evidence, o.Edition.Has(edition.ColumnRoles) && !hasOwnModel && !o.sets("split.hold_out", "split.holdout_rows", "split.follow") && !o.keepsEntity)
+	}
 	var values valueCount
 	var numeric []dataloader.Column
 	for i, c := range profile.Columns {
-		if i == labelIndex || slices.Contains(o.Roles, c.Name) {
+		if i == labelIndex || slices.Contains(o.Roles, c.Name) || p.Group != "" && c.Name == p.Group {
 			continue
 		}
 		if c.Foreign {
@@ -205,6 +235,10 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		}
 	}
 	if p.Features == 0 && len(p.Categories) == 0 && len(o.Text) == 0 {
+		if p.Group != "" { // The entity is the only possible feature.
+			o.keepsEntity = true
+			return o.New(data, profile)
+		}
 		var reasons []string
 		for _, column := range p.Ignore[:min(len(p.Ignore), 3)] {
 			reasons = append(reasons, "\n  "+column.What+": "+column.Why)
@@ -217,7 +251,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	}
 	p.Bar = p.baseline(target, profile.Records, o.Edition)
 	p.warnOfRareClass(target, profile.Records)
-	p.warnOfTrend(target, p.timeColumns, numeric)
+	p.findTrend(target, numeric)
 	return p, nil
 }
 
@@ -261,6 +295,9 @@ func (p *Proposal) Settings() map[string]any {
 	}
 	if p.ClassNames != nil {
 		settings["classes"] = p.ClassNames
+	}
+	if p.Group != "" {
+		settings["group"] = p.Group
 	}
 	if p.Order != "" {
 		settings["hold_out"] = "last"

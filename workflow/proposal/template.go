@@ -38,6 +38,9 @@ steps:
 {{- else}}
       label: {{name .Label}}
 {{- end}}
+{{- if .Group}}
+      group: {{name .Group}} # Keeps the records of an entity in one set, so that the test set has only new entities.
+{{- end}}
 {{- if .Deviation}}
       predict: number # Use class if the numbers are class IDs.
 {{- else if .Declared}}

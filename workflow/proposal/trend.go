@@ -1,6 +1,7 @@
 package proposal
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"regexp"
@@ -10,18 +11,27 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 )
 
-// warnOfTrend warns if the label rises or falls over a time column, unless a numeric feature follows that time. The
-// model sees only the cyclic parts of a time, and no term of the split yields elapsed time.
-func (p *Proposal) warnOfTrend(label dataloader.Column, times, features []dataloader.Column) {
+var timeName = regexp.MustCompile(`(?i)(^|[_. -])(date|timestamp)$|^((calendar|fiscal|sale|survey)[_. -]?)?(year|yr)$`)
+
+// IsTimeName reports whether a numeric column's name indicates calendar time.
+func IsTimeName(name string) bool { return timeName.MatchString(name) }
+
+// findTrend notes the first time column over which the label rises or falls. It warns if the model sees only the cyclic
+// parts of that time, because the proposal cannot use elapsed() and no numeric feature follows the time.
+func (p *Proposal) findTrend(label dataloader.Column, features []dataloader.Column) {
 	const (
 		minCorrelation = 0.2
 		minScore       = 4 // in standard errors
 	)
 	outcomes := p.orderedLabels(label)
-	for _, c := range times {
+	years := slices.DeleteFunc(slices.Clone(features), func(f dataloader.Column) bool { return !IsTimeName(f.Name) })
+	for _, c := range slices.Concat(p.timeColumns, years) {
 		correlation, records := rankCorrelation(c.SampleNumbers, outcomes)
-		if math.Abs(correlation) < max(minCorrelation, minScore/math.Sqrt(float64(records))) ||
-			slices.ContainsFunc(features, func(f dataloader.Column) bool { return inSameOrder(f.SampleNumbers, c.SampleNumbers) }) {
+		if math.Abs(correlation) < max(minCorrelation, minScore/math.Sqrt(float64(records))) {
+			continue
+		}
+		if p.usesElapsed || !isTime(c) || slices.ContainsFunc(features, func(f dataloader.Column) bool { return inSameOrder(f.SampleNumbers, c.SampleNumbers) }) {
+			p.trend = cmp.Or(p.trend, c.Name)
 			continue
 		}
 		p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: %s has a trend over this time (rank correlation %.2f), but the model sees only "+

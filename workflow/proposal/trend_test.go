@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 func TestWarnsOfATrend(t *testing.T) {
@@ -24,13 +26,20 @@ func TestWarnsOfATrend(t *testing.T) {
 		"no trend":          {"at", time.DateOnly, func(r *rand.Rand, _ int) any { return r.NormFloat64() }, false, ""},
 		"already a feature": {"at", time.DateOnly, rising, true, ""},
 	} {
-		p, _ := propose(t, inspect(t, c.column+",x,y", func(r *rand.Rand, _ int) string {
+		profile := inspect(t, c.column+",x,y", func(r *rand.Rand, _ int) string {
 			day, x := r.IntN(700), r.IntN(700)
 			if c.hasDays {
 				x = day
 			}
 			return fmt.Sprintf("%s,%d,%v", time.Date(2024, 1, 1+day, 0, 0, 0, 0, time.UTC).Format(c.layout), x, c.label(r, day))
-		}))
+		})
+		if p, text := propose(t, profile); !strings.Contains(text, "- elapsed(") || p.Warnings != nil {
+			t.Errorf("%s: want elapsed() and no warning in\n%s", name, text)
+		}
+		p, err := Options{Edition: edition.Third}.New("a.csv", profile)
+		if err != nil {
+			t.Fatal(err)
+		}
 		got := strings.Join(p.Warnings, "\n")
 		if c.want == "" && got != "" || c.want != "" && !strings.Contains(got, "new: {days: "+strconv.Quote(c.want)+"}") {
 			t.Errorf("%s: got %q, want the formula %q", name, got, c.want)

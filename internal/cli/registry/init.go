@@ -35,7 +35,9 @@ unless you set --label. Without --data, the data file in DIR is used.
 
 To choose the model, the command runs a trial on this machine: it compares a constant, a
 linear model, gradient-boosted trees and a neural network on records outside the test
-set, and prints the leaderboard. The trial uses a sample of a large table.
+set, and prints the leaderboard. The trial uses a sample of a large table. It scores
+models on later records if the table is in order of time, and on new entities if a column
+such as patient_id repeats.
 
 The command reads all records; 'weir data inspect' shows the statistics that it collects.
 For very large data, --records reads only the first records and skips the trial, but you
@@ -95,7 +97,7 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 	if err != nil {
 		return err
 	}
-	p, err := proposal.Options{Label: opts.label, Edition: edition.Newest, AllowsRetrieval: opts.class == "" && opts.model == ""}.New(data, profile)
+	p, err := proposal.Options{Label: opts.label, Class: opts.class, Edition: edition.Newest, AllowsRetrieval: opts.class == "" && opts.model == ""}.New(data, profile)
 	if err != nil {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}

@@ -54,7 +54,7 @@ func TestInspectProposesASplit(t *testing.T) {
 	}
 	want := map[string]any{
 		"data": path, "label": "y", "holdout": 0.2, "hold_out": "last", "bad_records": 1., "missing": "mean", "missing_indicator": true, "ignore": []any{"PassengerId", "name", "empty"},
-		"categories": []any{"month(when)", "weekday(when)", "sex", "each(decks)"}, "normalize": "robust",
+		"categories": []any{"month(when)", "weekday(when)", "elapsed(when)", "sex", "each(decks)"}, "normalize": "robust",
 	}
 	if got.Records != 400 || got.Columns[4].Missing != 80 || !reflect.DeepEqual(got.Split, want) {
 		t.Errorf("%d records, %+v, split %v, want %v", got.Records, got.Columns, got.Split, want)

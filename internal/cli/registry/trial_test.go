@@ -64,12 +64,12 @@ func TestInitChoosesByEvidence(t *testing.T) {
 		"noise gets a warning": {"x,y", func(_ int, r *rand.Rand) string {
 			return fmt.Sprintf("%.3f,%d", r.Float64(), r.IntN(2))
 		}, nil, []string{"log_loss on", "# Warning: " + warning, "baseline - 3 / steps.evaluate.records"}, nil},
-		"text rules out trees": {"note,y", func(i int, r *rand.Rand) string {
+		"trees need a column besides text": {"note,y", func(i int, r *rand.Rand) string {
 			return fmt.Sprintf("this note w%d is really w%d %s,%d", r.IntN(50), r.IntN(50), []string{"good", "bad"}[i%2], i%2)
 		}, nil, []string{"words(note)", "not tried: trees cannot use lists", "(chosen)"}, []string{warning}},
 		"times are validated in order": {"at,x,y", func(i int, r *rand.Rand) string {
 			return fmt.Sprintf("2025-01-%02d %02d:00,%s", 1+i/24, i%24, staircase(i, r))
-		}, []string{"--model", "trees"}, []string{"a validation set of 48 records"}, nil},
+		}, []string{"--model", "trees"}, []string{"108 records in 3 folds of later times"}, nil},
 		"one kind": {"x,y", staircase, []string{"--model", "linear"}, []string{"A linear model", "constant"}, []string{"trees", "layers:"}},
 		"no trial": {"x,y", staircase, []string{"--no-trial"}, []string{"layers:"}, []string{"Leaderboard"}},
 		"a part":   {"x,y", staircase, []string{"--records", "100"}, []string{"no trial: --records"}, []string{"Leaderboard"}},

@@ -124,7 +124,9 @@ func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWor
 
 // propose returns a proposal and notes for a stored table or, if the request has a module, a directory of files.
 func (c *call) propose(ctx context.Context, request *weirv1.ProposeWorkflowRequest, name string, file cas.File) (p *proposal.Proposal, notes []string, err error) {
-	options := proposal.Options{Label: request.GetLabel(), Categorical: request.GetCategorical(), Edition: c.Edition()}
+	options := proposal.Options{
+		Label: request.GetLabel(), Categorical: request.GetCategorical(), Edition: c.Edition(), Class: request.GetClass(), Settings: request.GetSettings(),
+	}
 	_ = json.Unmarshal([]byte(request.GetSettings()["split.text"]), &options.Text) // WorkflowFor reports an invalid value.
 	for _, setting := range []string{"split.weight", "split.group"} {
 		if column := ""; json.Unmarshal([]byte(request.GetSettings()[setting]), &column) == nil {
