@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/weir-ml/weir/model/internal/lex"
 )
 
 // Category is a categorical feature, such as a city. A record uses one row of the model's embedding table for each
@@ -59,7 +61,7 @@ type crossError struct{ error }
 
 // parseCross parses terms that are joined by *.
 func parseCross(text string) (c Category, err error) {
-	parts := splitText(text, '*')
+	parts := lex.Split(text, '*')
 	if len(parts) > maxTerms {
 		return c, crossError{fmt.Errorf("feature cross %q has too many terms: got %d, the limit is %d", text, len(parts), maxTerms)}
 	}

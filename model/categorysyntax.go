@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/weir-ml/weir/model/internal/lex"
 )
 
 // The functions that pool a list, and the keyword that shares the rows of another category.
@@ -16,7 +18,7 @@ const (
 // cutShared splits "definition as other". A definition must end in a parenthesis unless isBare is set, because the name
 // of a column may contain " as ".
 func cutShared(text string, isBare bool) (definition, other string, found bool) {
-	words := splitText(text, ' ')
+	words := lex.Split(text, ' ')
 	for i, word := range words {
 		if word != asKeyword {
 			continue
@@ -53,10 +55,10 @@ func parseShared(definition, other string) (Category, error) {
 func parsePooled(text string) (Category, error) {
 	function, rest, _ := strings.Cut(strings.TrimSpace(text), "(")
 	inner, isCall := strings.CutSuffix(rest, ")")
-	if function = strings.TrimSpace(function); !isCall || function != sumFunction && function != meanFunction || len(splitText(text, '*')) > 1 {
+	if function = strings.TrimSpace(function); !isCall || function != sumFunction && function != meanFunction || len(lex.Split(text, '*')) > 1 {
 		return parseCross(text)
 	}
-	arguments := splitText(inner, ',')
+	arguments := lex.Split(inner, ',')
 	c, err := parseCross(arguments[0])
 	if err != nil {
 		return c, err

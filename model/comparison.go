@@ -164,7 +164,7 @@ func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison,
 	}
 	var center, stdErr, degreesOfFreedom float64
 	if metric == Accuracy {
-		center, stdErr = e.outcomes.compareAccuracy(other.outcomes)
+		center, stdErr = stats.CompareAccuracy(e.outcomes.values, other.outcomes.values, e.outcomes.weights)
 		degreesOfFreedom = math.Inf(1)
 	} else {
 		samples, err := e.samples(other, score, otherScore)
@@ -179,42 +179,6 @@ func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison,
 	margin := float64(stats.StudentQuantile(confidence, degreesOfFreedom) * stdErr)
 	c.Low, c.High = min(center-margin, c.Difference), max(center+margin, c.Difference)
 	return c, nil
-}
-
-// compareAccuracy returns the center of the interval for the difference of two accuracies, and its standard error.
-func (o *outcomes) compareAccuracy(other *outcomes) (center, deviation float64) {
-	if o.weights != nil {
-		return o.compareWeightedAccuracy(other)
-	}
-	gained, lost := 0.5, 0.5
-	for i, correct := range o.values {
-		switch correct - other.values[i] {
-		case 1:
-			gained++
-		case -1:
-			lost++
-		}
-	}
-	n := float64(len(o.values) + 2)
-	center = (gained - lost) / n
-	return center, math.Sqrt((gained+lost)/n-float64(center*center)) / math.Sqrt(n)
-}
-
-// compareWeightedAccuracy scales the weights to a mean of 1, so that the added records keep their share.
-func (o *outcomes) compareWeightedAccuracy(other *outcomes) (center, deviation float64) {
-	total, n := 0.0, float64(len(o.values)+2)
-	for i, weight := range o.weights {
-		total += weight
-		center += float64(weight * (o.values[i] - other.values[i]))
-	}
-	scale := float64(len(o.values)) / total
-	center = center * scale / n
-	squares := 1 + float64(2*center*center) // of the four added halves
-	for i, weight := range o.weights {
-		x := weight * scale * (o.values[i] - other.values[i] - center)
-		squares += float64(x * x)
-	}
-	return center, math.Sqrt(squares) / n
 }
 
 // samples returns samples whose summed means have the same variance as the difference of the metrics. There is one

@@ -197,7 +197,7 @@ func (k *Keys) Set(i int, field string) error {
 	if b.isName && canonical.Is(field) && (k.markers.Ordinary(field) || !k.markers.Missing(field, b.isQuantity)) { // the common case
 		value := xxhash.Sum64String(field)
 		if b.spellings != nil {
-			b.spellings.add(value, field, field)
+			b.spellings.seen.Add(value, field, field)
 		}
 		b.values[0], b.field, b.isSet = value, field, true
 		return nil
@@ -235,7 +235,7 @@ func (k *Keys) countSpellings(b *keyColumn, field string) {
 	count := func(text string) {
 		if !k.markers.Missing(text, b.isQuantity) {
 			value, canonical := t.hash(text)
-			b.spellings.add(value, text, canonical)
+			b.spellings.seen.Add(value, text, canonical)
 		}
 	}
 	if !t.IsList() {

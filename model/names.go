@@ -1,12 +1,12 @@
 package model
 
 import (
-	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/weir-ml/weir/model/internal/binning"
 )
 
 // Display names for a missing value, and for a value outside a vocabulary.
@@ -93,33 +93,11 @@ func (t *Term) nameOf(value uint64) string {
 	case vocabularyFunction:
 		return otherName
 	case binFunction:
-		from := float64(int64(value)) * t.Width
-		return fmt.Sprintf("[%g, %g)", from, from+t.Width)
+		return binning.BinName(t.Width, value)
 	case bucketFunction:
-		return t.nameBucket(int(value))
+		return binning.BucketName(t.Borders, value)
 	case logFunction:
-		return nameLog(int(int64(value)))
+		return binning.LogName(value)
 	}
 	return strconv.FormatUint(value, 10)
-}
-
-func (t *Term) nameBucket(i int) string {
-	switch last := len(t.Borders) - 1; {
-	case i == 0:
-		return fmt.Sprintf("< %g", t.Borders[0])
-	case i > last:
-		return fmt.Sprintf(">= %g", t.Borders[last])
-	}
-	return fmt.Sprintf("[%g, %g)", t.Borders[i-1], t.Borders[i])
-}
-
-// nameLog names an interval between two powers of two.
-func nameLog(i int) string {
-	switch {
-	case i > 0:
-		return fmt.Sprintf("[%g, %g)", math.Ldexp(1, i-logMiddle-1), math.Ldexp(1, i-logMiddle))
-	case i < 0:
-		return fmt.Sprintf("(%g, %g]", -math.Ldexp(1, -i-logMiddle), -math.Ldexp(1, -i-logMiddle-1))
-	}
-	return "0"
 }

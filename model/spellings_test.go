@@ -10,7 +10,7 @@ import (
 func TestSeveralSpellingsAreCounted(t *testing.T) {
 	for _, values := range []int{10, 3000, 1_000_000} {
 		var s Spellings
-		add := func(text string) { s.add(xxhash.Sum64String(PlainValue(text)), text, PlainValue(text)) }
+		add := func(text string) { s.seen.Add(xxhash.Sum64String(PlainValue(text)), text, PlainValue(text)) }
 		for i := range values {
 			add(fmt.Sprint(i))
 		}

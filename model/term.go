@@ -14,7 +14,9 @@ import (
 
 	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/model/internal/binning"
 	"github.com/weir-ml/weir/model/internal/canonical"
+	"github.com/weir-ml/weir/model/internal/lex"
 )
 
 // Term is a column or a function of a column:
@@ -128,33 +130,6 @@ func (t Term) hasSameValues(other Term) bool {
 		slices.Equal(t.Borders, other.Borders) && slices.Equal(t.Vocabulary, other.Vocabulary)
 }
 
-// splitText splits text at the separators outside parentheses and quotes. A quote is recognized only after a comma, so
-// that column names may contain quotes.
-func splitText(text string, separator byte) []string {
-	var parts []string
-	depth, from, prev := 0, 0, byte(0)
-	for i := 0; i < len(text); i++ {
-		if prev == ',' {
-			if quoted, err := strconv.QuotedPrefix(text[i:]); err == nil {
-				i += len(quoted) - 1
-			}
-		}
-		switch c := text[i]; {
-		case c == '(':
-			depth++
-		case c == ')':
-			depth--
-		case c == separator && depth <= 0:
-			parts = append(parts, text[from:i])
-			from = i + 1
-		}
-		if text[i] != ' ' {
-			prev = text[i]
-		}
-	}
-	return append(parts, text[from:])
-}
-
 func parseTerm(text string) (Term, error) {
 	function, rest, isCall := strings.Cut(text, "(")
 	if !isCall {
@@ -164,7 +139,7 @@ func parseTerm(text string) (Term, error) {
 		return Term{Column: text}, nil
 	}
 	inner, closed := strings.CutSuffix(rest, ")")
-	arguments := splitText(inner, ',')
+	arguments := lex.Split(inner, ',')
 	for i := range arguments {
 		arguments[i] = strings.TrimSpace(arguments[i])
 	}
@@ -358,27 +333,12 @@ func (t *Term) Text(field string) (uint64, error) {
 func (t *Term) interval(x float64) uint64 {
 	switch t.Function {
 	case bucketFunction:
-		i, isBorder := slices.BinarySearch(t.Borders, x)
-		if isBorder {
-			i++ // An interval includes its lower boundary.
-		}
-		return uint64(i)
+		return binning.Bucket(t.Borders, x)
 	case logFunction:
-		_, exponent := math.Frexp(x) // exact on every machine
-		switch {
-		case x > 0:
-			return uint64(int64(exponent + logMiddle))
-		case x < 0:
-			return uint64(int64(-exponent - logMiddle))
-		}
-		return 0
+		return binning.Log(x)
 	}
-	const limit = 1 << 62 // An out-of-range conversion to int64 is machine-dependent.
-	return uint64(int64(max(-limit, min(math.Floor(x/t.Width), limit))))
+	return binning.Bin(t.Width, x)
 }
-
-// logMiddle biases exponents to be positive, so that negated ones can stand for negative numbers.
-const logMiddle = 2000
 
 // words is the function that splits a text into a list of words.
 const words = "words"

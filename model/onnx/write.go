@@ -32,7 +32,8 @@ func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
 		return nil, errors.New("a model with several labels cannot be converted to ONNX; serve it with Weir, or train one model per label")
 	}
 	if b.Schema.HasElapsed() {
-		return nil, errors.New("the term elapsed() needs string operations that ONNX lacks; compute it as a column in a transform step, and train on that column")
+		return nil, errors.New("the term elapsed() needs string operations that ONNX lacks; " +
+			"compute it as a column in a transform step, and train on that column")
 	}
 	if b.RowFiles != nil {
 		return nil, fmt.Errorf("the embedding table has %d rows in row files, which is too large for ONNX; serve the model with Weir, or read the row files with a safetensors library", b.RowFiles.Rows())
