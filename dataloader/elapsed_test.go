@@ -94,7 +94,8 @@ func TestElapsedIsTheSameInTrainingAndPrediction(t *testing.T) {
 	if _, err := onnx.Write(bundle, m); err == nil || !strings.Contains(err.Error(), "elapsed()") {
 		t.Errorf("the ONNX export yields %v", err)
 	}
-	if _, err := model.New(model.Spec{Catalog: &model.CatalogSpec{By: "a"}, Factors: 2}, train.Schema); err == nil || !strings.Contains(err.Error(), "elapsed()") {
+	_, err = model.New(model.Spec{Catalog: &model.CatalogSpec{By: "a"}, Factors: 2}, train.Schema)
+	if err == nil || !strings.Contains(err.Error(), "elapsed()") {
 		t.Errorf("a model with a catalog yields %v", err)
 	}
 }
@@ -109,7 +110,8 @@ func TestElapsedRejectsOtherUses(t *testing.T) {
 		"a list":                  {edition.Newest, []string{"elapsed(each(t))"}},
 		"listed twice":            {edition.Newest, []string{"elapsed(t)", "elapsed(t, YMD)"}},
 	} {
-		if _, err := describeElapsed(t, "a.csv", "t,y\n2024-01-05,1\n2024-01-06,2\n", c.edition, c.categories...); err == nil || !strings.Contains(err.Error(), want) {
+		_, err := describeElapsed(t, "a.csv", "t,y\n2024-01-05,1\n2024-01-06,2\n", c.edition, c.categories...)
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: got %v, want an error with %q", c.categories, err, want)
 		}
 	}

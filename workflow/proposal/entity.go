@@ -137,7 +137,7 @@ func (p *Proposal) useEntity(c dataloader.Column, e evidence, mayGroup bool) {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: its %s identify entities with several records each, so it is the 'group' and not a feature, "+
 			"and the metrics apply to new entities; to predict for known ones, move it to 'categories'", name, values))
 	case e > noEntity:
-		p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: its %s may identify entities with several records each, and the metrics apply only to known ones; "+
-			"to predict for new ones, make it the 'group' of the split step instead of a feature", name, values))
+		p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: its %s may identify entities with several records each, "+
+			"and the metrics apply only to known ones; to predict for new ones, make it the 'group' of the split step instead of a feature", name, values))
 	}
 }

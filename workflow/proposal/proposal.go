@@ -196,7 +196,8 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	}
 	if !p.Ratings && !o.sets("split.group") {
 		entity, evidence := findEntity(profile, labelIndex, o.Roles)
-		p.useEntity(entity, evidence, o.Edition.Has(edition.ColumnRoles) && !hasOwnModel && !o.sets("split.hold_out", "split.holdout_rows", "split.follow") && !o.keepsEntity)
+		hasOwnSplit := o.sets("split.hold_out", "split.holdout_rows", "split.follow")
+		p.useEntity(entity, evidence, o.Edition.Has(edition.ColumnRoles) && !hasOwnModel && !hasOwnSplit && !o.keepsEntity)
 	}
 	var values valueCount
 	var numeric []dataloader.Column

@@ -30,7 +30,8 @@ func (p *Proposal) findTrend(label dataloader.Column, features []dataloader.Colu
 		if math.Abs(correlation) < max(minCorrelation, minScore/math.Sqrt(float64(records))) {
 			continue
 		}
-		if p.usesElapsed || !isTime(c) || slices.ContainsFunc(features, func(f dataloader.Column) bool { return inSameOrder(f.SampleNumbers, c.SampleNumbers) }) {
+		follows := func(f dataloader.Column) bool { return inSameOrder(f.SampleNumbers, c.SampleNumbers) }
+		if p.usesElapsed || !isTime(c) || slices.ContainsFunc(features, follows) {
 			p.trend = cmp.Or(p.trend, c.Name)
 			continue
 		}

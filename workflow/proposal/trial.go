@@ -84,7 +84,8 @@ func (t Trial) merged() Trial {
 func (p *Proposal) Adopt(t Trial, e edition.Edition) {
 	if all := t.merged(); p.hasFixedColumns {
 		if i := all.winner(); i >= 0 && all.Entries[i].Without != nil {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("the best model of the trial (%s) was not chosen, because it omits %s and the settings specify the columns",
+			p.Warnings = append(p.Warnings, fmt.Sprintf("the best model of the trial (%s) was not chosen; "+
+				"it omits %s, but the settings specify the columns",
 				oneLine(all.Entries[i].Model), oneLine(strings.Join(all.Entries[i].Without, ", "))))
 		}
 		t.Reduced = nil

@@ -97,7 +97,8 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 	if err != nil {
 		return err
 	}
-	p, err := proposal.Options{Label: opts.label, Class: opts.class, Edition: edition.Newest, AllowsRetrieval: opts.class == "" && opts.model == ""}.New(data, profile)
+	options := proposal.Options{Label: opts.label, Class: opts.class, Edition: edition.Newest, AllowsRetrieval: opts.class == "" && opts.model == ""}
+	p, err := options.New(data, profile)
 	if err != nil {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
