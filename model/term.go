@@ -14,12 +14,15 @@ import (
 
 	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/model/internal/binning"
 	"github.com/weir-ml/weir/model/internal/canonical"
+	"github.com/weir-ml/weir/model/internal/lex"
 )
 
 // Term is a column or a function of a column:
 //
 //	minute, hour, day, weekday, month, year, dayofyear   of a time; Sunday is weekday 0
+//	elapsed(date)                  whether the time is missing; the time itself becomes a numeric feature
 //	month(day, DMY)                with an explicit order for dates such as 1/5/2023; see datetime.Order
 //	bin(age, 10)                   equal-width intervals
 //	bucket(age, 18, 25, 35)        intervals with these boundaries: below 18, from 18, from 25, from 35
@@ -88,7 +91,9 @@ func (t Term) IsList() bool { return t.Separator != "" }
 func (t Term) KeepsGaps() bool { return t.keepsGaps }
 
 // TakesTimes reports whether the term requires a time, or a list of times.
-func (t Term) TakesTimes() bool { return slices.Contains(timeFunctions, t.Function) }
+func (t Term) TakesTimes() bool {
+	return t.Function == elapsedFunction || slices.Contains(calendarFunctions, t.Function)
+}
 
 // TakesNumbers reports whether the term requires a number, or a list of numbers.
 func (t Term) TakesNumbers() bool {
@@ -125,33 +130,6 @@ func (t Term) hasSameValues(other Term) bool {
 		slices.Equal(t.Borders, other.Borders) && slices.Equal(t.Vocabulary, other.Vocabulary)
 }
 
-// splitText splits text at the separators outside parentheses and quotes. A quote is recognized only after a comma, so
-// that column names may contain quotes.
-func splitText(text string, separator byte) []string {
-	var parts []string
-	depth, from, prev := 0, 0, byte(0)
-	for i := 0; i < len(text); i++ {
-		if prev == ',' {
-			if quoted, err := strconv.QuotedPrefix(text[i:]); err == nil {
-				i += len(quoted) - 1
-			}
-		}
-		switch c := text[i]; {
-		case c == '(':
-			depth++
-		case c == ')':
-			depth--
-		case c == separator && depth <= 0:
-			parts = append(parts, text[from:i])
-			from = i + 1
-		}
-		if text[i] != ' ' {
-			prev = text[i]
-		}
-	}
-	return append(parts, text[from:])
-}
-
 func parseTerm(text string) (Term, error) {
 	function, rest, isCall := strings.Cut(text, "(")
 	if !isCall {
@@ -161,7 +139,7 @@ func parseTerm(text string) (Term, error) {
 		return Term{Column: text}, nil
 	}
 	inner, closed := strings.CutSuffix(rest, ")")
-	arguments := splitText(inner, ',')
+	arguments := lex.Split(inner, ',')
 	for i := range arguments {
 		arguments[i] = strings.TrimSpace(arguments[i])
 	}
@@ -234,7 +212,7 @@ func (t *Term) readArguments(text string, arguments []string) (err error) {
 			return t.readOrder(text, arguments)
 		}
 		if t.Function != logFunction && t.Function != exactFunction {
-			return fmt.Errorf("unknown function %q (available: %s, bin, bucket, log, hash, vocabulary, exact, each, words)", t.Function, strings.Join(timeFunctions, ", "))
+			return fmt.Errorf("unknown function %q (available: %s, bin, bucket, log, hash, vocabulary, exact, each, words)", t.Function, strings.Join(calendarFunctions, ", "))
 		}
 		if len(arguments) > 0 {
 			return fmt.Errorf("%s takes exactly one column", t.Function)
@@ -355,27 +333,12 @@ func (t *Term) Text(field string) (uint64, error) {
 func (t *Term) interval(x float64) uint64 {
 	switch t.Function {
 	case bucketFunction:
-		i, isBorder := slices.BinarySearch(t.Borders, x)
-		if isBorder {
-			i++ // An interval includes its lower boundary.
-		}
-		return uint64(i)
+		return binning.Bucket(t.Borders, x)
 	case logFunction:
-		_, exponent := math.Frexp(x) // exact on every machine
-		switch {
-		case x > 0:
-			return uint64(int64(exponent + logMiddle))
-		case x < 0:
-			return uint64(int64(-exponent - logMiddle))
-		}
-		return 0
+		return binning.Log(x)
 	}
-	const limit = 1 << 62 // An out-of-range conversion to int64 is machine-dependent.
-	return uint64(int64(max(-limit, min(math.Floor(x/t.Width), limit))))
+	return binning.Bin(t.Width, x)
 }
-
-// logMiddle biases exponents to be positive, so that negated ones can stand for negative numbers.
-const logMiddle = 2000
 
 // words is the function that splits a text into a list of words.
 const words = "words"

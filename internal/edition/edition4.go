@@ -27,6 +27,8 @@ const (
 	QueryEngines Edition = 4
 	// TimeArithmetic lets a reference shift a logical time, as in ${run.date - 7d}.
 	TimeArithmetic Edition = 4
+	// ElapsedTime is the term elapsed in the categories of a split.
+	ElapsedTime Edition = 4
 	// DriftSettings is the setting drift of a deployment.
 	DriftSettings Edition = 4
 	// Rebalancing is the setting rebalance of a training job.
