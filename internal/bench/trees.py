@@ -18,6 +18,7 @@ follows `weir init` in treating a label as classes or as a number.
 import argparse
 import json
 import os
+import re
 import subprocess
 import tempfile
 import time
@@ -195,6 +196,8 @@ def initialize(directory: Path, label: str, trial: bool) -> tuple[dict, str, flo
     if done.returncode:
         raise ValueError(done.stderr.strip())
     choice = next((" ".join(line.split()) for line in done.stdout.splitlines() if line.endswith("(chosen)")), "")
+    if re.search(r"rough estimate|exceed\s+the\s+leaderboard|may\s+be\s+too\s+good", done.stdout + done.stderr):
+        choice += ", with a warning"
     return yaml.safe_load((directory / "workflow.yaml").read_text())["steps"], choice, time.monotonic() - start
 
 
@@ -221,6 +224,7 @@ def compare(cluster, directory: Path, data: Split, label: str, only: str, cached
         start = time.monotonic()
         run, _ = train(cluster, directory, split, steps["train"]["with"])
         results["init"] = error(run), seconds + time.monotonic() - start
+        choice = f"test {error(run):.4g}, {choice}"
     if only != "init":
         run, first = train(
             cluster, directory, split | {"validation": 0.1}, {"model": {"trees": {}}, "validation": "${steps.split.validation}"}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/boost"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/proposal"
 )
@@ -44,6 +45,7 @@ func (t *trial) trees() []candidate {
 		c := boost.Config{
 			Params: boost.Params{Leaves: leaves, LearningRate: 0.05}, Seed: seed,
 			Classes: len(t.schema.Classes), Numbers: len(t.schema.Unscaled().Features), Categories: len(categories),
+			EncodesCategories: t.schema.Edition.Has(edition.EncodedCategories),
 		}
 		if c.Rounds = min(maxRounds, int(treeBudget/t.roundCost(c))); c.Rounds < slowRounds {
 			c.LearningRate = min(0.3, math.Round(5*slowRounds/float64(max(c.Rounds, 1)))/100)

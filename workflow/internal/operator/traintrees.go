@@ -24,7 +24,7 @@ var treesType = ObjectOf(
 	Setting{Name: "feature_fraction", Default: treeDefaults.FeatureFraction, Type: fraction, Doc: "Fraction of the features that each round samples."},
 	Setting{Name: "row_fraction", Default: treeDefaults.RowFraction, Type: fraction, Doc: "Fraction of the training records that each round samples."},
 	Setting{Name: "l2", Default: 0, Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "L2 penalty on the values of the leaves."},
-	Setting{Name: "bins", Default: treeDefaults.Bins, Type: Type{Kind: Integer, Range: Between(2, boost.MaxBins)}, Doc: "Maximum number of bins of a feature. A categorical feature distinguishes this many of its most frequent values."},
+	Setting{Name: "bins", Default: treeDefaults.Bins, Type: Type{Kind: Integer, Range: Between(2, boost.MaxBins)}, Doc: "Maximum number of bins of a feature. The values of a categorical feature with many more are grouped by their mean label."},
 	Setting{Name: "quantile", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "For 'loss: quantile': the quantile to predict. Default: 0.5, the median."},
 	Setting{Name: "variance_power", Since: edition.TreeConstraints, Type: Type{Kind: Number, Range: openInterval(1, 2)}, Doc: "For 'loss: tweedie': the power of the mean to which the variance is proportional. Near 1 the loss resembles the Poisson loss, and near 2 the gamma loss. Default: 1.5."},
 )
