@@ -32,7 +32,8 @@ func treeConstraints(s model.Spec, schema model.Schema) (monotone []boost.Direct
 		return nil, offset, nil
 	}
 	if len(schema.Classes) > 2 {
-		return nil, nil, fmt.Errorf("model: 'monotone' needs a numeric label or two classes, but label column %q has %d classes; remove it",
+		return nil, nil, fmt.Errorf("model: 'monotone' needs a numeric label or two classes, but label column %q has %d classes; "+
+			"set 'predict: number' in the split step, or remove 'monotone'",
 			schema.Label, len(schema.Classes))
 	}
 	categories, err := schema.ParseCategories(schema.Categories)

@@ -146,7 +146,7 @@ func (c Config) Validate() error {
 	case c.Loss == CrossEntropy && (c.Classes < 2 || c.Classes > MaxClasses):
 		return fmt.Errorf("trees: cross_entropy needs a label with 2 to %d classes, got %d", MaxClasses, c.Classes)
 	case c.Loss != CrossEntropy && c.Classes != 0:
-		return fmt.Errorf("trees: %s needs a numeric label; use cross_entropy for classes", c.Loss)
+		return fmt.Errorf("trees: %s needs a numeric label; set 'predict: number' in the split step, or use cross_entropy for classes", c.Loss)
 	case len(c.Monotone) > 0 && (c.Loss == Quantile || c.Classes > 2 || len(c.Monotone) > c.Numbers):
 		return errors.New("trees: monotone constraints apply only to numbers, and neither to the quantile loss nor to more than two classes")
 	case c.Offset != nil && (!c.isLogLinear() || c.Offset.Feature < 0 || c.Offset.Feature >= c.Numbers):

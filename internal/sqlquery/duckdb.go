@@ -83,6 +83,7 @@ type duckRequest struct {
 	Query       string            `json:"query"`
 	Variables   map[string]string `json:"variables"`
 	Tables      []stagedTable     `json:"tables"`
+	Names       []string          `json:"names"` // of all tables, including those that the query does not read
 	Types       map[string]string `json:"types,omitempty"`
 	Result      string            `json:"result"`
 }

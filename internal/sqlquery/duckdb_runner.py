@@ -158,6 +158,9 @@ def respond(request: dict[str, Any]) -> dict[str, Any]:
     except duckdb.Error as error:
         if "extension" in str(error) and "INSTALL" in str(error):
             raise RefusedError(f"query: {str(error).splitlines()[0]} Only the extensions icu, json and parquet are available") from None
+        if isinstance(error, duckdb.CatalogException) and "Table with name" in str(error):
+            tables = ", ".join(request["names"] or ["none"])
+            raise RefusedError(f"query: {str(error).splitlines()[0].rstrip('!')}; the step's tables are: {tables}") from None
         raise RefusedError(f"query: {error}") from None
 
 

@@ -104,6 +104,8 @@ func TestPythonDuckDBEngine(t *testing.T) {
 				"9007199254740993,a,1.5,2026-03-29T00:30:00Z,2026-03-29,true,007;2,b,20.0,2026-03-29T01:00:00Z,2026-03-29,false,NA;3,a,,2026-03-28T23:00:00.25Z,2026-03-28,,12",
 		},
 		{"unnamed columns are not read", "SELECT code FROM customers", "", "text 7;8"},
+		{"a comment after the semicolon", "SELECT code FROM customers; -- done", "", "text 7;8"},
+		{"a mistyped table", "FROM ordrs", "", "the step's tables are"},
 		{"a column without values", "SELECT count(*) FROM none WHERE x > 1", "", "integer 0"},
 		{
 			"partitions, NaN and INT96", "SELECT score IS NULL, note IS NULL, seen, added, month, day FROM events", "",

@@ -26,7 +26,7 @@ func analyzeForDuckDB(q Query, host Host) (*database, duckRequest, error) {
 		if err != nil {
 			return nil, request, fmt.Errorf("table %s: %w", input.Name, err)
 		}
-		d.tables = append(d.tables, t)
+		d.tables, request.Names = append(d.tables, t), append(request.Names, input.Name)
 	}
 	d.markNamed()
 	err := d.checkDuckDBTokens()
@@ -195,7 +195,11 @@ func (d *database) replaceParameters(variables map[string]string) (string, error
 		text.WriteString(d.query.Text[end:t.start] + replacement)
 		end = t.end
 	}
-	return text.String() + d.query.Text[end:], nil
+	last := len(d.query.Text)
+	if i := slices.IndexFunc(d.tokens, func(t token) bool { return t.is(";") }); i >= 0 {
+		last = d.tokens[i].start // DuckDB nests the query, and would not remove a semicolon that precedes a comment.
+	}
+	return text.String() + d.query.Text[end:last], nil
 }
 
 func (d *database) unknownParameter(t token) error {

@@ -12,8 +12,11 @@ import (
 // minElapsedGain is the share by which elapsed times must lower the loss, since a model that has them must extrapolate.
 const minElapsedGain = 0.005
 
+// minMonthlessGain is the share by which a forecast must be better without the months. A few periods are weak evidence.
+const minMonthlessGain = 0.1
+
 // reduce returns the entries that are better with fewer categories: trees without the lists, which they cannot use, and
-// the best model without the elapsed times. entries has the ranked results with all categories.
+// the best model without the elapsed times or the months. entries has the ranked results with all categories.
 func (t *trial) reduce(ctx context.Context, open dataloader.Opener, entries []proposal.TrialEntry) (reduced []proposal.TrialEntry, err error) {
 	best := proposal.TrialEntry{}
 	if i := slices.IndexFunc(entries, isTrained); i >= 0 {
@@ -30,12 +33,36 @@ func (t *trial) reduce(ctx context.Context, open dataloader.Opener, entries []pr
 	if !isTrained(best) || !t.schema.HasElapsed() {
 		return reduced, nil
 	}
-	timeless, err := t.tryWithout(ctx, open, best.Model, func(c model.Category) bool { return c.IsElapsed() || c.IsList() && best.Without != nil })
-	if timeless == nil || t.improves(best.Loss, timeless[0].Loss, minElapsedGain) {
-		return reduced, err
+	adopt := func(e proposal.TrialEntry) {
+		best, reduced = e, append(slices.DeleteFunc(reduced, func(old proposal.TrialEntry) bool { return old.Model == e.Model }), e)
 	}
-	return append(timeless, slices.DeleteFunc(reduced, func(e proposal.TrialEntry) bool { return e.Model == best.Model })...), nil
+	without := func(kind string, omit func(model.Category) bool) ([]proposal.TrialEntry, error) {
+		return t.tryWithout(ctx, open, kind, func(c model.Category) bool { return omit(c) || c.IsList() && kind == "trees" })
+	}
+	timeless, err := without(best.Model, model.Category.IsElapsed)
+	if err != nil {
+		return nil, err
+	}
+	if timeless != nil && !t.improves(best.Loss, timeless[0].Loss, minElapsedGain) {
+		adopt(timeless[0])
+	}
+	// In a short history, the months absorb a part of the trend, and a forecast meets months that it has not seen.
+	for _, e := range entries {
+		if !t.isForward || !isTrained(e) || e.Model != "linear" && e.Model != best.Model {
+			continue
+		}
+		monthless, err := without(e.Model, isMonth)
+		if err != nil {
+			return nil, err
+		}
+		if monthless != nil && t.improves(monthless[0].Loss, best.Loss, minMonthlessGain) {
+			adopt(monthless[0])
+		}
+	}
+	return reduced, nil
 }
+
+func isMonth(c model.Category) bool { return len(c.Terms) == 1 && c.Terms[0].Function == "month" }
 
 func isTrained(e proposal.TrialEntry) bool { return e.Training != nil }
 
