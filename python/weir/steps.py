@@ -128,7 +128,7 @@ if TYPE_CHECKING:
         l2: float
         """L2 penalty on the values of the leaves. Default: 0."""
         bins: int
-        """Maximum number of bins of a feature. A categorical feature distinguishes this many of its most frequent values. Default: 255."""
+        """Maximum number of bins of a feature. The values of a categorical feature with many more are grouped by their mean label. Default: 255."""
         quantile: float
         """For 'loss: quantile': the quantile to predict. Default: 0.5, the median."""
         variance_power: float
