@@ -21,7 +21,7 @@ const (
 	// A version's memory estimate is entryOverheadBytes, plus descriptionFactor per byte of its description, plus its
 	// weights.
 	entryOverheadBytes = 8 << 10
-	descriptionFactor  = 4
+	descriptionFactor  = 5
 )
 
 // read loads a version from the blob store and returns it with its memory use. It calls reserve before it reads the
