@@ -128,7 +128,7 @@ func JSONResponse(value any) *Answer {
 
 // ProtoResponse returns a successful gRPC response. It panics if message cannot be marshaled.
 func ProtoResponse(message proto.Message) *Answer {
-	content, err := proto.Marshal(message)
+	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(message)
 	if err != nil {
 		panic(fmt.Sprintf("protocol: marshal response: %v", err))
 	}

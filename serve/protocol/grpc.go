@@ -141,7 +141,7 @@ func (q *Query) encodeGRPC(r *Request, result *Result, outputs []output) []byte 
 		}
 		response.Outputs = append(response.Outputs, tensor)
 	}
-	content, err := proto.Marshal(response)
+	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(response)
 	if err != nil {
 		panic(err) // All strings are valid UTF-8: they come from the model or from a parsed message.
 	}
