@@ -102,6 +102,14 @@ func TestRedeploy(t *testing.T) {
 	if advice == nil {
 		t.Fatalf("no advice in %s", body)
 	}
+	for deadline := time.Now().Add(waitTimeout); !strings.Contains(must("", "deployment", "show", name), "400 "+refusal.Error); {
+		if time.Now().After(deadline) { // Gateways report once a second.
+			t.Fatal("the 4xx response is not shown")
+		}
+		post("/v2/models/"+name+"/infer", record) // An agent drops a report that the next one overtakes.
+		time.Sleep(250 * time.Millisecond)
+	}
+	must(`"top_rejection": {`, "deployment", "show", name, "-o", "json")
 	batch := strings.Replace(advice[1], "RECORD, ...", record+strings.Repeat(","+record, 49), 1)
 	for range 10 {
 		if response, body := post(strings.Replace(advice[2], "NAME", name, 1), batch); response.StatusCode != http.StatusOK {
@@ -120,13 +128,6 @@ func TestRedeploy(t *testing.T) {
 		}
 		time.Sleep(250 * time.Millisecond)
 	}
-	for deadline := time.Now().Add(waitTimeout); !strings.Contains(must("", "deployment", "show", name), "400 "+refusal.Error); {
-		if time.Now().After(deadline) { // Gateways report once a second.
-			t.Fatal("the 4xx response is not shown")
-		}
-		time.Sleep(250 * time.Millisecond)
-	}
-	must(`"top_rejection": {`, "deployment", "show", name, "-o", "json")
 
 	// This imported model has no named columns, so it cannot have slices. Deploying it removes them, from the CLI and
 	// from a step.
