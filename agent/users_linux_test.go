@@ -193,7 +193,7 @@ func TestProgramIsFoundWithTheUsersPermissions(t *testing.T) {
 
 func TestWorkersPassTheGroupsOfDevicesToPrograms(t *testing.T) {
 	if !uid.CanSwitch() {
-		t.Skip("needs root")
+		t.Skip("only root can start a process with another user and groups")
 	}
 	t.Setenv(uid.EnvVar, (&uid.User{ID: testIDs.First, Home: "/a:b", Groups: []uint32{44, 110}}).String())
 	command := exec.Command("id", "-G")

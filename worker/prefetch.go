@@ -135,7 +135,7 @@ func (p *prefetcher) index(replicas []*replica) {
 func (p *prefetcher) indexRows(d *loadedBatch) {
 	categories, position := d.batch.Categories, p.position
 	ids, distinct := sparse.Resize(d.ids, len(categories)), 0
-	for _, id := range categories { // position counts the uses for now.
+	for _, id := range categories { // In this loop, position counts the uses.
 		uses, isNew := position[id], 0
 		if uses == 0 { // This compiles without a branch, which would be unpredictable.
 			isNew = 1

@@ -10,7 +10,7 @@ import (
 // look better than it is. Every replica surveys the same rows in the same order, so all derive the same bins (GB1).
 const (
 	folds = 5
-	// A category is encoded if the values that have no bin of their own hold more than this share of its rows.
+	// A category is encoded if more than this fraction of its rows have a value without a bin.
 	maxUnbinnedShare = 0.05
 	// MaxCategoryValues limits the values of one category. Those that first occur later count as missing.
 	MaxCategoryValues = 1 << 18
