@@ -21,7 +21,7 @@ quickstart: build ## train, recover from a fault and serve, in about a minute
 	@bin/weir quickstart
 
 # Packages whose tests all start real processes. Each test binary takes seconds to link, so 'make test' omits them.
-PROCESS_SUITES := ./test/hosts ./internal/bench
+PROCESS_SUITES := ./test/hosts ./cmd/weir/internal/bench
 
 # The longest suites start first. Tests retain little memory, so they need less CPU time with a lazy garbage collector.
 test: ## run the unit, property and in-process cluster tests, and a few end-to-end tests
@@ -33,7 +33,7 @@ test-e2e: build ## run the end-to-end tests with real processes; as root, also t
 		./test/e2e $(PROCESS_SUITES) | $(REPORT)
 
 # Concurrent packages whose tests are fast enough under the race detector. The soak checks the others.
-RACE ?= ./coordinator/internal/consensus ./internal/serve/mux ./internal/transport ./paramserver ./serve/gateway \
+RACE ?= ./coordinator/internal/core/consensus ./internal/serve/mux ./internal/transport ./paramserver ./serve/gateway \
 	./training/server ./training/worker
 test-race: ## run the concurrent packages under the race detector; needs a C compiler
 	@command -v $$(go env CC) >/dev/null || $(call missing,a C compiler); \

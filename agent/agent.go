@@ -41,10 +41,10 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/serve/feedback"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/telemetry"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/serve/feedback"
 )
 
 // Config describes a node and the settings that it passes to its tasks.

@@ -11,8 +11,8 @@ import (
 	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/internal/serve/feedback"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/serve/feedback"
 )
 
 // startServing locks the serving directory, adopts the processes that earlier agents left running, and starts

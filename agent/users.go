@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-ml/weir/agent/internal/workdir"
+	"github.com/weir-ml/weir/internal/host/shell"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
-	"github.com/weir-ml/weir/internal/shell"
 	"github.com/weir-ml/weir/python"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 

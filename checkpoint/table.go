@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 

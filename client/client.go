@@ -23,7 +23,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/glob"
+	"github.com/weir-ml/weir/internal/text/glob"
 	"github.com/weir-ml/weir/workflow"
 )
 

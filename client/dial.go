@@ -12,7 +12,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/login"
+	"github.com/weir-ml/weir/internal/security/login"
 )
 
 // DialConfig selects a cluster and a team. The zero value selects those that the weir command would use: the current

@@ -17,7 +17,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/login"
+	"github.com/weir-ml/weir/internal/security/login"
 )
 
 // echoLeader is a coordinator that responds with its name and the metadata of the call.

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/rbac"
 )

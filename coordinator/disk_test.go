@@ -17,7 +17,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/test/memnet"
 )

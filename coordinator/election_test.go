@@ -8,7 +8,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/overload"
+	"github.com/weir-ml/weir/internal/control/overload"
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/console"
 	"github.com/weir-ml/weir/coordinator/httpapi"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/portmux"
 	"github.com/weir-ml/weir/coordinator/mlflow"
 	"github.com/weir-ml/weir/internal/control"

@@ -16,14 +16,14 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/consensus"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/internal/wording"
 )
 
 // admit authorizes a call, and redirects it if it needs the leader and this coordinator is a follower. For a call that

@@ -11,19 +11,19 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/broker"
 	"github.com/weir-ml/weir/coordinator/internal/checkpointer"
-	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
+	"github.com/weir-ml/weir/coordinator/internal/core/progress"
 	"github.com/weir-ml/weir/coordinator/internal/dismissal"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
-	"github.com/weir-ml/weir/coordinator/internal/logarchive"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/internal/profiler"
-	"github.com/weir-ml/weir/coordinator/internal/progress"
-	"github.com/weir-ml/weir/coordinator/internal/relay"
 	"github.com/weir-ml/weir/coordinator/internal/retention"
 	"github.com/weir-ml/weir/coordinator/internal/rollout"
 	"github.com/weir-ml/weir/coordinator/internal/routing"
@@ -60,9 +60,9 @@ type leaderState struct {
 	checkpoints    *checkpointer.Committer
 	routing        *routing.Manager
 	rollout        *rollout.Controller
-	files          *relay.FileLocator
-	diagnostics    *relay.Diagnostics
-	faults         *relay.FaultInjector
+	files          *broker.FileLocator
+	diagnostics    *broker.Diagnostics
+	faults         *broker.FaultInjector
 	utilization    *utilization.Recorder
 	legacyPorts    legacyPorts
 	storeMark      atomic.Pointer[string] // see writeMarker
@@ -112,7 +112,7 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 // assemble creates the remaining components of a term, and returns their loops without starting them.
 func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	t := l.Term
-	l.files, l.diagnostics, l.faults = relay.NewFileLocator(), relay.NewDiagnostics(), relay.NewFaultInjector()
+	l.files, l.diagnostics, l.faults = broker.NewFileLocator(), broker.NewDiagnostics(), broker.NewFaultInjector()
 	l.blockedReasons = progress.NewBlockedReasons(l.progress, c.feed)
 	l.liveness = liveness.New(t, l.progress, l.blockedReasons, c.feed, c.metrics)
 	l.checkpoints, l.profiler = checkpointer.New(t, c.metrics), profiler.New(t)

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/metrics"
+	"github.com/weir-ml/weir/coordinator/internal/core/metrics"
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
 	"github.com/weir-ml/weir/coordinator/internal/profiler"
 	"github.com/weir-ml/weir/coordinator/state"

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/stream"
+	"github.com/weir-ml/weir/internal/data/stream"
 )
 
 // pageFiles and maxSourceFiles keep the list of a source within one message, with and without a cursor.

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/model/drift"
 	"github.com/weir-ml/weir/model"
 )
 

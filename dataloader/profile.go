@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/datetime"
+	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/model"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/formula"
+	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/model"
 )
 

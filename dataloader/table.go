@@ -3,7 +3,7 @@ package dataloader
 import (
 	"context"
 
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-ml/weir/internal/datetime"
+	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/model"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/deprecated"
 
-	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/text/datetime"
 )
 
 // csvOfTimes returns a file with a column t of times and the label y.

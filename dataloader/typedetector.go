@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/datetime"
-	"github.com/weir-ml/weir/internal/formula"
+	"github.com/weir-ml/weir/internal/text/datetime"
+	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/model"
 )
 

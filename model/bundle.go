@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/rowfile"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/internal/model/rowfile"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model/safetensors"
 )
 

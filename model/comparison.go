@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/evaluation"
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/model/evaluation"
 	"github.com/weir-ml/weir/model/internal/stats"
 )
 

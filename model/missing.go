@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/model/internal/canonical"
 )
 

@@ -18,9 +18,9 @@ import (
 	"sort"
 
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/evaluation"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/model/evaluation"
 )
 
 // maxParameters bounds the flat vector, so that every offset fits an int32 and no product of sizes overflows.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 )
 
 // RowReader reads the embedding table of one model version. The rows may be in memory, on disk or in other processes,

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model/safetensors"
 )
 

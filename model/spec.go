@@ -8,11 +8,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/boost"
-	"github.com/weir-ml/weir/internal/datetime"
-	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/model/boost"
+	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/internal/text/datetime"
 )
 
 // Limits of a Spec. They are far above what one process can train, and keep a typo from exhausting memory.

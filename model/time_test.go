@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/text/datetime"
 )
 
 // Requests and files are both parsed with the model's schema, so they agree on the time zone.

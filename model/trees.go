@@ -11,9 +11,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/boost"
+	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/internal/model/forest"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model/safetensors"
 )
 

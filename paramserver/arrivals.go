@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-ml/weir/internal/timing/stopwatch"
+	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 )

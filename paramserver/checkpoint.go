@@ -10,8 +10,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/sparse"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
 )

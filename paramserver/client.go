@@ -11,9 +11,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/sparse"
-	"github.com/weir-ml/weir/internal/timing"
-	"github.com/weir-ml/weir/internal/timing/stopwatch"
+	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 

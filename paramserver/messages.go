@@ -10,7 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"

@@ -12,7 +12,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"

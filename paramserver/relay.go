@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/relay"
+	"github.com/weir-ml/weir/internal/runtime/relay"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"

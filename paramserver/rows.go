@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"

@@ -27,12 +27,12 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/runtime/warmstart"
 	"github.com/weir-ml/weir/internal/security/scope"
-	"github.com/weir-ml/weir/internal/timing"
-	"github.com/weir-ml/weir/internal/timing/stopwatch"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
-	"github.com/weir-ml/weir/internal/warmstart"
 	"github.com/weir-ml/weir/training"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/kernel/random"
-	"github.com/weir-ml/weir/internal/model/program"
+	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/onnx"
 	"github.com/weir-ml/weir/sdk"

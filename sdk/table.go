@@ -13,7 +13,7 @@ import (
 	"gorgonia.org/tensor"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/glob"
+	"github.com/weir-ml/weir/internal/text/glob"
 	"github.com/weir-ml/weir/model"
 )
 

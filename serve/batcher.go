@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/serve/queue"
 	"github.com/weir-ml/weir/serve/protocol"
-	"github.com/weir-ml/weir/serve/queue"
 )
 
 // batcher schedules inference requests (Z2). It has one slot per CPU, plus one reserved for fast requests, which

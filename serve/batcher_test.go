@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/serve/mux"
 )
 
@@ -35,7 +35,7 @@ type batcherFixture struct {
 }
 
 func newBatcherFixture(t *testing.T, slots int, memory int64) *batcherFixture {
-	return &batcherFixture{t: t, model: newSlowModel(t), batcher: newBatcher(slots, maxTestBytes, newModelCache(nil, memory, runtime.Config{}))}
+	return &batcherFixture{t: t, model: newSlowModel(t), batcher: newBatcher(slots, maxTestBytes, newModelCache(nil, memory, imported.Config{}))}
 }
 
 func newSlowModel(t *testing.T) servable {

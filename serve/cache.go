@@ -12,9 +12,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/model/runtime"
-	"github.com/weir-ml/weir/internal/serve/shard"
+	"github.com/weir-ml/weir/internal/runtime/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/serve/rowserver"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -23,9 +23,9 @@ import (
 // in use is never evicted.
 type modelCache struct {
 	store    blob.Store
-	runtimes runtime.Config
-	peers    *shard.Peers
-	rowFiles *shard.FileCache
+	runtimes imported.Config
+	peers    *rowserver.Peers
+	rowFiles *rowserver.FileCache
 	// reservedBytes is the part of limit that is set aside for requests.
 	reservedBytes int64
 	tasks         sync.WaitGroup // loads in progress, and evicted models that are closing
@@ -82,7 +82,7 @@ const (
 	failureTTL = 500 * time.Millisecond
 )
 
-func newModelCache(store blob.Store, limit int64, runtimes runtime.Config) *modelCache {
+func newModelCache(store blob.Store, limit int64, runtimes imported.Config) *modelCache {
 	return &modelCache{
 		store: store, runtimes: runtimes, limit: limit, reservedBytes: min(limit/4, 64<<20),
 		loadSem: make(chan struct{}, maxLoads), entries: make(map[cacheKey]*cacheEntry), tables: make(map[string]*reader.Table),

@@ -13,7 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -66,7 +66,7 @@ func TestAVersionIsLoadedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore(t)
 		version := store.versions(t, 1)[0]
-		s := newModelCache(store, 1<<30, runtime.Config{})
+		s := newModelCache(store, 1<<30, imported.Config{})
 		defer s.close()
 		// The first caller cancels. The others share the load that it started.
 		ctx, cancel := context.WithCancel(t.Context())
@@ -95,7 +95,7 @@ func TestAVersionIsLoadedOnce(t *testing.T) {
 // newCacheFor returns a cache with enough memory for count versions of the given size.
 func newCacheFor(store blob.Store, t *testing.T, version *weirv1.ServedVersion, count int64) *modelCache {
 	t.Helper()
-	s := newModelCache(store, 1<<30, runtime.Config{})
+	s := newModelCache(store, 1<<30, imported.Config{})
 	defer s.close()
 	v, err := s.acquire(t.Context(), version, true)
 	if err != nil {
@@ -155,7 +155,7 @@ func TestOversizedVersionErrorStatesItsSize(t *testing.T) {
 		if err := store.Put(t.Context(), version.Prefix+"/"+model.WeightsFile, make([]byte, 7<<20)); err != nil {
 			t.Fatal(err)
 		}
-		s := newModelCache(store, 8<<20, runtime.Config{})
+		s := newModelCache(store, 8<<20, imported.Config{})
 		defer s.close()
 		_, err := s.acquire(t.Context(), version, true)
 		if memErr := (*memoryError)(nil); !errors.As(err, &memErr) || memErr.bytes < 7<<20 || !strings.Contains(err.Error(), "needs 8 MiB of memory, but this process has 6 MiB") {
@@ -214,7 +214,7 @@ func TestMemoryEstimatesMatchHeap(t *testing.T) {
 				versions[i] = &weirv1.ServedVersion{Prefix: fmt.Sprintf("%s/%d", name, i)}
 				writeBundle(t, store, versions[i].Prefix, c.bundle)
 			}
-			s := newModelCache(store, 1<<40, runtime.Config{})
+			s := newModelCache(store, 1<<40, imported.Config{})
 			defer s.close()
 			before := heap()
 			for _, version := range versions {
@@ -293,7 +293,7 @@ func TestSlowCloseDoesNotBlockEviction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore(t)
 		versions := store.versions(t, 2)
-		s := newModelCache(store, 1<<30, runtime.Config{})
+		s := newModelCache(store, 1<<30, imported.Config{})
 		for _, version := range versions {
 			v, err := s.acquire(t.Context(), version, true)
 			if err != nil {

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -72,7 +72,7 @@ func predictBatch(jobs []*job) bool {
 		return false
 	}
 	predict(jobs)
-	if ended := new(runtime.EndedError); errors.As(jobs[0].err, &ended) {
+	if ended := new(imported.EndedError); errors.As(jobs[0].err, &ended) {
 		for _, j := range jobs {
 			_ = j.model.crashes.add(j.request.Body, false, ended, time.Now()) // The retries show which request caused the crash.
 		}
@@ -93,7 +93,7 @@ func predictAlone(single []*job) {
 			return
 		}
 		predict(single)
-		ended := new(runtime.EndedError)
+		ended := new(imported.EndedError)
 		if !errors.As(j.err, &ended) {
 			if j.err == nil { // Any other error may mean that the process is still restarting and never saw the request.
 				j.model.crashes.clear(j.request.Body)

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -36,7 +36,7 @@ func (e *crashingEngine) predict(ctx context.Context, jobs []*job) error {
 				e.spuriousCrashes--
 				*e.crashes++
 				e.isRestarting = e.hasBackoff
-				return fmt.Errorf("predict: %w", new(runtime.EndedError))
+				return fmt.Errorf("predict: %w", new(imported.EndedError))
 			}
 		}
 	}

@@ -12,10 +12,10 @@ import (
 	"unicode/utf8"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/drift"
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/serve/measure"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/measure"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -150,7 +150,7 @@ func (d *driftMonitor) allocate(c monitoredColumn) monitoredColumn {
 // bindCategory prepares to compute keys as in training. It reports whether the baseline's category is usable.
 func (c *monitoredColumn) bindCategory(l *loadedModel) bool {
 	if l.isImported() {
-		c.key = func(text string) (uint64, error) { return runtime.CategoryKey(text), nil }
+		c.key = func(text string) (uint64, error) { return imported.CategoryKey(text), nil }
 	} else if c.key = keyFunc(l.schema, c.Category); c.key == nil {
 		return false
 	}

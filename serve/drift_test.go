@@ -15,10 +15,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/internal/serve/measure"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/measure"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 

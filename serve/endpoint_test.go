@@ -10,7 +10,7 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -53,7 +53,7 @@ func (p *pushed) request(method, path, body string) string {
 }
 
 func TestImportedModelsServeTheExampleOfTheirDocument(t *testing.T) {
-	for _, p := range []*pushed{pushStump(t), push(t, "../model/onnx/testdata/scikit-logistic.onnx", runtime.Names{}, "")} {
+	for _, p := range []*pushed{pushStump(t), push(t, "../model/onnx/testdata/scikit-logistic.onnx", imported.Names{}, "")} {
 		document := p.request(http.MethodGet, protocol.PathOpenAPI, "")
 		var parsed struct {
 			Paths map[string]struct {

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -41,8 +41,8 @@ func nativeExplainer(p *model.Predictor, s *model.Signature) *explainer {
 }
 
 // importedExplainer returns nil unless the model's runtime can explain predictions.
-func importedExplainer(m runtime.Model) *explainer {
-	capable, ok := runtime.Unwrap(m).(runtime.Explainer)
+func importedExplainer(m imported.Model) *explainer {
+	capable, ok := imported.Unwrap(m).(imported.Explainer)
 	if !ok {
 		return nil
 	}

@@ -6,17 +6,17 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // importedModel is the engine for a model that was trained outside Weir.
-type importedModel struct{ runtime.Model }
+type importedModel struct{ imported.Model }
 
-func newImported(m runtime.Model, digest string) *loadedModel {
+func newImported(m imported.Model, digest string) *loadedModel {
 	return &loadedModel{
-		engine: importedModel{m}, isSerial: m.TakesTurns(), noBatching: !runtime.CanMerge(m), digest: digest,
+		engine: importedModel{m}, isSerial: m.TakesTurns(), noBatching: !imported.CanMerge(m), digest: digest,
 		protocol: protocol.New(m.Signature(), nil), explainer: importedExplainer(m),
 	}
 }
@@ -27,7 +27,7 @@ func (m importedModel) close() {
 
 func (m importedModel) predict(ctx context.Context, jobs []*job) error {
 	for _, j := range jobs {
-		j.result.Unknown = runtime.CountUnknown(m.Model, j.query.Tensors)
+		j.result.Unknown = imported.CountUnknown(m.Model, j.query.Tensors)
 	}
 	if len(jobs) == 1 {
 		outputs, err := m.Run(ctx, jobs[0].query.Tensors)

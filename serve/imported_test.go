@@ -7,14 +7,14 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/model/foreign"
 )
 
 // Loading an imported model needs memory for both its files and the parsed model. Without it, the process would be
 // OOM-killed along with its other models.
 func TestImportedModelReservesMemoryForLoading(t *testing.T) {
-	found, err := runtime.Inspect(t.Context(), "../model/onnx/testdata/torch-transformer-traced.onnx", "")
+	found, err := imported.Inspect(t.Context(), "../model/onnx/testdata/torch-transformer-traced.onnx", "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func TestImportedModelReservesMemoryForLoading(t *testing.T) {
 	}
 	version := &weirv1.ServedVersion{Prefix: exported.Prefix, Digest: exported.Digest, Runtime: exported.Runtime}
 	for factor, fits := range map[int64]bool{1: false, 2: true} {
-		s := newModelCache(store, 4*(entryOverheadBytes+factor*file.Bytes)/3+2, runtime.Config{Store: store}) // A quarter is reserved for requests.
+		s := newModelCache(store, 4*(entryOverheadBytes+factor*file.Bytes)/3+2, imported.Config{Store: store}) // A quarter is reserved for requests.
 		v, err := s.acquire(t.Context(), version, true)
 		if isRejected := errors.As(err, new(*memoryError)); isRejected == fits {
 			t.Errorf("with memory for %d times the model's size: %v", factor, err)

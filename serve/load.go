@@ -9,9 +9,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/model/program"
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -145,7 +145,7 @@ func (c *modelCache) readImported(
 	if err := reserve(neededBytes); err != nil {
 		return nil, 0, err
 	}
-	m, err := runtime.Load(ctx, c.runtimes, version)
+	m, err := imported.Load(ctx, c.runtimes, version)
 	if err != nil {
 		return nil, 0, err
 	}

@@ -10,10 +10,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/model/runtime"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/runtime/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -57,7 +57,7 @@ func commitRows(t *testing.T, store *slowStore, version uint64, keys []uint64, w
 func TestOnlyRowsThatChangedAreFetched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := newSlowStore(t)
-		s := newModelCache(store, 1<<30, runtime.Config{})
+		s := newModelCache(store, 1<<30, imported.Config{})
 		defer s.close()
 		load := func(version uint64) (v *cacheEntry, chunksOfRows int) {
 			clear(store.reads)

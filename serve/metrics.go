@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/weir-ml/weir/internal/drift"
+	"github.com/weir-ml/weir/internal/model/drift"
 	"github.com/weir-ml/weir/serve/front"
 	"github.com/weir-ml/weir/serve/protocol"
 )

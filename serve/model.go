@@ -8,9 +8,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/drift"
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/internal/runtime/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -42,8 +42,8 @@ type loadedModel struct {
 	// outputBaseline describes the outputs for the training data. It may be nil.
 	outputBaseline *drift.Outputs
 	// importedTable and importedOutputs convert the tensors of an imported model for monitoring. Either may be nil.
-	importedTable   *runtime.Table
-	importedOutputs *runtime.Outputs
+	importedTable   *imported.Table
+	importedOutputs *imported.Outputs
 	// explainer is nil if the model cannot explain its predictions.
 	explainer *explainer
 	// arranged caches protocol in the layout of the latest request that had one.

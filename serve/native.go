@@ -7,10 +7,10 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/model/program"
-	"github.com/weir-ml/weir/internal/model/retrieval"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/runtime/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/runtime/program"
+	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )

@@ -1,10 +1,10 @@
 package serve
 
 import (
-	"github.com/weir-ml/weir/internal/drift"
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/serve/feedback"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/feedback"
 )
 
 // observation is a successful request in the form in which every model is monitored. Its fields are empty where an
@@ -32,8 +32,8 @@ func (l *loadedModel) columns() *model.Signature {
 // monitorImported makes an imported model observable, as far as its signature allows. The baselines may be nil.
 func (l *loadedModel) monitorImported(baseline *drift.Baseline, outputs *drift.Outputs) {
 	s := l.protocol.Signature()
-	l.importedOutputs, _ = runtime.FindOutputs(s, len(s.Classes)) // Without them, there are only request statistics.
-	if l.importedTable, _ = runtime.TableOf(s); l.importedTable == nil {
+	l.importedOutputs, _ = imported.FindOutputs(s, len(s.Classes)) // Without them, there are only request statistics.
+	if l.importedTable, _ = imported.TableOf(s); l.importedTable == nil {
 		return
 	}
 	l.schema, l.outputBaseline = &model.Schema{Classes: s.Classes, Baseline: baseline}, outputs
@@ -71,7 +71,7 @@ func observe(j *job) (o observation) {
 	if l.importedTable != nil {
 		o.records, o.values = l.importedTable.Records(j.query.Tensors), make([]float32, len(values))
 		for i, x := range values {
-			o.values[i] = runtime.Narrow(x)
+			o.values[i] = imported.Narrow(x)
 		}
 	}
 	return o

@@ -15,10 +15,10 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/model/runtime"
-	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/runtime/scoring"
+	"github.com/weir-ml/weir/internal/serve/feedback"
 	"github.com/weir-ml/weir/model/foreign"
-	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -30,7 +30,7 @@ type pushed struct {
 }
 
 // push registers a model file. reference is a CSV table, or empty.
-func push(t *testing.T, path string, names runtime.Names, reference string) *pushed {
+func push(t *testing.T, path string, names imported.Names, reference string) *pushed {
 	t.Helper()
 	check := func(err error) {
 		t.Helper()
@@ -38,7 +38,7 @@ func push(t *testing.T, path string, names runtime.Names, reference string) *pus
 			t.Fatal(err)
 		}
 	}
-	found, err := runtime.Inspect(t.Context(), path, "")
+	found, err := imported.Inspect(t.Context(), path, "")
 	check(err)
 	check(found.Name(path, names))
 	if reference != "" {
@@ -77,7 +77,7 @@ func pushStump(t *testing.T) *pushed {
 	for i := range 400 {
 		reference += fmt.Sprintf("%d,%s,%s\n", 21+i%40, []string{"no", "yes"}[min(i%20, 1)], []string{"basic", "basic", "pro", ""}[i%4])
 	}
-	return push(t, "testdata/stump.txt", runtime.Names{Label: "left", Classes: []string{"no", "yes"}}, reference)
+	return push(t, "testdata/stump.txt", imported.Names{Label: "left", Classes: []string{"no", "yes"}}, reference)
 }
 
 // call sends a request as a gateway does, and returns the response body. A request without a body gets the statistics.
@@ -191,7 +191,7 @@ func TestExplanation(t *testing.T) {
 		t.Errorf("an explanation was not requested: %s", response)
 	}
 
-	p = push(t, "../model/onnx/testdata/scikit-logistic.onnx", runtime.Names{}, "")
+	p = push(t, "../model/onnx/testdata/scikit-logistic.onnx", imported.Names{}, "")
 	row := strings.Repeat(",0", int(p.inputWidth()))[1:]
 	response = p.call(http.StatusBadRequest, protocol.Request{Body: []byte(`{"parameters": {"explain": true}, "instances": [[` + row + `]]}`)})
 	expectParts(t, response, "cannot explain its predictions")
@@ -206,7 +206,7 @@ func (p *pushed) inputWidth() int64 {
 }
 
 func TestUnseenCategoriesOfAnImportedModel(t *testing.T) {
-	p := push(t, "../internal/model/forest/lightgbm/testdata/model.txt", runtime.Names{Columns: []string{"age", "city", "shop"}}, "")
+	p := push(t, "../internal/model/forest/lightgbm/testdata/model.txt", imported.Names{Columns: []string{"age", "city", "shop"}}, "")
 	infer := func(shop string) string {
 		return string(p.Answer(t.Context(), &protocol.Request{
 			Deployment: "churn", Version: p.version, Method: http.MethodPost, Path: protocol.PathInfer, Header: protocol.Header{JSONBytes: -1},

@@ -10,12 +10,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/internal/serve/feedback"
 	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/internal/serve/shard"
+	"github.com/weir-ml/weir/internal/serve/rowserver"
 	"github.com/weir-ml/weir/internal/serve/tracing"
-	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -40,8 +40,8 @@ type Process struct {
 // New returns a Process with no models loaded. Call Close after the last request has completed.
 func New(cfg Config) *Process {
 	cfg = cfg.withDefaults()
-	p := &Process{cfg: cfg, cache: newModelCache(cfg.Store, cfg.MemoryBytes, runtime.Config{Store: cfg.Store, Logger: cfg.Logger, Dir: cfg.Folder}), blocked: make(chan *cacheEntry, 1)}
-	p.cache.peers, p.cache.rowFiles = shard.NewPeers(cfg.Dial), shard.NewFileCache(cfg.Cache, cfg.Store)
+	p := &Process{cfg: cfg, cache: newModelCache(cfg.Store, cfg.MemoryBytes, imported.Config{Store: cfg.Store, Logger: cfg.Logger, Dir: cfg.Folder}), blocked: make(chan *cacheEntry, 1)}
+	p.cache.peers, p.cache.rowFiles = rowserver.NewPeers(cfg.Dial), rowserver.NewFileCache(cfg.Cache, cfg.Store)
 	p.batcher = newBatcher(cfg.Places, int(cfg.MaxBodyBytes), p.cache)
 	p.index.deployments = make(map[string]*servedVersions)
 	p.index.setNotReadyReason("no model is loaded yet")

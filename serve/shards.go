@@ -7,10 +7,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/model/program"
+	"github.com/weir-ml/weir/internal/runtime/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/internal/serve/shard"
+	"github.com/weir-ml/weir/internal/serve/rowserver"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -19,7 +19,7 @@ import (
 // servedRows is this process's part of an embedding table that is large or sharded.
 type servedRows struct {
 	local     model.RowReader
-	part      shard.Part
+	part      rowserver.Part
 	dimension int
 	// release unmaps the row files. It may be nil.
 	release func()
@@ -29,9 +29,9 @@ type servedRows struct {
 }
 
 // partOf returns the part of a version's table that this process holds.
-func (c *modelCache) partOf(version *weirv1.ServedVersion, m *model.Model) (shard.Part, error) {
+func (c *modelCache) partOf(version *weirv1.ServedVersion, m *model.Model) (rowserver.Part, error) {
 	if version.GetShards() < 2 || len(m.Tables()) == 0 {
-		return shard.Part{Count: 1}, nil
+		return rowserver.Part{Count: 1}, nil
 	}
 	return c.peers.Part(int(version.Shards))
 }
@@ -45,7 +45,7 @@ func withTableSize(err error, tableBytes, fixedBytes int64) error {
 }
 
 // newExported is newNative for an exported version whose table is large or sharded.
-func (c *modelCache) newExported(ctx context.Context, version *weirv1.ServedVersion, part shard.Part, b *model.Bundle, m *model.Model) (_ *loadedModel, err error) {
+func (c *modelCache) newExported(ctx context.Context, version *weirv1.ServedVersion, part rowserver.Part, b *model.Bundle, m *model.Model) (_ *loadedModel, err error) {
 	rows := &servedRows{part: part}
 	if b.RowFiles == nil {
 		rows.local = b.Rows // A small table is one file with the dense parameters, so every process has all of it.
@@ -64,7 +64,7 @@ func (c *modelCache) newWithRows(ctx context.Context, version *weirv1.ServedVers
 	rows.dimension = m.Tables()[0].Dimension
 	b.Rows, b.RowReader = nil, rows.local
 	if rows.part.Count > 1 {
-		b.RowReader = &shard.Table{Peers: c.peers, Version: version, Part: rows.part, Local: rows.local, Dimension: rows.dimension}
+		b.RowReader = &rowserver.Table{Peers: c.peers, Version: version, Part: rows.part, Local: rows.local, Dimension: rows.dimension}
 	}
 	l, err := c.newNative(ctx, dir, b, m)
 	if err == nil {
@@ -75,7 +75,7 @@ func (c *modelCache) newWithRows(ctx context.Context, version *weirv1.ServedVers
 
 // readChunked is readCheckpoint for a table that is large or sharded.
 func (c *modelCache) readChunked(
-	ctx context.Context, version *weirv1.ServedVersion, part shard.Part, point reader.Checkpoint, reserve func(neededBytes int64) error,
+	ctx context.Context, version *weirv1.ServedVersion, part rowserver.Part, point reader.Checkpoint, reserve func(neededBytes int64) error,
 ) (*loadedModel, int64, error) {
 	b := point.Bundle
 	if b.Spec.Catalog != nil && part.Count > 1 { // To compute the item vectors, each shard would wait for all others to load.
@@ -107,7 +107,7 @@ func (c *modelCache) readChunked(
 
 // acquireLatest returns the newest loaded checkpoint of a training job that has this part in chunks, or nil. The caller
 // must release it.
-func (c *modelCache) acquireLatest(trainingJob string, part shard.Part) (latest *cacheEntry) {
+func (c *modelCache) acquireLatest(trainingJob string, part rowserver.Part) (latest *cacheEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var newest model.Point
@@ -171,5 +171,5 @@ func (p *Process) lookup(ctx context.Context, r *mux.Request) (*mux.Answer, erro
 	if v.rows == nil {
 		return nil, protocol.Errorf(http.StatusBadRequest, "lookup: version %d is not sharded", r.Version.GetVersion())
 	}
-	return shard.Respond(ctx, v.rows.local, v.rows.part, v.rows.dimension, r.Body)
+	return rowserver.Respond(ctx, v.rows.local, v.rows.part, v.rows.dimension, r.Body)
 }

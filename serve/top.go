@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/retrieval"
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -29,7 +29,7 @@ func rank(j *job, maxBytes int) error {
 		}
 		values = make([]float32, len(numbers))
 		for i, x := range numbers {
-			values[i] = runtime.Narrow(x)
+			values[i] = imported.Narrow(x)
 		}
 	}
 	names, byDefault := codec.Signature().Classes, codec.PositiveClass()

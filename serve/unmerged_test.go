@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/model/onnxpb"
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -37,7 +37,7 @@ func TestRequestsToACoupledModelAreNotMerged(t *testing.T) {
 	check(err)
 	path := filepath.Join(t.TempDir(), "softmax.onnx")
 	check(os.WriteFile(path, content, 0o600))
-	found, err := runtime.Inspect(t.Context(), path, foreign.ONNX)
+	found, err := imported.Inspect(t.Context(), path, foreign.ONNX)
 	check(err)
 	store, err := blob.Open(t.Context(), "mem://")
 	check(err)
@@ -47,7 +47,7 @@ func TestRequestsToACoupledModelAreNotMerged(t *testing.T) {
 	exported, err := foreign.Register(t.Context(), store, "m", &found.Description)
 	check(err)
 	version := &weirv1.ServedVersion{Version: 1, Prefix: exported.Prefix}
-	m, err := runtime.Load(t.Context(), runtime.Config{Store: store}, version)
+	m, err := imported.Load(t.Context(), imported.Config{Store: store}, version)
 	check(err)
 	s := servable{cacheEntry: &cacheEntry{loadedModel: newImported(m, "")}, name: "m", version: version, stats: new(versionStats)}
 	var batch []*item

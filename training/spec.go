@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/boost"
+	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/boost"
+	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/internal/model/forest"
 	"github.com/weir-ml/weir/model"
 )

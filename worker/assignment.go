@@ -9,7 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training"
 	protocol "github.com/weir-ml/weir/training/worker"

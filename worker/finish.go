@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/worker/internal/operator"

@@ -11,7 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/series"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/training/ledger"
 )
 

@@ -4,9 +4,9 @@ import (
 	"math/bits"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/model/retrieval"
-	"github.com/weir-ml/weir/internal/sparse"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/runtime/retrieval"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/shard"

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/paramserver"
 )
 

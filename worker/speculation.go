@@ -10,7 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
 	protocol "github.com/weir-ml/weir/training/worker"

@@ -3,7 +3,7 @@ package worker
 import (
 	"slices"
 
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 )
 
 // maxIndexedKeys is the number of keys up to which a prefetcher has scratch space for every key of the dataset. That is

@@ -10,16 +10,16 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/data/stream"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/stream"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )
 
-// streamFeed supplies the records of a streaming job; see internal/stream/DESIGN.md. Only the training loop modifies it.
+// streamFeed supplies the records of a streaming job; see internal/data/stream/DESIGN.md. Only the training loop modifies it.
 // Speculators read spans.
 type streamFeed struct {
 	layout stream.Layout

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/boost"
+	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/worker/internal/operator"

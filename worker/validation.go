@@ -11,9 +11,9 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/model/retrieval"
+	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/internal/series"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/worker/internal/operator"

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/datetime/timetable"
+	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 )
 

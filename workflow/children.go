@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/loops"
+	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/workflow/internal/cachekey"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"

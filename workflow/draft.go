@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/wording"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/datetime/timetable"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"

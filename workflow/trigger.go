@@ -7,8 +7,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/datetime"
-	"github.com/weir-ml/weir/internal/datetime/cron"
+	"github.com/weir-ml/weir/internal/text/datetime"
+	"github.com/weir-ml/weir/internal/text/datetime/cron"
 	"github.com/weir-ml/weir/workflow/internal/airflow"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"

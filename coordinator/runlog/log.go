@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/explain"
+	"github.com/weir-ml/weir/internal/run/explain"
 )
 
 const (

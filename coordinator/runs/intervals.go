@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/datetime/timetable"
+	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 )
 
 // Span selects the runs of a schedule whose logical times are in [First, Last]. A schedule that was removed leaves its

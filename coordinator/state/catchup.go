@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/intervals"
+	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
 	"github.com/weir-ml/weir/workflow"
 )
 

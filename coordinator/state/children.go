@@ -10,7 +10,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/loops"
+	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"

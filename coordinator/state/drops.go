@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/intervals"
+	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
 )
 
 // Every trigger that starts no run is recorded and notified (V13). During one pause, or one run, the drops after the first

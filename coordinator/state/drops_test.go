@@ -11,11 +11,11 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/intervals"
+	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/datetime/timetable"
-	"github.com/weir-ml/weir/internal/notify"
+	"github.com/weir-ml/weir/internal/run/notify"
 	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 )
 
 // scheduleHistory plays the leader and the users of a cron schedule "up", and of "down", which its runs trigger.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/consensus/wal"
+	"github.com/weir-ml/weir/coordinator/internal/core/consensus/wal"
 	"github.com/weir-ml/weir/coordinator/state"
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"

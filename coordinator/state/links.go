@@ -6,7 +6,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault/planted"
-	"github.com/weir-ml/weir/internal/linkfail"
+	"github.com/weir-ml/weir/internal/transport/linkfail"
 	"github.com/weir-ml/weir/training"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/datetime/timetable"
-	"github.com/weir-ml/weir/internal/notify"
+	"github.com/weir-ml/weir/internal/run/notify"
+	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/notify"
+	"github.com/weir-ml/weir/internal/run/notify"
 )
 
 // Each destination has an outbox. The entry that causes an event also appends its notifications, and they stay pending

@@ -8,7 +8,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/internal/serve/route"
 	"google.golang.org/protobuf/proto"
 )
 

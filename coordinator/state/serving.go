@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/serve/traffic"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"

@@ -10,7 +10,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/internal/serve/route"
 )
 
 // A sharded deployment has replicas × shards identical processes. Each serves requests and holds one shard of the

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// The rules of this file are in internal/stream/DESIGN.md.
+// The rules of this file are in internal/data/stream/DESIGN.md.
 
 // appendSegments extends the stream of a training job (SG1). An append that was prepared for another state of the
 // stream is ignored; its sender sees the winner in its next order.

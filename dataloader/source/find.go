@@ -12,8 +12,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader/internal/directory"
 	"github.com/weir-ml/weir/internal/blob/bucket"
-	"github.com/weir-ml/weir/internal/glob"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/text/glob"
 )
 
 // Find is like List, but returns only the paths.

@@ -28,7 +28,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/overload"
+	"github.com/weir-ml/weir/internal/control/overload"
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 

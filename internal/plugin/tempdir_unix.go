@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-ml/weir/internal/glob"
+	"github.com/weir-ml/weir/internal/text/glob"
 )
 
 // NewTempDir creates a temporary directory for a program's files, with a pattern as in os.MkdirTemp. The returned file

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/weir-ml/weir/internal/timing"
-	"github.com/weir-ml/weir/internal/timing/stopwatch"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 

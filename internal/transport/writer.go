@@ -5,8 +5,8 @@ import (
 	"io"
 	"net"
 
-	"github.com/weir-ml/weir/internal/timing"
-	"github.com/weir-ml/weir/internal/timing/stopwatch"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 

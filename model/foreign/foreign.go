@@ -19,7 +19,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/drift"
+	"github.com/weir-ml/weir/internal/model/drift"
 	"github.com/weir-ml/weir/model"
 )
 

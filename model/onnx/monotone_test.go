@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/boost"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/onnx"
 	"github.com/weir-ml/weir/test/python"

@@ -23,7 +23,7 @@ import numpy as np
 from weir.kinds import class_name
 from weir.source import is_installed
 
-# The files of a model's directory, as in internal/model/runtime/pipeline.go.
+# The files of a model's directory, as in internal/runtime/imported/pipeline.go.
 MANIFEST_FILE, PICKLE_FILE, PINS_FILE, FALLBACK_FILE = "sklearn.json", "model.pkl", "fitted.lock", "unverified.onnx"
 PYTHON = "{}.{}".format(*sys.version_info[:2])
 MISSING_STRINGS = {"nan": np.nan, "none": None, "empty": ""}

@@ -17,10 +17,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/weir-ml/weir/internal/requestid"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/grpcstatus"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/serve/requestid"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 

@@ -5,8 +5,8 @@ import (
 	"math"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/requestid"
 	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/internal/serve/requestid"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 

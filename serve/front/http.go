@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/requestid"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/serve/requestid"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 

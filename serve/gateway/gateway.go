@@ -26,9 +26,9 @@ import (
 
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/internal/serve/feedback"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/tracing"
-	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/front"
 	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/serve/traffic"

@@ -17,8 +17,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/serve/route"
 )
 
 // pollInterval is how often the routing table file is checked for changes.

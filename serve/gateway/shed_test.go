@@ -15,8 +15,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/serve/protocol"
-	"github.com/weir-ml/weir/serve/route"
 )
 
 const largeBytes = 2 * mux.SmallBytes

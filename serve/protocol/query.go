@@ -9,7 +9,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
 )
 

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/text/datetime"
 )
 
 // The body of a plain JSON request is a record, a list of records, or an envelope with a list and options (Y9):

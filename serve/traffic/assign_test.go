@@ -11,7 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 
-	"github.com/weir-ml/weir/internal/wording"
+	"github.com/weir-ml/weir/internal/run/wording"
 )
 
 func newRollout(id string, share uint32) *weirv1.Trial {

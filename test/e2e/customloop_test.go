@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/drill"
 	"github.com/weir-ml/weir/test/python"
 )
 
@@ -81,7 +80,7 @@ func TestPythonCustomLoopIsATrainingJob(t *testing.T) {
 		}
 	}
 	t.Run("drill", func(t *testing.T) {
-		var report drill.Report
+		var report drillReport
 		decode(t, &report, "drill", "run", filepath.Join(dir, "drill.yaml"))
 		checkDrill(t, report, 2)
 	})

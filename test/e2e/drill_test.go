@@ -10,7 +10,6 @@ import (
 	"testing"
 	"text/tabwriter"
 
-	"github.com/weir-ml/weir/internal/drill"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -34,8 +33,20 @@ func runDrill(t *testing.T, workflow string, epochs int, seed int, plan string) 
 	return r
 }
 
+// drillReport is the output of 'weir drill run --json'.
+type drillReport struct {
+	Violations, Faults, Rollbacks, Lost, Duplicated int
+	Digest                                          string
+	ETTR                                            float64
+
+	CleanDigest        string  `json:"clean_digest"`
+	MaxStepsRepeated   int     `json:"max_steps_repeated"`
+	RecoveryP50Seconds float64 `json:"recovery_p50_seconds"`
+	RecoveryP99Seconds float64 `json:"recovery_p99_seconds"`
+}
+
 // mustPassDrill runs a drill that must report no violations, and returns its report and standard error.
-func mustPassDrill(t *testing.T, workflow string, epochs int, seed int, plan string) (report drill.Report, stderr string) {
+func mustPassDrill(t *testing.T, workflow string, epochs int, seed int, plan string) (report drillReport, stderr string) {
 	t.Helper()
 	r := runDrill(t, workflow, epochs, seed, plan)
 	if err := json.Unmarshal([]byte(r.stdout), &report); err != nil || r.code != 0 || report.Violations != 0 {
@@ -45,7 +56,7 @@ func mustPassDrill(t *testing.T, workflow string, epochs int, seed int, plan str
 }
 
 // checkDrill checks the guarantees that hold whenever a copy of each partition survives.
-func checkDrill(t *testing.T, report drill.Report, faults int) {
+func checkDrill(t *testing.T, report drillReport, faults int) {
 	t.Helper()
 	if report.Digest == "" || report.Digest != report.CleanDigest {
 		t.Errorf("digest = %s, want %s as without faults", report.Digest, report.CleanDigest)

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/test/soak"
-	"github.com/weir-ml/weir/internal/wording"
 	"google.golang.org/protobuf/proto"
 )
 

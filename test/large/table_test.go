@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/kernel/random"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"

@@ -13,7 +13,7 @@ var pathMisuse = regexp.MustCompile(`filepath\.Glob\([^"]|"file://" ?\+|"file://
 // Directories may contain any character, so only two packages turn a path into a pattern or a URL.
 func TestPathsAreNeverPatternsOrURLs(t *testing.T) {
 	for path, p := range loadAll(t) {
-		if path == "internal/glob" || path == "internal/blob" || path == "internal/bench" || strings.HasPrefix(path, "test/") {
+		if path == "internal/text/glob" || path == "internal/blob" || path == "cmd/weir/internal/bench" || strings.HasPrefix(path, "test/") {
 			continue
 		}
 		for _, name := range p.GoFiles {

@@ -18,7 +18,7 @@ const (
 	maxFileLines    = 600
 	maxPackageLines = 7000 // without comments and blank lines
 	maxMethods      = 120
-	maxCommandLines = 1000 // of cmd/weir, which only calls internal/cli
+	maxCommandLines = 1000 // of cmd/weir, which only calls cmd/weir/internal/cli
 )
 
 // stateMachine is exempt from the package and method limits: every log entry can affect every part of the state.
@@ -53,7 +53,7 @@ func TestPackagesAreSmallAndDocumented(t *testing.T) {
 			continue
 		}
 		limit := maxPackageLines
-		if strings.HasPrefix(name, "cmd/") {
+		if name == "cmd/weir" {
 			limit = maxCommandLines
 		}
 		if lines > limit {

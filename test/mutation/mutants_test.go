@@ -324,7 +324,7 @@ var mutants = map[string][]mutant{
 	},
 	"overload": {
 		{
-			"timeouts never return to normal", "internal/overload/overload.go",
+			"timeouts never return to normal", "internal/control/overload/overload.go",
 			"if !now.Before(recent.expires) {",
 			"if recent.expires.IsZero() {",
 			"TestSlackIsTheSumOfRecentDelays",
@@ -336,7 +336,7 @@ var mutants = map[string][]mutant{
 			"TestOverloadExtendsProbeTimeouts",
 		},
 		{
-			"the leader lease stays fixed", "coordinator/internal/consensus/lease.go",
+			"the leader lease stays fixed", "coordinator/internal/core/consensus/lease.go",
 			`FieldByName("conf")`,
 			`FieldByName("renamed")`,
 			"coordinator.TestExtendedLeaseOutlastsSilentFollowers",

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 )
 
 // phases holds seconds by timing.Phase.

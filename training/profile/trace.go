@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/timing"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 )
 
 // traceEvent is an event of the Chrome trace format. Times are in microseconds.

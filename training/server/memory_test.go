@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/fault/planted"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"

@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 )
 
 // The test saves some snapshots and drops others while rows are created, updated and expired. A piece that is reported

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 )
 
 // rowsOf reads a table of a snapshot, and runs the callback between pieces.

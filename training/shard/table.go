@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/random"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/training/optim"
 )
 

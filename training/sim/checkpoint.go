@@ -3,7 +3,7 @@ package sim
 import (
 	"slices"
 
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"

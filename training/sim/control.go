@@ -8,7 +8,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/linkfail"
+	"github.com/weir-ml/weir/internal/transport/linkfail"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"

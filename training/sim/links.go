@@ -7,7 +7,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/linkfail"
+	"github.com/weir-ml/weir/internal/transport/linkfail"
 )
 
 // reportEvery is the interval at which a process reports a silent peer. The first report takes two intervals.

@@ -15,7 +15,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/boost"
+	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/training/shard"
 )
 

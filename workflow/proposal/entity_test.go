@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/boost"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/model/boost"
 )
 
 func TestFindsEntities(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/boost"
+	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )

@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/boost"
+	"github.com/weir-ml/weir/internal/model/boost"
 )
 
 // Training is a proposed model with its hyperparameters.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/glob"
+	"github.com/weir-ml/weir/internal/text/glob"
 	"github.com/weir-ml/weir/internal/wait"
 )
 

@@ -19,9 +19,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/glob"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/security/scope"
+	"github.com/weir-ml/weir/internal/text/glob"
 	"github.com/weir-ml/weir/workflow"
 )
 

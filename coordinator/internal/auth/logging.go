@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/coordinator/state"
 )
 

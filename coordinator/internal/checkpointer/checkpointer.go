@@ -20,9 +20,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/coordinator/internal/consensus"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
-	"github.com/weir-ml/weir/coordinator/internal/metrics"
+	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/metrics"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/wait"

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/model/drift"
 )
 
 // The values of ShowRecordsResponse.drift.

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
-	"github.com/weir-ml/weir/serve/feedback"
+	"github.com/weir-ml/weir/internal/serve/feedback"
 )
 
 // releasedTTL is how long a tombstone shortens the grace period of the objects that it lists. The general rule covers

@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/security/scope"
-	"github.com/weir-ml/weir/serve/feedback"
+	"github.com/weir-ml/weir/internal/serve/feedback"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/linkfail"
+	"github.com/weir-ml/weir/internal/transport/linkfail"
 )
 
 // suspicions holds the failed links that the processes of each training job have reported. RPC handlers only add

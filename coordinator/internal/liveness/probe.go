@@ -11,7 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/overload"
+	"github.com/weir-ml/weir/internal/control/overload"
 	"github.com/weir-ml/weir/internal/wait"
 )
 

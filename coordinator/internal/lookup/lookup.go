@@ -25,8 +25,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
-	"github.com/weir-ml/weir/coordinator/internal/progress"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/progress"
 	"github.com/weir-ml/weir/coordinator/mlflow"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"

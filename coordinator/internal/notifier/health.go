@@ -7,8 +7,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/explain/health"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/run/explain/health"
 )
 
 // A notification is reported once it has been pending for overdueAfter, and for lostFor after it failed or was dropped.

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/consensus"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/notify"
+	"github.com/weir-ml/weir/internal/run/notify"
 	"github.com/weir-ml/weir/internal/wait"
 )
 

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
-	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/internal/security/pki"
 )
 

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/series"
-	"github.com/weir-ml/weir/internal/timing/stopwatch"
+	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training/profile"
 )

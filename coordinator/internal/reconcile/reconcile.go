@@ -16,7 +16,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/audit"
-	"github.com/weir-ml/weir/coordinator/internal/logarchive"
+	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"

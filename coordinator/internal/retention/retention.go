@@ -24,14 +24,14 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/internal/runtime/checkpoint/command"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 )

@@ -14,12 +14,12 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/routing"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/serve/feedback"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 

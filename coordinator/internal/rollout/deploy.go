@@ -12,17 +12,17 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/consensus"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/routesync"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/serve/measure"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
-	"github.com/weir-ml/weir/serve/measure"
 	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -263,7 +263,7 @@ func checkMeasures(ctx context.Context, t *leader.Term, config *workflow.DeployC
 		return ""
 	}
 	if config.Model.Runtime != "" {
-		if _, err := runtime.TableOf(signature); err != nil {
+		if _, err := imported.TableOf(signature); err != nil {
 			return "metrics and slices: " + err.Error()
 		}
 	}

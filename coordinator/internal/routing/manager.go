@@ -16,12 +16,12 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/routesync"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/serve/route"
 )
 
 // Manager holds the leader's in-memory serving state: the routing table, and the desired and loaded models of each

@@ -10,8 +10,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/serve/route"
 )
 
 // decide commits pool resizes and the outcomes of loading versions. needed is the replica count of the largest

@@ -8,8 +8,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/serve/route"
 )
 
 // resize commits the first of a resize's alternatives for which the nodes have the memory.

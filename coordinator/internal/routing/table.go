@@ -12,7 +12,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
-	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 

@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-ml/weir/coordinator/internal/changefeed"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 )

@@ -26,14 +26,14 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/changefeed"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/mlflow"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/series/history"
@@ -467,13 +467,13 @@ func (tr *Tracker) describeLogged(ctx context.Context, files []mlflow.File) (*fo
 }
 
 // inspectLogged test-runs an ONNX model. It turns a panic in the runtime into an error.
-func inspectLogged(ctx context.Context, dir string) (found *runtime.Found, err error) {
+func inspectLogged(ctx context.Context, dir string) (found *imported.Found, err error) {
 	defer func() {
 		if problem := recover(); problem != nil {
 			err = fmt.Errorf("cannot read the model: %v", problem)
 		}
 	}()
-	found, err = runtime.Inspect(ctx, dir, foreign.ONNX)
+	found, err = imported.Inspect(ctx, dir, foreign.ONNX)
 	if err == nil && ctx.Err() != nil {
 		err = errors.Join(err, context.Cause(ctx))
 	}

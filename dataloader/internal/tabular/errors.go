@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/datetime"
+	"github.com/weir-ml/weir/internal/text/datetime"
 )
 
 // RecordError is an error in a single record. Its message includes the record's position, and the reader can continue

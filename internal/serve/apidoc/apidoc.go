@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/drift"
+	"github.com/weir-ml/weir/internal/model/drift"
 	"github.com/weir-ml/weir/internal/serve/sample"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"

@@ -8,8 +8,8 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
-	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )

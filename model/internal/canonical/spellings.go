@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 )
 
 // Spellings detects the values of a column that occur in several spellings, such as 7 and 7.0. It tracks up to

@@ -40,9 +40,9 @@ var jobs = []job{
 			TestTrainingSurvivesManyFaults TestTreesSurviveKills`,
 	}},
 	{name: "memory", minutes: 4, contents: "memory with many runs, loop items and embedding rows", tests: map[string]string{
-		"internal/bench": "TestManyRunsDoNotGrowCoordinatorState",
-		"test/e2e":       "TestLargeLoopNeedsLittleMemory",
-		"test/large":     "TestTableLargerThanMemory",
+		"cmd/weir/internal/bench": "TestManyRunsDoNotGrowCoordinatorState",
+		"test/e2e":                "TestLargeLoopNeedsLittleMemory",
+		"test/large":              "TestTableLargerThanMemory",
 	}},
 	{
 		name: "drill", minutes: 1, contents: "random process and network faults with a fresh seed",
@@ -89,9 +89,9 @@ var jobs = []job{
 		TestPythonMLflowAgreesWithItsSQLStore TestPythonModelsKeepTheirEnvironments
 		TestPythonWheelTrainsAndPredicts TestPythonFittedModelsAgreeWithTheirLibraries TestPythonWeightedTrainingMatchesPyTorch`)},
 	{name: "differential", minutes: 3, contents: "tables, formulas, imported models and searches against other libraries", tests: map[string]string{
-		"dataloader/source":        "TestPythonToolsReadTheSameTables",
-		"internal/model/runtime":   "TestPythonExportsMatchONNXRuntime TestPythonTreesMatchTheirLibraries",
-		"worker/internal/operator": "TestPythonFormulasMatchDuckDB",
-		"workflow/internal/search": "TestPythonSearchMatchesOptuna",
+		"dataloader/source":         "TestPythonToolsReadTheSameTables",
+		"internal/runtime/imported": "TestPythonExportsMatchONNXRuntime TestPythonTreesMatchTheirLibraries",
+		"worker/internal/operator":  "TestPythonFormulasMatchDuckDB",
+		"workflow/internal/search":  "TestPythonSearchMatchesOptuna",
 	}},
 }

@@ -5,9 +5,9 @@ import (
 	"encoding/json"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
 )
 

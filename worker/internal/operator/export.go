@@ -15,7 +15,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/rowfile/rowdisk"
+	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/formula"
+	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/model"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/model/runtime"
-	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 )
@@ -31,7 +31,7 @@ func fileSetting(config, setting string) (file cas.File, ok bool) {
 // importSettings are the settings of export that apply to an imported model.
 type importSettings struct {
 	Name string
-	runtime.Names
+	imported.Names
 	Reference     string
 	ZeroAsMissing *bool `json:"zero_as_missing"`
 	decision      *model.Decision
@@ -84,7 +84,7 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 	if err := cas.New(step.Store).Fetch(ctx, file, path); err != nil {
 		return model.Exported{}, err
 	}
-	found, err := runtime.Inspect(ctx, path, "")
+	found, err := imported.Inspect(ctx, path, "")
 	if err == nil {
 		err = found.Name(path, config.Names)
 	}
@@ -104,7 +104,7 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 		step.Notes.Notef("%s", warning)
 	}
 	if found.Coupled {
-		step.Logger.Warn(runtime.CoupledNote, "model", config.Name)
+		step.Logger.Warn(imported.CoupledNote, "model", config.Name)
 	}
 	if config.Reference != "" {
 		if err := useReference(ctx, step, found, config.Reference); err != nil {
@@ -115,7 +115,7 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 }
 
 // useReference is scoring.UseReference for a table or a set of a split.
-func useReference(ctx context.Context, step Step, found *runtime.Found, table string) error {
+func useReference(ctx context.Context, step Step, found *imported.Found, table string) error {
 	files, err := step.resolve(ctx, table, dataloader.Preparation{})
 	if err != nil {
 		return err

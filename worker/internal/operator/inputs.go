@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/model/runtime"
-	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -30,7 +30,7 @@ func checkInputs(ctx context.Context, step Step, open dataloader.Opener, source 
 	case 0:
 	case len(info.Inputs):
 		return fmt.Errorf("the data has none of the model's columns (%.100s); columns are matched by name, so specify 'columns' %s",
-			strings.Join(absent, ", "), runtime.NamingHint)
+			strings.Join(absent, ", "), imported.NamingHint)
 	default:
 		step.Notes.Notef("the data lacks the model's columns %.200s; add them, or rename them with a transform step", strings.Join(absent, ", "))
 	}

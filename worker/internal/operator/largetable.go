@@ -9,8 +9,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/rowfile"
-	"github.com/weir-ml/weir/internal/rowfile/rowdisk"
+	"github.com/weir-ml/weir/internal/model/rowfile"
+	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )

@@ -2,7 +2,7 @@ package operator
 
 import (
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/evaluation"
+	"github.com/weir-ml/weir/internal/model/evaluation"
 	"github.com/weir-ml/weir/model"
 )
 

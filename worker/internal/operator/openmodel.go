@@ -11,9 +11,9 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/model/program"
-	"github.com/weir-ml/weir/internal/model/runtime"
-	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/runtime/program"
+	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/model/onnx"
@@ -85,7 +85,7 @@ func openImported(ctx context.Context, step Step, store blob.Store, prefix strin
 		}
 		signature.Classes = onnx.Classes(content)
 	}
-	loaded, err := runtime.Load(ctx, runtime.Config{Store: store, Logger: step.Logger}, &weirv1.ServedVersion{Prefix: prefix})
+	loaded, err := imported.Load(ctx, imported.Config{Store: store, Logger: step.Logger}, &weirv1.ServedVersion{Prefix: prefix})
 	if err != nil {
 		return nil, nil, fmt.Errorf("load the model: %w", CheckpointError(err))
 	}

@@ -3,8 +3,8 @@ package operator
 import (
 	"fmt"
 
-	"github.com/weir-ml/weir/internal/evaluation"
-	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/internal/runtime/scoring"
 )
 
 // choosePositive makes the positive class the second one of s.collected, which must be empty. That is the class with the

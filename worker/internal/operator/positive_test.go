@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/evaluation"
+	"github.com/weir-ml/weir/internal/model/evaluation"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )

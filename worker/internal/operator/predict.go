@@ -16,7 +16,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )

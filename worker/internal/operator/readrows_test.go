@@ -4,7 +4,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/rowfile"
+	"github.com/weir-ml/weir/internal/model/rowfile"
 )
 
 // keysAsRows is a table whose rows end with their key. It lacks the multiples of 7.

@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/evaluation"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/model/runtime"
-	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -85,7 +85,7 @@ func bindLabel(ctx context.Context, step Step, m scoring.Model, data dataloader.
 		return m, data, nil
 	case info.Classes == nil:
 		return nil, data, fmt.Errorf("the model predicts a number, but the label %s has classes; if the number is the probability of the "+
-			"second class, specify 'classes' %s, and otherwise set 'predict: number' in the split step", schema.Label, runtime.NamingHint)
+			"second class, specify 'classes' %s, and otherwise set 'predict: number' in the split step", schema.Label, imported.NamingHint)
 	}
 	if m, err = scoring.WithClasses(m, schema.Classes); err != nil {
 		return nil, data, err
@@ -104,7 +104,7 @@ func bindLabel(ctx context.Context, step Step, m scoring.Model, data dataloader.
 // describeLabel returns a dataset of the model's label in the files of a table.
 func describeLabel(ctx context.Context, step Step, info scoring.Info, table dataloader.Dataset) (dataloader.Dataset, error) {
 	if info.Label == "" {
-		return table, fmt.Errorf("the model does not name its label; use a set of a split step as the data, or specify 'label' %s", runtime.NamingHint)
+		return table, fmt.Errorf("the model does not name its label; use a set of a split step as the data, or specify 'label' %s", imported.NamingHint)
 	}
 	schema := table.Schema
 	schema.Label = info.Label
@@ -121,7 +121,7 @@ func describeLabel(ctx context.Context, step Step, info scoring.Info, table data
 		}
 	}
 	if err != nil && info.Classes != nil {
-		err = fmt.Errorf("%w; if the label has other values than %.100q, specify 'classes' %s", err, info.Classes, runtime.NamingHint)
+		err = fmt.Errorf("%w; if the label has other values than %.100q, specify 'classes' %s", err, info.Classes, imported.NamingHint)
 	}
 	return data, err
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/evaluation"
-	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/evaluation"
+	"github.com/weir-ml/weir/internal/model/evaluation"
 	"github.com/weir-ml/weir/model"
 )
 

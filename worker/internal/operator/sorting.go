@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/formula"
+	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/model"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/stream"
+	"github.com/weir-ml/weir/internal/data/stream"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
 )

@@ -14,9 +14,9 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/datetime"
+	"github.com/weir-ml/weir/internal/data/sqlquery"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/sqlquery"
+	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/weir-ml/weir/internal/evaluation"
-	"github.com/weir-ml/weir/internal/model/runtime"
-	"github.com/weir-ml/weir/internal/model/scoring"
+	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
@@ -82,7 +82,7 @@ func shareOfPositives(records *evaluation.Records) float64 {
 }
 
 var errUnnamedClasses = errors.New("a decision threshold needs a classifier that names exactly two classes; " +
-	"if this is one, specify 'classes' " + runtime.NamingHint)
+	"if this is one, specify 'classes' " + imported.NamingHint)
 
 // setDecision replaces the decision threshold of an imported model, unless decision is nil.
 func setDecision(d *foreign.Description, decision *model.Decision) error {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/formula"
 	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )

@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/glob"
+	"github.com/weir-ml/weir/internal/text/glob"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 

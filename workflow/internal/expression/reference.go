@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/datetime/timetable"
+	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/drift"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/model/drift"
 	"github.com/weir-ml/weir/model"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/evaluation"
+	"github.com/weir-ml/weir/internal/model/evaluation"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/syntax"

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/wording"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 

@@ -9,10 +9,10 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/datetime"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/formula"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/text/datetime"
+	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/syntax"

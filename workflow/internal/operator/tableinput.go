@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/formula"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )

@@ -3,8 +3,8 @@ package operator
 import (
 	"fmt"
 
-	"github.com/weir-ml/weir/internal/boost"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/formula"
+	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/weir-ml/weir/internal/loops"
+	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/weir-ml/weir/internal/formula"
+	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 	"github.com/weir-ml/weir/workflow/internal/tpe"
 )

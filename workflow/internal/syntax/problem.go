@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/wording"
+	"github.com/weir-ml/weir/internal/run/wording"
 )
 
 // maxProblems bounds the length of a report. Further problems are only counted.

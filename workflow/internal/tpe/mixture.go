@@ -5,9 +5,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/formula"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/text/formula"
 )
 
 // mixture is a Parzen estimator: a weighted sum of one kernel per trial, and a wide kernel as the prior.

@@ -15,11 +15,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/notify"
+	"github.com/weir-ml/weir/internal/run/notify"
 )
 
 // PutDestination creates or replaces a destination. The URL is encrypted before it reaches the log.

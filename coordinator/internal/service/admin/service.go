@@ -22,19 +22,19 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/consensus"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
-	"github.com/weir-ml/weir/coordinator/internal/keyring"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/broker"
+	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/progress"
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
-	"github.com/weir-ml/weir/coordinator/internal/progress"
-	"github.com/weir-ml/weir/coordinator/internal/relay"
 	"github.com/weir-ml/weir/coordinator/internal/retention"
 	"github.com/weir-ml/weir/coordinator/internal/scheduler"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/explain/health"
+	"github.com/weir-ml/weir/internal/run/explain/health"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -56,7 +56,7 @@ type Service struct {
 	scheduler      *scheduler.Scheduler
 	blockedReasons *progress.BlockedReasons
 	retention      *retention.Manager
-	diagnostics    *relay.Diagnostics
+	diagnostics    *broker.Diagnostics
 
 	logins       *loginCodes
 	terminals    *terminalLogins
@@ -67,7 +67,7 @@ type Service struct {
 func New(
 	node *consensus.Node, leadership *consensus.Leadership, store *fsm.Store, certs *keyring.Certificates, auditor *auth.Auditor,
 	rotator *secrets.Rotator, monitor *liveness.Monitor, queue *scheduler.Scheduler, blockedReasons *progress.BlockedReasons,
-	retentionManager *retention.Manager, diagnostics *relay.Diagnostics,
+	retentionManager *retention.Manager, diagnostics *broker.Diagnostics,
 ) *Service {
 	return &Service{
 		node: node, leadership: leadership, store: store, certs: certs, auditor: auditor, rotator: rotator, liveness: monitor,

@@ -17,7 +17,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"

@@ -14,10 +14,10 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/changefeed"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
-	"github.com/weir-ml/weir/coordinator/internal/keyring"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/test/memnet"
 )

@@ -6,16 +6,16 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/drift"
-	"github.com/weir-ml/weir/internal/model/runtime"
+	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 )
 
 func TestOnlyALabelOrAReferenceKeepsTheReportsOfAModel(t *testing.T) {
-	describe := func(names runtime.Names, decision *model.Decision) (foreign.Description, string) {
+	describe := func(names imported.Names, decision *model.Decision) (foreign.Description, string) {
 		const path = "../../../../model/onnx/testdata/scikit-columns.onnx"
-		found, err := runtime.Inspect(t.Context(), path, "")
+		found, err := imported.Inspect(t.Context(), path, "")
 		if err == nil {
 			err = found.Name(path, names)
 		}
@@ -31,16 +31,16 @@ func TestOnlyALabelOrAReferenceKeepsTheReportsOfAModel(t *testing.T) {
 	}
 	classes, threshold := []string{"x", "y"}, &model.Decision{Threshold: 0.3}
 	for name, c := range map[string]struct {
-		evaluated, exported runtime.Names
+		evaluated, exported imported.Names
 		before, after       *model.Decision
 		want                bool
 	}{
-		"a file":          {exported: runtime.Names{Label: "z"}, want: true},
-		"a fitted model":  {evaluated: runtime.Names{Classes: classes}, exported: runtime.Names{Label: "z", Classes: classes}, want: true},
-		"a threshold":     {exported: runtime.Names{Label: "z"}, before: threshold, after: threshold, want: true},
+		"a file":          {exported: imported.Names{Label: "z"}, want: true},
+		"a fitted model":  {evaluated: imported.Names{Classes: classes}, exported: imported.Names{Label: "z", Classes: classes}, want: true},
+		"a threshold":     {exported: imported.Names{Label: "z"}, before: threshold, after: threshold, want: true},
 		"a reference":     {want: true},
-		"other classes":   {exported: runtime.Names{Label: "z", Classes: classes}},
-		"a new threshold": {exported: runtime.Names{Label: "z"}, after: threshold},
+		"other classes":   {exported: imported.Names{Label: "z", Classes: classes}},
+		"a new threshold": {exported: imported.Names{Label: "z"}, after: threshold},
 	} {
 		_, evaluated := describe(c.evaluated, c.before)
 		exported, _ := describe(c.exported, c.after)

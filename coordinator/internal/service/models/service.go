@@ -11,10 +11,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/progress"
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
-	"github.com/weir-ml/weir/coordinator/internal/progress"
 	"github.com/weir-ml/weir/coordinator/internal/retention"
 	"github.com/weir-ml/weir/coordinator/internal/rollout"
 	"github.com/weir-ml/weir/coordinator/internal/routing"

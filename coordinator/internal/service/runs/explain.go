@@ -18,8 +18,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/explain"
-	"github.com/weir-ml/weir/internal/loops"
+	"github.com/weir-ml/weir/internal/run/explain"
+	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/workflow"
 )
 

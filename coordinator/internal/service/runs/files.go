@@ -25,11 +25,11 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/runview"
+	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
-	"github.com/weir-ml/weir/serve/route"
 	"github.com/weir-ml/weir/workflow"
 )
 

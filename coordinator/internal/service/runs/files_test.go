@@ -17,11 +17,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/changefeed"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/internal/serve/route"
 )
 
 func TestFilesAreFoundByTheirOutputs(t *testing.T) {

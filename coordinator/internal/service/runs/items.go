@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/internal/looppages"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
-	"github.com/weir-ml/weir/internal/loops"
+	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
 )

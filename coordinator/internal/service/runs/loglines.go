@@ -18,7 +18,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/runlog"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/explain"
+	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/workflow"
 )
 

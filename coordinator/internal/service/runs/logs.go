@@ -13,11 +13,11 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/runlog"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/loops"
+	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
 )

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 )
 
 // RootCause implements notifier.Explainer with the sentence of ExplainRun. Agents have redacted the log that it quotes.

@@ -19,14 +19,14 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/broker"
+	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/progress"
 	"github.com/weir-ml/weir/coordinator/internal/dismissal"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/internal/profiler"
-	"github.com/weir-ml/weir/coordinator/internal/progress"
-	"github.com/weir-ml/weir/coordinator/internal/relay"
 	"github.com/weir-ml/weir/coordinator/internal/retention"
 	"github.com/weir-ml/weir/coordinator/internal/tracking"
 	"github.com/weir-ml/weir/coordinator/mlflow"
@@ -34,8 +34,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/explain/timeline"
 	"github.com/weir-ml/weir/internal/host/software"
+	"github.com/weir-ml/weir/internal/run/explain/timeline"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/training/ledger"
 	"github.com/weir-ml/weir/workflow"
@@ -55,7 +55,7 @@ type Service struct {
 	feed       *changefeed.Feed
 	tracker    *tracking.Tracker
 	retention  *retention.Manager
-	faults     *relay.FaultInjector
+	faults     *broker.FaultInjector
 	logs       *runlog.Logs
 	dismissals *dismissal.Store
 	statusOf   func(context.Context, error) error
@@ -66,7 +66,7 @@ type Service struct {
 // New returns the service for a term.
 func New(
 	finder *lookup.Finder, jobProgress *progress.Tracker, profiles *profiler.Profiler, feed *changefeed.Feed, tracker *tracking.Tracker,
-	retentionManager *retention.Manager, faults *relay.FaultInjector, logs *runlog.Logs, dismissals *dismissal.Store,
+	retentionManager *retention.Manager, faults *broker.FaultInjector, logs *runlog.Logs, dismissals *dismissal.Store,
 	statusOf func(context.Context, error) error,
 ) *Service {
 	return &Service{

@@ -18,7 +18,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/runview"
+	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
 )

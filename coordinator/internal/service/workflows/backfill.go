@@ -15,13 +15,13 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/consensus"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
-	"github.com/weir-ml/weir/coordinator/internal/intervals"
+	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/datetime/timetable"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
 )

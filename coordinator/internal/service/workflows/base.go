@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/bucket"

@@ -12,10 +12,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/intervals"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
 	"github.com/weir-ml/weir/coordinator/runs"
-	"github.com/weir-ml/weir/internal/datetime/timetable"
+	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 )
 
 const defaultIntervals, maxIntervals = 30, 1000

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/workflow"

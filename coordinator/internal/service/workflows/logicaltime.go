@@ -10,10 +10,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/intervals"
+	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/datetime/timetable"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 )
 
 // submittedTime returns the logical time of a submitted run: the requested one, or now. It is nil until all coordinators

@@ -8,13 +8,13 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/consensus"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/looppages"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/loops"
-	"github.com/weir-ml/weir/internal/runview"
+	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/wait"
 )
 

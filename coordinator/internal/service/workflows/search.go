@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/fsm"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/internal/looppages"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"

@@ -14,10 +14,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/leader"
+	"github.com/weir-ml/weir/coordinator/internal/broker"
+	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
-	"github.com/weir-ml/weir/coordinator/internal/relay"
 	"github.com/weir-ml/weir/coordinator/internal/retention"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/wait"
@@ -36,7 +36,7 @@ type Service struct {
 	owners    *ownership.Registry
 	retention *retention.Manager
 	auditor   *auth.Auditor
-	files     *relay.FileLocator
+	files     *broker.FileLocator
 	lister    RunLister
 	jobs      Jobs
 
@@ -46,7 +46,7 @@ type Service struct {
 // New returns the service for a term.
 func New(
 	finder *lookup.Finder, owners *ownership.Registry, retentionManager *retention.Manager, auditor *auth.Auditor,
-	files *relay.FileLocator, lister RunLister, jobs Jobs,
+	files *broker.FileLocator, lister RunLister, jobs Jobs,
 ) *Service {
 	return &Service{
 		finder: finder, owners: owners, retention: retentionManager, auditor: auditor, files: files, lister: lister, jobs: jobs,

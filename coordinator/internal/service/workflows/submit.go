@@ -16,7 +16,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/internal/consensus"
+	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/internal/scheduler"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"

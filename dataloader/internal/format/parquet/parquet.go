@@ -15,7 +15,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/sparse"
+	"github.com/weir-ml/weir/internal/model/sparse"
 )
 
 // Reader reads a Parquet file one row group at a time. It implements tabular.Reader. Messages number rows and row

@@ -11,11 +11,11 @@ import (
 )
 
 // BenchmarkPredict measures the model at the path WEIR_BENCH_TREES on the float64 rows in the file beside it. Run it
-// with internal/bench/treeinference.py, which writes both and measures LightGBM.
+// with cmd/weir/internal/bench/treeinference.py, which writes both and measures LightGBM.
 func BenchmarkPredict(b *testing.B) {
 	path := os.Getenv("WEIR_BENCH_TREES")
 	if path == "" {
-		b.Skip("run internal/bench/treeinference.py")
+		b.Skip("run cmd/weir/internal/bench/treeinference.py")
 	}
 	check := func(err error) {
 		if err != nil {

@@ -1,0 +1,132 @@
+package bootstrap
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weir-ml/weir/agent"
+	"github.com/weir-ml/weir/coordinator"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/host/exitcode"
+	"github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/security/pki"
+)
+
+// Agent holds the settings with which an agent finds its cluster and authenticates to it.
+type Agent struct {
+	// Join is TOKEN@HOST:PORT, and Dir is the directory that stores the resulting identity.
+	Join, Dir string
+	// Coordinators is a comma-separated list of addresses, for agents that authenticate with the cluster secret.
+	Coordinators string
+	// Joined is set by Configure if the node authenticates with a certificate from a join.
+	Joined bool
+}
+
+// Configure completes cfg with the node's identity and the cluster's settings, and returns the client configuration for
+// the coordinators. renew keeps the certificate valid until its context is canceled.
+func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig control.Config, renew func(context.Context), err error) {
+	a.Dir = cmp.Or(a.Dir, defaultIdentityDir(cfg.Node))
+	secret := os.Getenv("WEIR_TOKEN")
+	if _, err := pki.ParseToken(secret); a.Join == "" && secret != "" && err != nil { // the cluster secret, not a user's token
+		return a.configureWithSecret(cfg, secret)
+	}
+	nodeConfig := enroll.NodeConfig{Dir: a.Dir, Name: cfg.Node, Host: cfg.Host, Ports: cfg.TaskPorts, Logger: cfg.Logger}
+	if a.Join != "" {
+		invitation, err := enroll.ParseInvitation(a.Join)
+		if err != nil {
+			return clientConfig, nil, exitcode.Usagef("--join: %w", err)
+		}
+		nodeConfig.Invitation = &invitation
+	}
+	node, err := enroll.Join(ctx, nodeConfig)
+	if errors.Is(err, enroll.ErrNotJoined) {
+		return clientConfig, nil, exitcode.Usagef("this machine has not joined a cluster; run 'weir node token' on a machine in the cluster and run the printed command here, or set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage")
+	} else if errors.Is(err, enroll.ErrRemoved) {
+		return clientConfig, nil, exitcode.Wrap(exitcode.Removed, err)
+	} else if err != nil {
+		return clientConfig, nil, err
+	}
+	a.Joined = true
+	cfg.Node, cfg.Host, cfg.Certificate = node.Name, node.Host, node.Keys.Certificate
+	cfg.Storage = cmp.Or(cfg.Storage, node.Storage)
+	for name, value := range node.Credentials {
+		if os.Getenv(name) == "" { // Local variables take precedence.
+			_ = os.Setenv(name, value) // fails only for invalid names and values
+		}
+	}
+	return control.Config{Addresses: node.Coordinators, Keys: node.Keys}, node.Renew, nil
+}
+
+// configureWithSecret configures an agent that has the cluster secret, from which it derives its keys.
+func (a *Agent) configureWithSecret(cfg *agent.Config, secret string) (clientConfig control.Config, renew func(context.Context), err error) {
+	if cfg.Storage == "" {
+		return clientConfig, nil, exitcode.Usagef("--storage is not set; pass the URL of the coordinators' blob store, or use --join, which needs no other flags")
+	}
+	addresses := strings.Split(cmp.Or(a.Coordinators, "127.0.0.1:7070"), ",")
+	if cfg.Host == "" {
+		if cfg.Host, err = HostToward(addresses); err != nil {
+			return clientConfig, nil, err
+		}
+	}
+	cfg.Certificate = selfIssuedCertificate(secret, cfg.Node, cfg.Host, cfg.Logger)
+	keys := pki.KeyringOf(secret)
+	return control.Config{Addresses: addresses, Token: coordinator.NodeToken(secret), Keys: keys}, func(context.Context) {}, nil
+}
+
+// HostToward returns this machine's address on the network that leads to the coordinators.
+func HostToward(coordinators []string) (string, error) {
+	hosts, err := enroll.CandidateHosts(coordinators)
+	if err != nil {
+		return "", fmt.Errorf("%w; set the address with --host", err)
+	}
+	return hosts[0], nil
+}
+
+// selfIssuedCertificate returns a function that issues the node's certificate from the cluster secret on first use, and
+// renews it after pki.RenewAfter.
+func selfIssuedCertificate(secret, node, host string, logger *slog.Logger) func() *tls.Certificate {
+	var mu sync.Mutex // guards issued and cert
+	var issuedAt time.Time
+	var cert *tls.Certificate
+	return func() *tls.Certificate {
+		mu.Lock()
+		defer mu.Unlock()
+		if now := time.Now(); cert == nil || now.Sub(issuedAt) > pki.RenewAfter {
+			authority, err := pki.NewAuthority(secret)
+			if err == nil {
+				cert, err = authority.IssueWithKey(pki.Identity{Role: pki.Node, Name: node}, []string{host, node}, now)
+			}
+			if err != nil {
+				logger.Error("cannot issue the node's certificate", "error", err)
+			}
+			issuedAt = now
+		}
+		return cert
+	}
+}
+
+// defaultIdentityDir returns a persistent directory that is specific to the node.
+func defaultIdentityDir(node string) string {
+	return filepath.Join(StateDir(), "identity", strings.ReplaceAll(node, string(filepath.Separator), "_"))
+}
+
+// StateDir returns the directory for state that must survive restarts, following the XDG base directory specification.
+func StateDir() string {
+	state := os.Getenv("XDG_STATE_HOME")
+	if home, err := os.UserHomeDir(); state == "" && err == nil {
+		state = filepath.Join(home, ".local", "state")
+	}
+	if state == "" { // System services may have no home directory.
+		state = filepath.Join(os.TempDir(), fmt.Sprintf("weir-%d", os.Getuid()))
+	}
+	return filepath.Join(state, "weir")
+}

@@ -1,0 +1,98 @@
+package cmdline
+
+import (
+	"cmp"
+	"io"
+	"log/slog"
+	"os"
+	"runtime"
+	"runtime/debug"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-ml/weir/internal/host/exitcode"
+	"github.com/weir-ml/weir/internal/kernel"
+)
+
+// IsVerbose reports whether -v is set.
+func IsVerbose(cmd *cobra.Command) bool {
+	verbose, _ := cmd.Flags().GetBool("verbose") // Every command inherits the flag.
+	return verbose
+}
+
+// LogLevel returns the log level that --verbose or --log-level selects.
+func LogLevel(cmd *cobra.Command) string {
+	if IsVerbose(cmd) {
+		return "debug"
+	}
+	level, _ := cmd.Flags().GetString("log-level")
+	return level
+}
+
+// LogFormat returns the value of --log-format.
+func LogFormat(cmd *cobra.Command) string {
+	format, _ := cmd.Flags().GetString("log-format") // Every command inherits the flag.
+	return format
+}
+
+// NewLogger returns a logger that writes to standard error, as configured by the global flags.
+func NewLogger(cmd *cobra.Command) (*slog.Logger, error) {
+	var level slog.Level
+	if err := level.UnmarshalText([]byte(LogLevel(cmd))); err != nil {
+		return nil, exitcode.Usagef("--log-level: invalid value %q; use debug, info, warn or error", LogLevel(cmd))
+	}
+	format := LogFormat(cmd)
+	if format != "text" && format != "json" {
+		return nil, exitcode.Usagef("--log-format: invalid value %q; use text or json", format)
+	}
+	return slog.New(LogHandler(os.Stderr, format, level)), nil
+}
+
+// LogHandler returns a handler that writes JSON if format is "json", and text otherwise.
+func LogHandler(w io.Writer, format string, level slog.Level) slog.Handler {
+	options := &slog.HandlerOptions{Level: level}
+	if format == "json" {
+		return slog.NewJSONHandler(w, options)
+	}
+	return slog.NewTextHandler(w, options)
+}
+
+// SelectKernels applies WEIR_CPU, which overrides the compute kernels that were detected for the CPU.
+func SelectKernels() error {
+	if class := os.Getenv("WEIR_CPU"); class != "" {
+		if err := kernel.SetISA(class); err != nil {
+			return exitcode.Usagef("WEIR_CPU: %w", err)
+		}
+	}
+	return nil
+}
+
+// BuildVersion is the version that the linker set in package main, or "". It is assigned once, by cli.Main.
+var BuildVersion string
+
+// VersionInfo is the output of 'weir version'.
+type VersionInfo struct {
+	Version  string `json:"version"`
+	Commit   string `json:"commit,omitempty"`
+	Go       string `json:"go"`
+	Platform string `json:"platform"`
+	Numerics string `json:"numerics"`
+	CPU      string `json:"cpu"`
+}
+
+// CurrentVersion describes this binary and the compute kernels that it uses.
+func CurrentVersion() VersionInfo {
+	info := VersionInfo{
+		Version: BuildVersion, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
+		Numerics: kernel.Numerics, CPU: kernel.ISA(),
+	}
+	if build, ok := debug.ReadBuildInfo(); ok {
+		info.Version = cmp.Or(info.Version, build.Main.Version)
+		for _, setting := range build.Settings {
+			if setting.Key == "vcs.revision" {
+				info.Commit = setting.Value
+			}
+		}
+	}
+	return info
+}

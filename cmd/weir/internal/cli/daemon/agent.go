@@ -1,0 +1,321 @@
+package daemon
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/weir-ml/weir/agent"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/cmd/weir/internal/bootstrap"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/host/exitcode"
+	"github.com/weir-ml/weir/internal/host/portrange"
+	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/telemetry"
+)
+
+// numServePorts is the number of ports that a node reserves for its gateway and serving processes.
+const numServePorts = 100
+
+// defaultTaskPorts is below the ephemeral port range and avoids the ports of common services.
+const defaultTaskPorts = "20000-20999"
+
+// NewAgentCommand returns the command 'weir agent'.
+func NewAgentCommand() *cobra.Command {
+	var opts agentOptions
+	cmd := &cobra.Command{
+		Use:   "agent",
+		Short: "Join this machine to a cluster and run tasks on it",
+		Long: `Run the agent, which registers this machine as a node and runs the tasks scheduled on it.
+
+To join a cluster, run the command that 'weir node token' prints. The agent receives the
+rest of its configuration from the cluster. The token is needed only for the first start,
+because the node's identity is stored in the --identity directory. Prefer WEIR_JOIN: a token
+passed with --join is briefly visible in the process list during startup.
+
+Alternatively, set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage.
+
+Deployed models are served on --serve-port. The node's gateway and serving processes keep
+running while the agent is down, and the agent reattaches to them when it restarts.`,
+		Example: `  env WEIR_JOIN=TOKEN@10.0.0.1:7070 weir agent
+  weir agent --cpus 16 --memory 60GiB --label zone=a`,
+		Args: cobra.NoArgs,
+		RunE: opts.run,
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&opts.identity.Join, "join", os.Getenv("WEIR_JOIN"), "cluster to join, as the TOKEN@HOST:PORT that 'weir node token' prints")
+	flags.StringVar(&opts.identity.Dir, "identity", "", "directory for the node's identity and certificate (default: in the user's state directory)")
+	flags.StringVar(&opts.identity.Coordinators, "coordinators", os.Getenv("WEIR_ADDR"), "comma-separated coordinator addresses, for use with WEIR_TOKEN (default 127.0.0.1:7070)")
+	flags.StringVar(&opts.cfg.Node, "name", "", "node name (default: the host name)")
+	flags.StringVar(&opts.cfg.Host, "host", "", "address at which other machines reach this node's tasks (default: the local address used to reach the coordinators)")
+	flags.StringVar(&opts.cfg.Directory, "dir", "", "work directory for running tasks, emptied at startup (default: a temporary directory)")
+	flags.StringVar(&opts.cfg.Cache, "cache", "", "directory for the cache of decoded datasets, which tasks share and reuse (default: in the user's cache directory)")
+	flags.Uint64Var(&opts.cacheSize, "cache-size", 0, "maximum size of the dataset cache in GiB (default: half of the free disk space)")
+	flags.StringVar(&opts.cfg.Serving, "serving", "", "state directory of the gateway and the serving processes, which keep running if the agent stops (default: in the user's state directory)")
+	flags.BoolVar(&opts.startGateway, "start-gateway", true, "start this node's gateway; set to false if you run 'weir gateway' separately, with its --dir set to the --serving directory")
+	flags.StringVar(&opts.cfg.Storage, "storage", "", "URL of the blob store, such as file:///srv/weir (default: provided by the cluster on joining)")
+	flags.StringVar(&opts.taskPorts, "task-ports", defaultTaskPorts, "port range for connections between tasks on different machines; 0 uses any free port")
+	flags.IntVar(&opts.servePort, "serve-port", 8000, "port for prediction requests; serving processes use the next 99 ports; 0 uses any free port")
+	flags.StringVar(&opts.ids, "user-ids", "", "range of user IDs (UIDs) for isolating runs from each other and from Weir's files, one UID per run; \"none\" runs commands as the agent's user (default: "+uid.DefaultRange.String()+" if the agent is root and has joined with a token)")
+	flags.BoolVar(&opts.sandboxed, "sandbox", true, "isolate each run with private mount and PID namespaces and a private /tmp, /var/tmp and /dev/shm; requires per-run user IDs (see --user-ids) and kernel support")
+	flags.BoolVar(&opts.enforceQuota, "cpu-quota", false, "limit each task to the CPU it requested, even when CPUs are idle")
+	flags.StringVar(&opts.metricsAddress, "metrics-listen", "127.0.0.1:7079", "listen address for /metrics (this node and its tasks), /livez and /readyz; \"\" disables it")
+	registerLimitFlags(flags, &opts.cfg)
+	opts.engines.register(flags)
+	opts.devices.register(flags)
+	return cmd
+}
+
+type agentOptions struct {
+	cfg            agent.Config
+	identity       bootstrap.Agent
+	taskPorts      string
+	servePort      int
+	metricsAddress string
+	enforceQuota   bool
+	cacheSize      uint64
+	startGateway   bool
+	sandboxed      bool
+	engines        engineFlags
+	devices        deviceFlags
+	ids            string
+}
+
+func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
+	ctx, cfg := cmd.Context(), opts.cfg
+	if err := cmdline.SelectKernels(); err != nil {
+		return err
+	}
+	if opts.servePort != 0 {
+		cfg.ServePorts = agent.PortRange{First: opts.servePort, Last: opts.servePort + numServePorts - 1}
+	}
+	var err error
+	if cfg.TaskPorts, err = portrange.Parse(opts.taskPorts); err != nil {
+		return exitcode.Usagef("--task-ports: %w", err)
+	}
+	if cfg.Logger, err = cmdline.NewLogger(cmd); err != nil {
+		return err
+	}
+	var cgroups *agent.Cgroups
+	if opts.engines.name == "" {
+		if cgroups, err = openCgroups(opts.enforceQuota, cfg.Logger); err != nil {
+			return err
+		}
+		defer closeCgroups(cgroups, cfg.Logger)
+		// Detect resources only now: opening the cgroups kills a previous agent's leftover tasks, which frees their
+		// memory.
+		if cfg.Resources, err = agent.DetectResources(); err != nil {
+			return err
+		}
+		if err := opts.devices.apply(&cfg); err != nil {
+			return err
+		}
+	} else if len(opts.devices.passed) > 0 {
+		return exitcode.Usagef("--pass-env: the tasks of an engine run on other machines; use --pod-template or --sbatch-option")
+	}
+	cfg.CPUClass, cfg.Numerics, cfg.Version = kernel.ISA(), kernel.Numerics, cmdline.CurrentVersion().Version
+	cfg.TaskLogLevel, cfg.TaskLogFormat = cmdline.LogLevel(cmd), cmdline.LogFormat(cmd)
+	if cfg.Node == "" {
+		if cfg.Node, err = os.Hostname(); err != nil {
+			return fmt.Errorf("get host name: %w; set the node name with --name", err)
+		}
+	}
+	cfg.CacheBytes = opts.cacheSize << 30
+	if cfg.Cache == "" {
+		cfg.Cache = defaultCacheDir(cfg.Logger)
+	}
+	cfg.ExternalGateway, cfg.NoSandbox = !opts.startGateway, !opts.sandboxed
+	cfg.WhileLocked = os.Getenv("WEIR_WHILE_LOCKED")
+	cfg.StopServingOnExit = cfg.WhileLocked != ""
+	cfg.Faults = watchFaultFile(ctx, cfg.Logger)
+	controlConfig, renew, err := opts.identity.Configure(ctx, &cfg)
+	if err != nil {
+		return err
+	}
+	cfg.Environment, cfg.Private = os.Environ(), []string{opts.identity.Dir}
+	if cfg.Serving == "" {
+		cfg.Serving = defaultServingDir(cfg.Node, cfg.Storage)
+	}
+	if cfg.UserIDs, err = userIDs(opts.ids, opts.identity.Joined, cfg.Logger); err != nil {
+		return err
+	}
+	store, err := bucket.Open(ctx, cfg.Storage)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	if cfg.Engine, err = opts.engines.open(ctx, cfg.Node, store, cfg.Logger); err != nil {
+		return err
+	}
+	cfg.Keys = controlConfig.Keys
+	client, err := control.New(controlConfig)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	registry := telemetry.NewRegistry(cfg.Version, cfg.Numerics)
+	cfg.Registry = registry
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	renewCtx, stopRenewing := context.WithCancel(ctx)
+	var renewWG sync.WaitGroup
+	renewWG.Go(func() { renew(renewCtx) })
+	defer renewWG.Wait()
+	defer stopRenewing()
+	var fatalErr error // the reason why the agent aborted, if it did
+	check := &storeCheck{url: cfg.Storage, store: store, mark: client.StoreMark, abort: func(err error) { fatalErr = err; abort(err) }}
+	cfg.Admit = check.check
+	a, err := agent.New(cfg, removalWatcher{client, check.abort}, store, agent.ProcessLauncher{Groups: cgroups})
+	if err != nil {
+		return err
+	}
+	stop, err := serveMetrics(ctx, opts.metricsAddress, prometheus.Gatherers{registry, a}, a.Checks(), newAgentGuard(client, cfg.Keys, cfg.Certificate), cfg.Logger)
+	if err != nil {
+		return err
+	}
+	defer stop()
+	err = a.Run(ctx)
+	return errors.Join(err, fatalErr)
+}
+
+// userIDs returns the range of UIDs that the agent assigns to runs. By default, only agents that joined with a token
+// use one: on older setups, commands may rely on running as the agent's user.
+func userIDs(flagValue string, joined bool, logger *slog.Logger) (uid.Range, error) {
+	ids := uid.None
+	switch {
+	case flagValue != "":
+		var err error
+		if ids, err = uid.ParseRange(flagValue); err != nil {
+			return ids, exitcode.Usagef("--user-ids: %w", err)
+		}
+	case joined && uid.CanSwitch():
+		ids = uid.DefaultRange
+	}
+	if ids == uid.None && joined {
+		logger.Warn("commands run as the agent's user: any submitter can read that user's files, so only the API isolates teams from each other")
+	}
+	return ids, nil
+}
+
+// defaultCacheDir returns a persistent directory for the dataset cache, or "" if the user has no cache directory.
+func defaultCacheDir(logger *slog.Logger) string {
+	dir, err := os.UserCacheDir()
+	if err != nil {
+		logger.Warn("dataset cache disabled: each task keeps its datasets in memory; set --cache to enable it", "error", err)
+		return ""
+	}
+	return filepath.Join(dir, "weir", "tables")
+}
+
+// defaultServingDir returns a persistent directory that is specific to the node and its blob store, because agents of
+// several clusters may share a machine.
+func defaultServingDir(node, storage string) string {
+	digest := sha256.Sum256([]byte(node + "\x00" + storage))
+	return filepath.Join(bootstrap.StateDir(), "serving", hex.EncodeToString(digest[:6]))
+}
+
+// openCgroups sets up cgroups for tasks. If they are unavailable, it logs a warning and returns nil, unless
+// enforceQuota requires them.
+func openCgroups(enforceQuota bool, logger *slog.Logger) (*agent.Cgroups, error) {
+	cgroups, err := agent.OpenCgroups(enforceQuota)
+	switch {
+	case err == nil:
+		logger.Info("each task runs in its own cgroup", "in", cgroups.String())
+		return cgroups, nil
+	case enforceQuota:
+		return nil, fmt.Errorf("--cpu-quota: cgroups are unavailable: %w", err)
+	}
+	logger.Warn("cgroups are unavailable: "+NoCgroupsWarning, "error", err)
+	return nil, nil
+}
+
+// NoCgroupsWarning describes the consequences of running an agent without cgroups.
+const NoCgroupsWarning = "CPU use is not limited, and a task is killed only if its measured memory use far exceeds its request"
+
+func closeCgroups(cgroups *agent.Cgroups, logger *slog.Logger) {
+	if cgroups == nil {
+		return
+	}
+	if err := cgroups.Close(); err != nil {
+		logger.Warn("cannot remove cgroups; the next agent will clean them up", "error", err)
+	}
+}
+
+// removalWatcher is a client that calls removed when the coordinators reject the node's credentials, which means that
+// the node was removed from the cluster.
+type removalWatcher struct {
+	*control.Client
+	removed func(error)
+}
+
+func (r removalWatcher) Node(ctx context.Context) (weirv1.NodeService_ConnectClient, error) {
+	stream, err := r.Client.Node(ctx)
+	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
+		r.removed(exitcode.Wrap(exitcode.Removed, enroll.ErrRemoved))
+	}
+	return stream, err
+}
+
+// storeCheck verifies that an agent uses the same blob store as the coordinators, by reading a marker object that the
+// leader has written. Only the agent's connection goroutine calls check.
+type storeCheck struct {
+	url   string
+	store blob.Store
+	mark  func() string
+	abort func(error) // stops the agent
+
+	found        bool
+	missingSince time.Time // when the marker was first found missing
+}
+
+// check returns an error while the marker is missing, and aborts the agent after markGracePeriod. Once a marker has
+// been found, check always succeeds, so that a working agent keeps its tasks across leader changes.
+func (s *storeCheck) check(ctx context.Context) error {
+	mark := s.mark()
+	if mark == "" || s.found { // No marker: the leader runs an older release, or has not written it yet.
+		return nil
+	}
+	readCtx, cancel := context.WithTimeout(ctx, markReadTimeout)
+	defer cancel()
+	_, err := s.store.Get(readCtx, mark, 1)
+	switch {
+	case err == nil:
+		s.found = true
+		return nil
+	case !errors.Is(err, blob.ErrNotFound):
+		return nil // Other store errors are reported by the code that uses the store.
+	}
+	if s.missingSince.IsZero() {
+		s.missingSince = time.Now()
+	}
+	err = fmt.Errorf("--storage %s: not the coordinators' blob store, because the leader's marker object is missing; all machines need the same store, either a shared directory (such as NFS) mounted at this path or a bucket (s3://…)", s.url)
+	if time.Since(s.missingSince) > markGracePeriod {
+		s.abort(err)
+	}
+	return err
+}
+
+const (
+	// markGracePeriod is how long the marker may be missing, to allow for a leader change.
+	markGracePeriod = 3 * time.Second
+	// markReadTimeout bounds a read of the marker, because a blocked agent would miss its heartbeats.
+	markReadTimeout = time.Second
+)

@@ -1,0 +1,287 @@
+package local
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"runtime/pprof"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weir-ml/weir/cmd/weir/internal/bench"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/host/exitcode"
+)
+
+// NewBenchCommand returns the command 'weir bench'.
+func NewBenchCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "bench",
+		Short: "Benchmark Weir on this machine",
+		Long: `Benchmark kernels, data loading, parameter servers, training, cluster startup, the control
+plane and serving on this machine, and training over simulated network links.
+
+Each benchmark is interleaved with a baseline (the REFERENCE column), so their ratio is
+meaningful even on a busy machine. A benchmark fails if it exceeds --timeout. On Linux,
+its processes end even if the command is killed.`,
+		Example: `  weir bench train
+  weir bench serving --seconds 5 -o json`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	task := &cobra.Command{
+		Use: "task ID", Short: "Run one task of a training benchmark", Hidden: true, Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := cmdline.SelectKernels(); err != nil {
+				return err
+			}
+			return bench.Task(cmd.Context(), args[0], os.Getenv("WEIR_STORAGE"), cmd.InOrStdin(), cmd.OutOrStdout())
+		},
+	}
+	listener := &cobra.Command{
+		Use: "listener", Short: "Receive and discard agent heartbeats", Hidden: true, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return bench.ServeReference(cmd.Context(), cmd.OutOrStdout())
+		},
+	}
+	isolated := &cobra.Command{
+		Use: "isolated-network", Short: "Run the network benchmarks in the namespaces of 'weir bench network'", Hidden: true, Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return bench.IsolatedNetwork(cmd.Context(), cmd.InOrStdin(), cmd.OutOrStdout())
+		},
+	}
+	cmd.AddCommand(
+		newSimpleBenchmark("kernel", "Benchmark the compute kernels against plain Go loops", "--seconds 5 -o json", bench.Kernel),
+		newSimpleBenchmark("data", "Benchmark data loading throughput against Go's standard CSV parser", "--seconds 5 -o json", bench.Data),
+		newSimpleBenchmark("ps", "Benchmark parameter server throughput and latency against plain sockets", "--seconds 5 -o json", bench.Servers),
+		newSimpleBenchmark("checkpoint", "Benchmark the overhead of checkpointing during training", "--seconds 5 -o json", bench.Checkpoints),
+		newBenchTrainCommand(),
+		newSimpleBenchmark("startup", "Benchmark the startup time of a cluster, a training job and a command", "--seconds 5 -o json", bench.Startup),
+		newSimpleBenchmark("control", "Benchmark control plane throughput, with raw fsync as the baseline", "--only submit", bench.Control),
+		newSimpleBenchmark("queue", "Benchmark the scheduler with 10,000 nodes and 100,000 queued jobs", "--seconds 5 -o json", bench.Queue),
+		newSimpleBenchmark("serving", "Benchmark serving through a gateway against a plain HTTP server", "--only gateway", bench.Serving),
+		newBenchPeersCommand(),
+		newBenchTorchCommand(),
+		newBenchNetworkCommand(),
+		task,
+		listener,
+		isolated,
+	)
+	return cmd
+}
+
+// newSimpleBenchmark returns a benchmark command that takes no arguments. exampleFlags appear in its help.
+func newSimpleBenchmark(name, short, exampleFlags string, run func(context.Context, bench.Options) ([]bench.Row, error)) *cobra.Command {
+	cmd := &cobra.Command{Use: name, Short: short, Args: cobra.NoArgs}
+	cmdline.WithExamples(cmd, "weir bench "+name, "weir bench "+name+" "+exampleFlags)
+	return asBenchmark(cmd, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) { return run(ctx, o) })
+}
+
+func newBenchTrainCommand() *cobra.Command {
+	var parameters []string
+	cmd := asBenchmark(&cobra.Command{
+		Use:   "train [FILE]",
+		Short: "Benchmark distributed training against a single process",
+		Long: `Train with workers and parameter servers, then in a single process that keeps everything
+in memory. The command fails unless both produce bit-for-bit identical models. The ratio
+of CPU time per record between the two runs measures the overhead of distributed training.
+
+With a workflow FILE, benchmark its 'train' steps for as many epochs as fit in --seconds.`,
+		Example: `  weir bench train
+  weir bench train workflow.yaml --seconds 10`,
+		Args: cobra.MaximumNArgs(1),
+	}, func(ctx context.Context, o bench.Options, args []string) ([]bench.Row, error) {
+		if len(args) == 0 {
+			return bench.Train(ctx, o)
+		}
+		submission, err := cmdline.PrepareWorkflow(ctx, args[0], parameters)
+		if err != nil {
+			return nil, err
+		}
+		w, request := submission.Workflow, submission.Request
+		workloads, err := bench.FromWorkflow(ctx, w, request.GetFiles())
+		if err != nil {
+			return nil, err
+		}
+		return bench.Train(ctx, o, workloads...)
+	})
+	cmdline.AddParameterFlag(cmd, &parameters)
+	return cmd
+}
+
+func newBenchPeersCommand() *cobra.Command {
+	var examples string
+	cmd := &cobra.Command{
+		Use: "peers", Short: "Benchmark whole training jobs against Vowpal Wabbit and PyTorch", Args: cobra.NoArgs,
+		Long: `Compare the whole 'train' step, with two workers and two parameter servers on decoded data,
+with the training loop of the best peer. A ratio above 1 means that Weir is faster.
+
+  peers/flights/logistic     logistic regression, against Vowpal Wabbit
+  peers/flights/factors      a factorization machine with 16 factors
+  peers/flights/deep         the same with layers of 64 and 32 units
+  peers/fashion/small        a 784-128-10 network
+  peers/fashion/wide         a 784-1024-1024-10 network
+  peers/fashion/convolution  two convolutions with pooling, and a dense layer
+
+The other rows use PyTorch with its fastest number of threads or DDP. A row is skipped unless
+its peer is installed for python3, or for the interpreter in WEIR_PYTHON.
+
+The data is what fetch.sh downloads in examples/flights and examples/fashion. Without those
+files, the command generates data of the same shape, which --seconds below 2 scales down.`,
+		Example: `  weir bench peers
+  env WEIR_PYTHON=.venv/bin/python weir bench peers --only convolution`,
+	}
+	cmd.Flags().StringVar(&examples, "examples", "examples", "directory whose subdirectories flights and fashion hold the downloaded data")
+	return asBenchmark(cmd, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Peers(ctx, o, examples, cmd.ErrOrStderr())
+	})
+}
+
+func newBenchTorchCommand() *cobra.Command {
+	return asBenchmark(&cobra.Command{
+		Use: "torch", Short: "Benchmark training a PyTorch module against plain PyTorch", Args: cobra.NoArgs,
+		Long: `Train a PyTorch module with two workers and two parameter servers. The benchmark has two
+baselines: a pair of independent PyTorch processes, and PyTorch's DistributedDataParallel.
+
+PyTorch must be installed for python3, or for the interpreter in WEIR_PYTHON.`,
+		Example: `  weir bench torch
+  env WEIR_PYTHON=.venv/bin/python weir bench torch`,
+	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Torch(ctx, o)
+	})
+}
+
+func newBenchNetworkCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "network", Short: "Benchmark training over slow links against PyTorch DDP and the links' limit", Args: cobra.NoArgs,
+		Long: `Train a model of 6 MB on a cluster whose hosts are network namespaces with links of 200 Mbit/s.
+
+  network/4-hosts/copies-1  4 workers, 4 servers, batch 8, one copy of each partition
+  network/4-hosts/copies-2  the same with two copies
+  network/2-hosts/built-in  2 workers, 2 servers, batch 2,048, one copy
+  network/2-hosts/module    the same with the model as a PyTorch module
+  network/egress            bytes per step that leave a host with four workers, and with one
+
+The time of a training step has four baselines, each in its own row: the least time that the
+links allow at their nominal rate (/limit) and at their measured TCP goodput (/tcp), the
+capacity model's prediction (/model), and PyTorch's DistributedDataParallel on such links (/ddp).
+A larger --seconds measures more steps.
+
+The command needs Linux, root, and the programs ip and tc. It does not change this machine's
+network, and leaves no processes or files even if it is killed. The module and DDP rows are
+skipped unless PyTorch is installed for python3, or for the interpreter in WEIR_PYTHON.`,
+		Example: `  weir bench network --only 4-hosts/copies-1/limit
+  env WEIR_PYTHON=.venv/bin/python weir bench network --only 2-hosts`,
+	}
+	return asBenchmark(cmd, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Network(ctx, o, cmd.ErrOrStderr())
+	})
+}
+
+// asBenchmark makes cmd print the rows that run returns, and adds the flags that all benchmarks share.
+func asBenchmark(cmd *cobra.Command, run func(ctx context.Context, o bench.Options, args []string) ([]bench.Row, error)) *cobra.Command {
+	var (
+		format  output.Format
+		options bench.Options
+		profile string
+	)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !(options.Seconds > 0) {
+			return exitcode.Usagef("--seconds must be greater than 0, got %g", options.Seconds)
+		}
+		if options.Timeout < 0 {
+			return exitcode.Usagef("--timeout must not be negative, got %v", options.Timeout)
+		}
+		if err := cmdline.SelectKernels(); err != nil {
+			return err
+		}
+		executable, err := os.Executable()
+		if err != nil {
+			return err
+		}
+		options.Weir = func(ctx context.Context, arguments ...string) *exec.Cmd {
+			return exec.CommandContext(ctx, executable, arguments...)
+		}
+		options.Version = cmdline.CurrentVersion().Version
+		table := benchTable{out: cmd.OutOrStdout()}
+		if format == "text" {
+			options.Report = table.printRow
+		}
+		stop, err := startProfile(profile)
+		if err != nil {
+			return err
+		}
+		rows, err := bench.Run(cmd.Context(), options, func(ctx context.Context, o bench.Options) ([]bench.Row, error) { return run(ctx, o, args) })
+		if err = errors.Join(err, stop()); err != nil {
+			return err
+		}
+		if len(rows) == 0 {
+			return exitcode.Usagef("--only: '%s' has no benchmark whose name contains %q", cmd.CommandPath(), options.Only)
+		}
+		return format.Write(cmd.OutOrStdout(), rows, func(io.Writer) error { return table.printFooter(rows[0].Conditions) })
+	}
+	flags := cmd.Flags()
+	flags.Float64Var(&options.Seconds, "seconds", 2, "approximate duration of each benchmark in seconds, including the baseline")
+	flags.DurationVar(&options.Timeout, "timeout", 0, "fail if one benchmark takes longer, including its setup (default 5m plus 30 times --seconds)")
+	flags.StringVar(&options.Only, "only", "", "run only benchmarks whose name contains this string")
+	flags.StringVar(&profile, "profile", "", "write a CPU profile of this process to a file, for 'go tool pprof'")
+	output.AddFlag(cmd, &format)
+	return cmd
+}
+
+// startProfile starts a CPU profile that is written to path. It does nothing if path is empty.
+func startProfile(path string) (stop func() error, err error) {
+	if path == "" {
+		return func() error { return nil }, nil
+	}
+	file, err := os.Create(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := pprof.StartCPUProfile(file); err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return func() error { pprof.StopCPUProfile(); return file.Close() }, nil
+}
+
+// benchTable prints each row as soon as it is measured, because a benchmark may take minutes.
+type benchTable struct {
+	out           io.Writer
+	headerPrinted bool
+}
+
+func (t *benchTable) printRow(row bench.Row) {
+	const layout = "%-32s %10s %10s %8s  %-11s %s\n"
+	if !t.headerPrinted {
+		t.headerPrinted = true
+		fmt.Fprintf(t.out, layout, "NAME", "VALUE", "REFERENCE", "RATIO", "UNIT", "COMPARED WITH")
+	}
+	fmt.Fprintf(t.out, layout, row.Name, formatSignificant(row.Value), formatSignificant(row.Reference), formatSignificant(row.Ratio), row.Unit, row.Conditions.Reference)
+	if c := row.Comparison; c != nil {
+		const side = "  %s: %s s, test log loss %.4f, accuracy %.4f%s\n"
+		fmt.Fprintf(t.out, "  data: %s\n", c.Data)
+		fmt.Fprintf(t.out, side, "Weir", formatSignificant(c.Weir.Seconds), c.Weir.LogLoss, c.Weir.Accuracy, ", digest "+c.Digest)
+		fmt.Fprintf(t.out, side, "peer", formatSignificant(c.Peer.Seconds), c.Peer.LogLoss, c.Peer.Accuracy, "")
+	}
+}
+
+// printFooter prints the conditions that all rows share.
+func (t *benchTable) printFooter(c bench.Conditions) error {
+	return output.Printf(t.out, "\n%s, %d cores, load %.1f, kernels %s, weir %s, %s\n", c.CPU, c.Cores, c.Load, c.Kernels, c.Weir, c.Go)
+}
+
+// formatSignificant formats a number with about three significant digits.
+func formatSignificant(value float64) string {
+	switch {
+	case value >= 100:
+		return fmt.Sprintf("%.0f", value)
+	case value >= 10:
+		return fmt.Sprintf("%.1f", value)
+	default:
+		return fmt.Sprintf("%.2f", value)
+	}
+}

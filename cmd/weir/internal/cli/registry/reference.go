@@ -1,0 +1,29 @@
+package registry
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/runtime/scoring"
+)
+
+// useReference is scoring.UseReference for a table on this machine: a file, a directory or a glob.
+func useReference(ctx context.Context, found *imported.Found, table string, warnings io.Writer) error {
+	paths, err := source.Find(ctx, table)
+	if err != nil {
+		return err
+	}
+	files := make([]dataloader.File, len(paths))
+	for i, path := range paths {
+		files[i].Path = path
+	}
+	records, err := dataloader.NewSource(files, nil, nil)
+	if err != nil {
+		return err
+	}
+	return scoring.UseReference(ctx, found, records, source.Open, func(text string) { fmt.Fprintln(warnings, "warning:", text) })
+}

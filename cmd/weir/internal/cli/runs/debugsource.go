@@ -1,0 +1,96 @@
+package runs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weir-ml/weir/agent"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/humanize"
+)
+
+// announcedBytes is the size from which a download is announced.
+const announcedBytes = 16 << 20
+
+// downloadStep recreates the work directory of a step in dir, and reports its progress to w.
+func downloadStep(ctx context.Context, client weirv1.ControlClient, run, step, dir string, w io.Writer) (*agent.LocalStep, error) {
+	remote := remoteStep{client: client, run: run, step: step}
+	content, err := remote.read(ctx, new(weirv1.ReadStepRequest))
+	if status.Code(err) == codes.Unimplemented {
+		return nil, errors.New("the coordinators run an older release that cannot provide the files of a step; upgrade them")
+	}
+	spec := new(weirv1.TaskSpec)
+	if err == nil {
+		err = proto.Unmarshal(content, spec)
+	}
+	if err != nil {
+		return nil, err
+	}
+	remote.run = fmt.Sprint(spec.RunNumber) // "last" may move on to another run.
+	fetch := func(f cas.File, path string) error {
+		if f.Bytes >= announcedBytes {
+			fmt.Fprintf(w, "downloading %s (%s)\n", output.OneLine(f.Name), humanize.Bytes(uint64(f.Bytes)))
+		}
+		content, err := remote.open(ctx, &weirv1.ReadStepRequest{Digest: f.Digest})
+		if err != nil {
+			return err
+		}
+		if err := transfer.Save(&weirv1.ReadFileResponse{Name: f.Name, Bytes: uint64(f.Bytes), Folder: f.Folder, Executable: f.Executable}, content, path); err != nil {
+			return fmt.Errorf("download %s: %w", f.Name, err)
+		}
+		return nil
+	}
+	from := agent.StepSource{Fetch: fetch, Checkpoints: remote, Cache: dir, Output: w}
+	if cache, err := os.UserCacheDir(); err == nil {
+		from.Cache = filepath.Join(cache, "weir")
+	}
+	return agent.RecreateStep(ctx, spec, dir, from, os.Environ())
+}
+
+// remoteStep reads the parts of a step from the cluster. As a blob.Store it has the step's checkpoints, and supports
+// only Get.
+type remoteStep struct {
+	blob.Store
+	client    weirv1.ControlClient
+	run, step string
+}
+
+func (r remoteStep) open(ctx context.Context, request *weirv1.ReadStepRequest) (io.Reader, error) {
+	request.Run, request.Step = r.run, r.step
+	stream, err := r.client.ReadStep(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	return transfer.NewStreamReader(stream.Recv, (*weirv1.ReadStepResponse).GetContent), nil
+}
+
+func (r remoteStep) read(ctx context.Context, request *weirv1.ReadStepRequest) ([]byte, error) {
+	content, err := r.open(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(content)
+}
+
+func (r remoteStep) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
+	content, err := r.read(ctx, &weirv1.ReadStepRequest{CheckpointKey: key})
+	switch {
+	case status.Code(err) == codes.NotFound:
+		return nil, fmt.Errorf("read %s: %w", key, blob.ErrNotFound)
+	case int64(len(content)) > limit:
+		return nil, fmt.Errorf("read %s: %w", key, blob.ErrTooLarge)
+	}
+	return content, err
+}

@@ -1,0 +1,119 @@
+package runs
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
+)
+
+func newRunProfileCommand() *cobra.Command {
+	var step, trace string
+	var format output.Format
+	cmd := &cobra.Command{
+		Use:   "profile [RUN]",
+		Short: "Explain what slows a training job",
+		Long: `Show what slows a training job most and which setting to change, and then how each worker and
+parameter server spends its time. While the job runs, this describes about the last 15 seconds,
+and afterward the whole job. PACE is a process's time for one gradient or partition update,
+relative to the fastest process of its role. LAG is how much of a step its messages arrive after
+the first.
+
+` + cmdline.RunHelp,
+		Example: `  weir run profile 12
+  weir run profile 12 --trace steps.json    # open it at ui.perfetto.dev`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			p, err := client.GetProfile(ctx, &weirv1.GetProfileRequest{Run: cmdline.RunOrLast(args), Step: step, Trace: trace != ""})
+			if err != nil {
+				return err
+			}
+			if trace != "" {
+				if err := os.WriteFile(trace, []byte(p.Trace), 0o666); err != nil {
+					return err
+				}
+				p.Trace = ""
+			}
+			return format.Write(cmd.OutOrStdout(), p, func(w io.Writer) error { return printProfile(w, p) })
+		}),
+	}
+	cmd.Flags().StringVar(&step, "step", "", "the training step, if the run has several")
+	cmd.Flags().StringVar(&trace, "trace", "", "write some training steps of all processes to this `file`, in the Chrome trace format")
+	output.AddFlag(cmd, &format)
+	return cmd
+}
+
+// profileColumns is the order in which phases are shown.
+var profileColumns = []timing.Phase{
+	timing.Compute, timing.Data, timing.Update, timing.Replicate, timing.Send, timing.WaitServers, timing.WaitWorkers,
+	timing.Checkpoint, timing.Validate, timing.Paused, timing.Other,
+}
+
+func printProfile(w io.Writer, p *weirv1.GetProfileResponse) error {
+	if p.Verdict == nil {
+		_, err := fmt.Fprintf(w, "%s has reported no training step; it has not begun, was too short, or ran on an earlier release\n", p.Step)
+		return err
+	}
+	period := "whole job"
+	if p.Recent {
+		period = "last seconds"
+	}
+	fmt.Fprintf(w, "%s\n\n%s, %s: %s per step, %.0f%% lost\n", p.Verdict.Text, p.Step, period, humanize.Seconds(p.Verdict.StepSeconds), 100*p.Verdict.Lost)
+	for _, role := range []string{"worker", "server"} {
+		processes := slices.DeleteFunc(slices.Clone(p.Processes), func(p *weirv1.ProcessProfile) bool {
+			return !strings.HasPrefix(p.Name, role) || steadySeconds(p) == 0
+		})
+		fmt.Fprintln(w)
+		if err := output.Table(w, profileRows(processes)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func steadySeconds(p *weirv1.ProcessProfile) (seconds float64) {
+	for _, phase := range profileColumns {
+		seconds += p.Seconds[phase.String()]
+	}
+	return seconds
+}
+
+// profileRows omits the phases that are negligible in every process.
+func profileRows(processes []*weirv1.ProcessProfile) [][]string {
+	rows := [][]string{{"PROCESS", "NODE"}}
+	addColumn := func(head string, cell func(*weirv1.ProcessProfile) string) {
+		rows[0] = append(rows[0], head)
+		for i, p := range processes {
+			rows[i+1] = append(rows[i+1], cell(p))
+		}
+	}
+	for _, p := range processes {
+		rows = append(rows, []string{p.Name, p.Node})
+	}
+	for _, phase := range profileColumns {
+		percent := func(p *weirv1.ProcessProfile) float64 { return 100 * p.Seconds[phase.String()] / steadySeconds(p) }
+		if slices.ContainsFunc(processes, func(p *weirv1.ProcessProfile) bool { return percent(p) >= 0.5 }) {
+			addColumn(strings.ToUpper(phase.String()), func(p *weirv1.ProcessProfile) string { return fmt.Sprintf("%.0f%%", percent(p)) })
+		}
+	}
+	addColumn("PACE", func(p *weirv1.ProcessProfile) string {
+		if p.VersusFastest == 0 {
+			return "-"
+		}
+		return fmt.Sprintf("%.1fx", p.VersusFastest)
+	})
+	addColumn("LAG", func(p *weirv1.ProcessProfile) string { return fmt.Sprintf("%.0f%%", 100*p.Lag) })
+	addColumn("SENT", func(p *weirv1.ProcessProfile) string { return humanize.Bytes(p.SentBytes) })
+	addColumn("RECEIVED", func(p *weirv1.ProcessProfile) string { return humanize.Bytes(p.ReceivedBytes) })
+	return rows
+}

@@ -1,0 +1,322 @@
+package runs
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/progress"
+	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/run/explain"
+	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/workflow"
+)
+
+func newRunShowCommand() *cobra.Command {
+	var opts showOptions
+	cmd := &cobra.Command{
+		Use:   "show [RUN]",
+		Short: "Show the status and results of a run",
+		Long: `Show the state of a run and its steps, followed by the result or the cause of the failure,
+any warnings, the outputs and evaluation reports. Resource usage, inputs, IDs and input
+digests come last.
+
+Metrics are rounded. Use -v for exact values and debugging details. In scripts, use -o json.
+
+` + cmdline.RunHelp,
+		Example: `  weir run show
+  weir run show 12 -v
+  weir run show 12 -o json`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: cmdline.Connected(opts.run),
+	}
+	cmd.Flags().BoolVar(&opts.packages, "packages", false, "list the versions of all Python packages that the steps used")
+	output.AddFlag(cmd, &opts.format)
+	return cmd
+}
+
+type showOptions struct {
+	format   output.Format
+	packages bool
+}
+
+func (opts *showOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	response, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: cmdline.RunOrLast(args)})
+	if err != nil {
+		return err
+	}
+	run := response.GetRun()
+	if opts.format == "json" || opts.format == "yaml" {
+		fetchLargeOutputs(ctx, client, run, cmd.ErrOrStderr())
+	}
+	return opts.format.Write(cmd.OutOrStdout(), run, func(w io.Writer) error {
+		for _, line := range DescribeRun(run, response.GetProgress(), time.Now()) {
+			fmt.Fprintln(w, line)
+		}
+		explainErr := PrintExplanation(ctx, client, w, run) // The rest is useful without it.
+		printPendingApprovals(w, run)
+		printWarnings(w, run)
+		printChildren(w, run)
+		printOutputs(w, run, cmdline.IsVerbose(cmd))
+		printReportSummaries(ctx, client, w, run)
+		printLogged(w, run, response.GetFiles(), response.GetTotalFiles())
+		if err := printNested(ctx, client, w, run); err != nil {
+			return err
+		}
+		printGoodput(w, run)
+		printUsage(w, run)
+		printProvenance(w, run, cmdline.IsVerbose(cmd))
+		printSoftware(w, run, opts.packages)
+		return explainErr
+	})
+}
+
+// printGoodput prints the breakdown of each training job's time, if it is available.
+func printGoodput(w io.Writer, run *weirv1.Run) {
+	for _, step := range run.GetSteps() {
+		if text := step.GetLedger().GetSummary(); text != "" {
+			fmt.Fprintf(w, "\n%s: %s\n", step.GetName(), text)
+		}
+		if v := step.GetVerdict(); v != nil {
+			fmt.Fprintf(w, "  %s\n  details  weir run profile %d --step %s\n", v.GetText(), run.GetNumber(), step.GetName())
+		}
+	}
+}
+
+// Elapsed returns the time from start to end. It returns 0 if start is nil, and measures up to now if end is nil.
+func Elapsed(start, end *timestamppb.Timestamp, now time.Time) time.Duration {
+	if start == nil {
+		return 0
+	}
+	if end != nil {
+		now = end.AsTime()
+	}
+	return now.Sub(start.AsTime())
+}
+
+// printProvenance prints a run's origin and the inputs that determine its result.
+func printProvenance(w io.Writer, run *weirv1.Run, verbose bool) {
+	fmt.Fprintln(w)
+	if run.GetUser() != "" {
+		fmt.Fprintf(w, "user      %s\n", run.GetUser())
+	}
+	if priority := workflow.PriorityName(run.GetPriority()); priority != "normal" {
+		fmt.Fprintf(w, "priority  %s\n", priority)
+	}
+	printLabels(w, run.GetTags(), run.GetNote())
+	fmt.Fprintf(w, "id        %s\n", run.GetId())
+	if workflow.IsJob(run) {
+		fmt.Fprintf(w, "job       'scontrol show job %d' shows the requested resources\n", run.GetNumber())
+	} else if !run.GetLogged().GetAlone() {
+		fmt.Fprintf(w, "spec      sha256 %s\nseed      %d\nnumerics  %s\n", run.GetSpecSha256(), run.GetSeed(), run.GetNumerics())
+	}
+	for _, name := range slices.Sorted(maps.Keys(run.GetInputs())) {
+		fmt.Fprintf(w, "input     %s = %s\n", output.OneLine(name), output.Excerpt(cmp.Or(datasetName(run, run.GetInputs()[name]), summary.Text(run.GetInputs()[name]))))
+	}
+	printOrigin(w, run)
+	if parent, step, ok := strings.Cut(run.GetParent(), "/"); ok && run.GetLogged().GetAlone() {
+		fmt.Fprintf(w, "parent    %s\n", parent)
+	} else if ok {
+		fmt.Fprintf(w, "parent    %s, step %s\n", parent, strings.Split(step, "/")[0])
+	}
+	for _, file := range run.GetFiles() {
+		fmt.Fprintf(w, "file      %s  sha256 %s\n", file.GetPath(), file.GetSha256())
+	}
+	for _, step := range run.GetSteps() {
+		if a := step.GetAssignment(); len(a.GetWorkers()) > 0 {
+			copies := ""
+			minCopies := int(a.GetCopiesWanted())
+			for _, c := range a.GetCopies() {
+				minCopies = min(minCopies, len(c.GetListed()))
+			}
+			if minCopies > 1 {
+				copies = fmt.Sprintf(" with %d copies of each", minCopies)
+			}
+			fence := ""
+			if verbose {
+				fence = fmt.Sprintf(", fence %d", a.GetFence().GetIndex())
+			}
+			fmt.Fprintf(w, "%-9s %s on %s, %s on %s%s%s\n", step.GetName(),
+				humanize.Amount(int(a.GetReplicas()), "replica"), humanize.Amount(len(a.GetWorkers()), "worker"),
+				humanize.Amount(int(a.GetPartitions()), "partition"), humanize.Amount(len(a.GetServers()), "server"), copies, fence)
+		}
+	}
+}
+
+// printWarnings prints the warnings and notes of all steps as one paragraph.
+func printWarnings(w io.Writer, run *weirv1.Run) {
+	var text strings.Builder
+	for _, step := range run.GetSteps() {
+		for _, warning := range append([]string{explain.Degraded(step), explain.Leak(run, step), softwareWarning(step)}, step.GetNotes()...) {
+			if warning != "" {
+				fmt.Fprintf(&text, "warning   %s: %s\n", step.GetName(), output.OneLine(warning))
+			}
+		}
+	}
+	if printNotes(&text, run); text.Len() > 0 {
+		fmt.Fprint(w, "\n", &text)
+	}
+}
+
+// fileOutput formats an output that is a file or directory. It returns "" for other outputs.
+func fileOutput(value string) string {
+	var file cas.File
+	if json.Unmarshal([]byte(value), &file) != nil || file.Name == "" {
+		return ""
+	}
+	name := file.Name
+	if file.Folder {
+		name += "/"
+	}
+	return fmt.Sprintf("%s (%s, sha256 %s)", name, humanize.Bytes(uint64(file.Bytes)), output.ShortDigest(file.Digest))
+}
+
+// printOutputs prints the scalar and file outputs of every step, and the workflow's outputs. Structured values, such as
+// datasets and models, are available with -o json.
+func printOutputs(w io.Writer, run *weirv1.Run, exact bool) {
+	display := func(value string) string {
+		if !exact {
+			value = progress.Round(value)
+		}
+		return strings.Trim(value, `"`)
+	}
+	rows := [][]string{}
+	for _, step := range run.GetSteps() {
+		for _, name := range slices.Sorted(maps.Keys(step.GetOutputs())) {
+			value := step.GetOutputs()[name]
+			if file := fileOutput(value); file != "" || value == "" || isScalar(value) {
+				rows = append(rows, []string{"  " + step.GetName() + "." + name, cmp.Or(file, display(value))})
+			}
+		}
+	}
+	if len(rows) > 0 {
+		fmt.Fprintln(w, "\noutputs")
+		_ = output.Table(w, rows)
+	}
+	if len(run.GetOutputs()) > 0 {
+		fmt.Fprintln(w, "\nworkflow outputs")
+		workflowRows := [][]string{}
+		for _, name := range slices.Sorted(maps.Keys(run.GetOutputs())) {
+			value := run.GetOutputs()[name]
+			if strings.HasPrefix(value, "{") || strings.HasPrefix(value, "[") {
+				value = "(use -o json to see the value)"
+			}
+			workflowRows = append(workflowRows, []string{"  " + name, display(value)})
+		}
+		_ = output.Table(w, workflowRows)
+	}
+	for _, step := range run.GetSteps() {
+		printSlices(w, step)
+	}
+}
+
+// printNotes prints the warnings that steps return in their "notes" output.
+func printNotes(w io.Writer, run *weirv1.Run) {
+	for _, step := range run.GetSteps() {
+		var notes []string
+		if json.Unmarshal([]byte(step.GetOutputs()["notes"]), &notes) != nil {
+			continue // The output is absent, or is a command's unrelated output of the same name.
+		}
+		for _, note := range notes {
+			fmt.Fprintf(w, "note: %s: %s\n", step.GetName(), note)
+		}
+	}
+}
+
+// watchToEnd follows a run, explains a failure, and returns the error that carries the run's exit code.
+func watchToEnd(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, run string) error {
+	out := cmd.OutOrStdout()
+	last, err := watchRun(ctx, cmd, client, run)
+	if err != nil {
+		return err
+	}
+	printNotes(out, last)
+	if err := PrintExplanation(ctx, client, out, last); err != nil {
+		return err
+	}
+	return runExit(last)
+}
+
+// printChildren lists the child runs of each loop in iteration order, and marks the best one.
+func printChildren(w io.Writer, run *weirv1.Run) {
+	for _, step := range run.GetSteps() {
+		children := step.GetChildren()
+		if loops.IsStored(children) {
+			printLargeLoop(w, run, step)
+			continue
+		}
+		if !children.GetLoop() || len(children.GetList()) == 0 {
+			continue
+		}
+		fmt.Fprintf(w, "\n%s: %s\n", step.GetName(), humanize.Amount(len(children.GetList()), "child run"))
+		best := workflow.BestChild(children)
+		names := []string{}
+		for _, name := range children.GetWanted() {
+			if slices.ContainsFunc(children.GetList(), func(c *weirv1.Child) bool { return isScalar(c.GetOutputs()[name]) }) {
+				names = append(names, name)
+			}
+		}
+		rows := [][]string{append([]string{"  RUN", "STATE", "EACH"}, names...)}
+		for i, child := range children.GetList() {
+			mark := "  "
+			if i == best {
+				mark = "* "
+			}
+			number := "-"
+			if child.GetNumber() > 0 {
+				number = strconv.FormatUint(child.GetNumber(), 10)
+			}
+			row := []string{mark + number, stateOf(child.GetState(), child.GetPruned()), describeEach(child.GetEach())}
+			for _, name := range names {
+				row = append(row, roundNumber(output.ShortJSON(child.GetOutputs()[name])))
+			}
+			if child.GetReason() != "" {
+				row = append(row, output.OneLine(child.GetReason()))
+			}
+			rows = append(rows, row)
+		}
+		_ = output.Table(w, rows)
+		printFolds(w, step)
+	}
+}
+
+// printOrigin prints the schedule that started a run, and the versions to which its registry names resolved.
+func printOrigin(w io.Writer, run *weirv1.Run) {
+	printLogicalTime(w, run)
+	if run.GetSchedule() != "" {
+		cause := cmp.Or(run.GetCause(), "the clock at "+run.GetFiredAt().AsTime().Local().Format("Mon 2 Jan 15:04"))
+		fmt.Fprintf(w, "schedule  %s, started by %s\n", run.GetSchedule(), cause)
+	}
+	for _, use := range run.GetNames() {
+		resolved := "no version yet"
+		if use.GetVersion() > 0 {
+			resolved = fmt.Sprintf("version %d", use.GetVersion())
+		}
+		fmt.Fprintf(w, "name      %s %s: %s\n", use.GetKind(), use.GetWritten(), resolved)
+	}
+}
+
+// datasetName returns the NAME@VERSION of the dataset that an input value was resolved from, or "".
+func datasetName(run *weirv1.Run, value string) string {
+	for _, use := range run.GetNames() {
+		if use.GetValue() == value && strings.HasPrefix(value, "{") {
+			return fmt.Sprintf("%s@%d", use.GetName(), use.GetVersion())
+		}
+	}
+	return ""
+}

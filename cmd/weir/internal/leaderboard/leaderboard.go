@@ -1,0 +1,264 @@
+// Package leaderboard compares a constant, a linear model, gradient-boosted trees and a neural network on a table, in one
+// process, so that 'weir init' can propose the best. Start with Run.
+//
+// All models are scored on the same folds. Their work is bounded by estimates of its cost and never by a clock, so the
+// result depends only on the records.
+package leaderboard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"runtime"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow/proposal"
+)
+
+const (
+	// minRecords gives each fold two records. Even so few show which models overfit badly.
+	minRecords = 10
+	// seed is that of a generated workflow.
+	seed = 1
+)
+
+// Models returns the kinds of model that Run can try.
+func Models() []string { return []string{"linear", "trees", "network"} }
+
+// MaxRecords returns the size of the sample that should stand in for a larger training set.
+func MaxRecords(schema model.Schema) int {
+	return max(1000, min(100_000, 2_000_000/max(1, len(schema.Features)+len(schema.Categories))))
+}
+
+// trial holds what the candidates share. It is immutable.
+type trial struct {
+	data dataloader.Dataset
+	// schema is that of data, or has fewer categories.
+	schema model.Schema
+	// scaled has the records as gradient descent needs them, and raw has them in their own units.
+	scaled, raw *dataloader.Table
+	// labels has the class or the number of each record, and weights its weight.
+	labels, weights []float32
+	groups          []uint64 // nil without groups
+	folds           []fold
+	isForward       bool   // see proposal.Trial
+	time            string // see proposal.Trial
+	records         int    // of the whole training set
+	constantLoss    float64
+}
+
+// candidate trains a model on every fold. The entry's loss is the mean log loss or squared error.
+type candidate func(ctx context.Context) (proposal.TrialEntry, error)
+
+// Run compares the given kinds of model on data, which is all or a sample of a training set with the given number of
+// records. The entries have hyperparameters for that whole set. It returns an error if it can try none of the models.
+func Run(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, records int, models []string) (proposal.Trial, error) {
+	t, err := load(ctx, open, data, records)
+	if err != nil {
+		return proposal.Trial{}, err
+	}
+	entries, err := t.compare(ctx, models)
+	if err != nil {
+		return proposal.Trial{}, err
+	}
+	reduced, err := t.reduce(ctx, open, entries)
+	if err != nil {
+		return proposal.Trial{}, err
+	}
+	if !slices.ContainsFunc(entries, isTrained) && reduced == nil {
+		return proposal.Trial{}, errors.New(entries[0].Skipped)
+	}
+	return t.result(rank(append(entries, proposal.TrialEntry{Model: "constant", Loss: t.constantLoss})), reduced), nil
+}
+
+// compare returns the ranked entries of the given kinds of model.
+func (t *trial) compare(ctx context.Context, models []string) ([]proposal.TrialEntry, error) {
+	var candidates []candidate
+	if slices.Contains(models, "network") {
+		candidates = append(candidates, t.descent("network", proposal.Shape.Network))
+	}
+	if slices.Contains(models, "trees") {
+		candidates = append(candidates, t.trees()...)
+	}
+	if slices.Contains(models, "linear") {
+		candidates = append(candidates, t.descent("linear", proposal.Shape.Linear))
+	}
+	entries := make([]proposal.TrialEntry, len(candidates))
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(runtime.GOMAXPROCS(0))
+	for i, c := range candidates {
+		group.Go(func() (err error) {
+			entries[i], err = c(ctx)
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	return rank(entries), nil
+}
+
+// rank orders the entries, and keeps the best of each kind.
+func rank(entries []proposal.TrialEntry) (ranked []proposal.TrialEntry) {
+	slices.SortStableFunc(entries, proposal.TrialEntry.Compare)
+	for _, e := range entries {
+		if !slices.ContainsFunc(ranked, func(better proposal.TrialEntry) bool { return better.Model == e.Model }) {
+			ranked = append(ranked, e)
+		}
+	}
+	return ranked
+}
+
+// result describes the trial, and converts the losses of its entries to its metric.
+func (t *trial) result(entries, reduced []proposal.TrialEntry) proposal.Trial {
+	result := proposal.Trial{
+		Metric: model.LogLoss, Folds: len(t.folds), Effective: t.effectiveRecords(), Entries: entries, Reduced: reduced,
+		IsForward: t.isForward, Time: t.time, Group: t.schema.Group,
+	}
+	for _, f := range t.folds {
+		result.Records += len(f.validation)
+	}
+	if !t.schema.IsNumber() {
+		return result
+	}
+	result.Metric = model.RMSE
+	for _, list := range [][]proposal.TrialEntry{entries, reduced} {
+		for i := range list {
+			list[i].Loss = math.Sqrt(list[i].Loss)
+			for j, loss := range list[i].FoldLosses {
+				list[i].FoldLosses[j] = math.Sqrt(loss)
+			}
+		}
+	}
+	return result
+}
+
+// effectiveRecords returns Kish's effective sample size of the scored records. A group counts as one record, since its
+// labels may all be alike.
+func (t *trial) effectiveRecords() float64 {
+	var sum, squares float64
+	groupWeights := make(map[uint64]float64)
+	for _, f := range t.folds {
+		for _, r := range f.validation {
+			w, before := float64(t.weights[r]), 0.0
+			if t.groups != nil {
+				before = groupWeights[t.groups[r]]
+				groupWeights[t.groups[r]] += w
+			}
+			sum, squares = sum+w, squares+float64(w*(before+before+w))
+		}
+	}
+	return sum * sum / squares
+}
+
+func load(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, records int) (t *trial, err error) {
+	if data.Records < minRecords {
+		return nil, fmt.Errorf("%d training records are too few to compare models", data.Records)
+	}
+	t = &trial{data: data, schema: data.Schema, records: records}
+	if err := t.read(ctx, open); err != nil {
+		return nil, err
+	}
+	all := t.raw.Block(0, data.Records)
+	t.labels, t.weights, t.groups = slices.Clone(all.Targets), all.Weights, all.Groups
+	for _, class := range all.Labels {
+		t.labels = append(t.labels, float32(class))
+	}
+	if t.weights == nil {
+		t.weights = slices.Repeat([]float32{1}, data.Records)
+	}
+	s := data.Selection
+	t.divide(s != nil && (s.From > 0 || s.Middle > 0 || s.Last))
+	for _, f := range t.folds {
+		if t.weight(f.training) == 0 || t.weight(f.validation) == 0 {
+			return nil, errors.New("too few groups or records with a weight to compare models")
+		}
+	}
+	t.constantLoss = t.constant()
+	return t, nil
+}
+
+// read loads the columns of t.schema.
+func (t *trial) read(ctx context.Context, open dataloader.Opener) (err error) {
+	data := t.data
+	data.Schema = t.schema
+	if t.scaled, err = dataloader.Open(ctx, open, data); err != nil {
+		return err
+	}
+	data.Schema = t.schema.Unscaled()
+	t.raw, err = dataloader.Open(ctx, open, data)
+	return err
+}
+
+func (t *trial) weight(records []int) (sum float64) {
+	for _, r := range records {
+		sum += float64(t.weights[r])
+	}
+	return sum
+}
+
+// share returns the part of a fold in the mean loss over all folds.
+func (t *trial) share(f fold) float64 {
+	total := 0.0
+	for _, other := range t.folds {
+		total += t.weight(other.validation)
+	}
+	return t.weight(f.validation) / total
+}
+
+// outputs returns the number of values in a prediction.
+func (t *trial) outputs() int { return max(1, len(t.schema.Classes)) }
+
+// loss returns a fold's part of the mean loss, given the predictions for its validation records.
+func (t *trial) loss(f fold, predictions []float32) (sum float64) {
+	for i, r := range f.validation {
+		var loss float64
+		if t.schema.IsNumber() {
+			d := float64(predictions[i]) - float64(t.labels[r])
+			loss = d * d
+		} else {
+			p := []float32{max(predictions[i*t.outputs()+int(t.labels[r])], 1e-15)}
+			kernel.Log(p, p)
+			loss = -float64(p[0])
+		}
+		sum += float64(loss * float64(t.weights[r]))
+	}
+	return float64(sum / t.weight(f.validation) * t.share(f))
+}
+
+// constant returns the loss of predicting the mean, or the frequencies of the classes.
+func (t *trial) constant() (loss float64) {
+	for _, f := range t.folds {
+		sums, prediction := make([]float64, t.outputs()), make([]float32, t.outputs())
+		for _, r := range f.training {
+			if w := float64(t.weights[r]); t.schema.IsNumber() {
+				sums[0] += float64(w * float64(t.labels[r]))
+			} else {
+				sums[int(t.labels[r])] += w
+			}
+		}
+		weight := t.weight(f.training)
+		for i, sum := range sums {
+			if sum == 0 && !t.schema.IsNumber() { // A probability of 0 for an unseen class would make any model look good.
+				sum = weight / float64(2*len(f.training))
+			}
+			prediction[i] = float32(sum / weight)
+		}
+		loss += t.loss(f, slices.Repeat(prediction, len(f.validation)))
+	}
+	return loss
+}
+
+// improves reports whether a loss is so much lower than another that longer training is worthwhile. The second term
+// ends training on a label that can be predicted exactly, whose loss would fall forever.
+func (t *trial) improves(loss, other, share float64) bool {
+	return loss < float64(other*(1-share))-float64(t.constantLoss*share/100)
+}
+
+func (t *trial) isSample() bool { return t.raw.Records() < t.records }

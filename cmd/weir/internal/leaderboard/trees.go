@@ -1,0 +1,123 @@
+package leaderboard
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/model/boost"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow/proposal"
+)
+
+const (
+	// treeBudget is the work that one size of trees may take, in estimated nanoseconds.
+	treeBudget = 8e9
+	maxRounds  = 2000
+	// If the budget allows fewer than slowRounds, the learning rate is raised. Below minRounds, trees are not tried.
+	slowRounds, minRounds = 600, 30
+	// largeTreeRecords is the size of a training set from which large trees are tried.
+	largeTreeRecords = 2000
+)
+
+// trees returns one candidate per size of trees. Small trees suit noisy or additive labels, and large ones interactions.
+func (t *trial) trees() []candidate {
+	skip := func(reason string) []candidate {
+		return []candidate{func(context.Context) (proposal.TrialEntry, error) {
+			return proposal.TrialEntry{Model: "trees", Skipped: reason}, nil
+		}}
+	}
+	categories, _ := t.schema.ParseCategories(t.schema.Categories) // Opening the table has parsed them.
+	if slices.ContainsFunc(categories, model.Category.IsList) {
+		return skip("trees cannot use lists or free text")
+	}
+	if len(t.schema.Classes) > boost.MaxClasses {
+		return skip(fmt.Sprintf("trees take at most %d classes", boost.MaxClasses))
+	}
+	sizes := []int{16, 4}
+	if t.records >= largeTreeRecords {
+		sizes = []int{64, 16, 4}
+	}
+	var candidates []candidate
+	for _, leaves := range sizes {
+		c := boost.Config{
+			Params: boost.Params{Leaves: leaves, LearningRate: 0.05}, Seed: seed,
+			Classes: len(t.schema.Classes), Numbers: len(t.schema.Unscaled().Features), Categories: len(categories),
+			EncodesCategories: t.schema.Edition.Has(edition.EncodedCategories),
+		}
+		if c.Rounds = min(maxRounds, int(treeBudget/t.roundCost(c))); c.Rounds < slowRounds {
+			c.LearningRate = min(0.3, math.Round(5*slowRounds/float64(max(c.Rounds, 1)))/100)
+		}
+		if c.Rounds >= minRounds && c.Validate() == nil {
+			candidates = append(candidates, func(ctx context.Context) (proposal.TrialEntry, error) { return t.boost(ctx, c) })
+		}
+	}
+	if candidates == nil {
+		return skip("the table has too many columns or classes")
+	}
+	return candidates
+}
+
+// roundCost estimates the nanoseconds of one round on all folds: the passes over the rows, and the scans of the bins.
+func (t *trial) roundCost(c boost.Config) float64 {
+	records, features, trees := t.raw.Records(), c.Numbers+c.Categories, 1
+	if c.Classes > 2 {
+		trees = c.Classes
+	}
+	return float64(len(t.folds) * trees * (records*(40+features) + c.Leaves*features*4*min(255, records/c.Leaves)))
+}
+
+// boost trains on all folds in lockstep, and stops early by their mean loss, which is less noisy than that of any one.
+func (t *trial) boost(ctx context.Context, c boost.Config) (proposal.TrialEntry, error) {
+	entry := proposal.TrialEntry{Model: "trees"}
+	jobs, shares := make([]*boost.Local, len(t.folds)), make([]float64, len(t.folds))
+	for i, f := range t.folds {
+		var err error
+		if jobs[i], err = boost.NewLocal(c, t.rows(f.training), t.rows(f.validation)); err != nil {
+			entry.Skipped = err.Error()
+			return entry, nil
+		}
+		shares[i] = t.share(f)
+	}
+	best := 0
+	for round := 1; round <= c.Rounds && round <= best+proposal.TreePatience; round++ {
+		loss := 0.0
+		for i, job := range jobs {
+			if err := job.Run(ctx, round); err != nil {
+				return entry, err
+			}
+			loss += float64(shares[i] * job.History()[round].Validation)
+		}
+		if best == 0 || t.improves(loss, entry.Loss, 0.0005) {
+			best, entry.Loss = round, loss
+		}
+	}
+	for _, job := range jobs {
+		entry.FoldLosses = append(entry.FoldLosses, job.History()[best].Validation)
+	}
+	final := proposal.Training{Trees: &c.Params}
+	if t.isSample() || c.Rounds < maxRounds && best+proposal.TreePatience > c.Rounds {
+		// The trial cannot tell how many rounds the whole training set needs.
+		final.Why, final.Patience, c.Rounds = "Gradient-boosted trees.", proposal.TreePatience, maxRounds
+	} else {
+		final.Why = "Gradient-boosted trees, with 10% more rounds than were best in the trial, which had fewer records."
+		c.Rounds = best + best/10
+	}
+	entry.Training = &final
+	return entry, nil
+}
+
+func (t *trial) rows(records []int) boost.Rows {
+	var b model.Batch
+	t.raw.Batch(records, &b)
+	rows := boost.Rows{Numbers: b.Features, Weights: b.Weights}
+	for _, index := range b.Categories {
+		rows.Keys = append(rows.Keys, t.raw.Keys()[index])
+	}
+	for _, r := range records {
+		rows.Labels = append(rows.Labels, t.labels[r])
+	}
+	return rows
+}

@@ -1,0 +1,201 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/wait"
+)
+
+// membershipInterval is how often a coordinator checks its own membership. The check is local unless something is
+// wrong.
+const membershipInterval = 250 * time.Millisecond
+
+// ErrRemoved is returned by Node.Run when the coordinator is no longer a member of the cluster.
+var ErrRemoved = errors.New("removed from the cluster")
+
+// watchMembership sends a join request whenever this coordinator is not yet a voter, has changed its address, or knows
+// no leader. The response also reveals a removal, even one that happened while the coordinator was down, and
+// watchMembership then returns ErrRemoved. It returns nil when ctx is canceled.
+func (n *Node) watchMembership(ctx context.Context) error {
+	ticks := time.Tick(membershipInterval)
+	var logged []string
+	for scanned := false; ; {
+		if !wait.Tick(ctx, ticks) {
+			return nil
+		}
+		if n.isSettledMember() {
+			continue
+		}
+		err := n.requestMembership(ctx, false, logged...)
+		if status.Code(err) == codes.FailedPrecondition {
+			n.logger.Warn("this coordinator was removed from the cluster; exiting", "answer", status.Convert(err).Message())
+			return ErrRemoved
+		}
+		if err != nil && !scanned {
+			logged, scanned = n.loggedAddresses(), true
+		}
+	}
+}
+
+// loggedAddresses returns the addresses of coordinators in the log entries that are not applied yet. After a restart,
+// entries are applied only when a leader confirms them, and no leader contacts a removed member. A founder's snapshot
+// and configuration may name no coordinator but itself.
+func (n *Node) loggedAddresses() (addresses []string) {
+	var applied uint64
+	n.store.View(func(m *state.Machine) { applied = m.Index() })
+	for index := n.raft.LastIndex(); index > applied; index-- {
+		var log raft.Log
+		if n.disk.GetLog(index, &log) != nil {
+			break
+		}
+		entry := new(weirv1.Entry)
+		if log.Type != raft.LogCommand || proto.Unmarshal(log.Data, entry) != nil {
+			continue
+		}
+		for _, member := range entry.GetCoordinators().GetCoordinators() {
+			if member.GetId() != n.cfg.Self.ID && !slices.Contains(addresses, member.GetAddress()) {
+				addresses = append(addresses, member.GetAddress())
+			}
+		}
+	}
+	return addresses
+}
+
+func (n *Node) isSettledMember() bool {
+	if _, leader := n.raft.LeaderWithID(); leader == "" {
+		return false
+	}
+	settled := false
+	n.store.View(func(m *state.Machine) {
+		self := m.Coordinator(n.cfg.Self.ID)
+		settled = self.GetVoter() && n.cfg.Self.hasAddresses(self) || m.Index() == 0
+	})
+	return settled
+}
+
+// requestMembership sends a join request to the leader, which it looks for at the known and the extra addresses. It
+// times out after RPCTimeout.
+func (n *Node) requestMembership(ctx context.Context, isNew bool, extraAddresses ...string) error {
+	var addresses []string
+	for _, address := range append(n.knownAddresses(), extraAddresses...) {
+		if !slices.Contains(addresses, address) { // A client would cycle between duplicates and never try the rest.
+			addresses = append(addresses, address)
+		}
+	}
+	client, err := n.NewClient(addresses...)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(ctx, RPCTimeout)
+	defer cancel()
+	request := &weirv1.JoinClusterRequest{
+		Coordinator: &weirv1.Coordinator{Id: n.cfg.Self.ID, Address: n.cfg.Self.Address, RaftAddress: n.cfg.Self.RaftAddress}, Newcomer: isNew,
+		Format: state.Format,
+	}
+	n.store.View(func(m *state.Machine) { request.AppliedIndex = m.Index() })
+	response, err := client.Control().JoinCluster(ctx, request)
+	if err == nil && response.GetSealed() {
+		err = n.latch.close()
+	}
+	return err
+}
+
+// knownAddresses returns the possible addresses of coordinators: those in the state, then the configured ones, then
+// this coordinator's.
+func (n *Node) knownAddresses() []string {
+	var addresses []string
+	n.store.View(func(m *state.Machine) { addresses = fsm.AddressesOf(m.Coordinators()) })
+	addresses = append(addresses, n.cfg.Join...)
+	for _, peer := range n.cfg.Peers {
+		if peer.ID != n.cfg.Self.ID {
+			addresses = append(addresses, peer.Address)
+		}
+	}
+	return append(addresses, n.cfg.Self.Address)
+}
+
+// joinCluster requests membership as a new coordinator until the cluster accepts or rejects it, or ctx is canceled.
+func (n *Node) joinCluster(ctx context.Context) error {
+	n.logger.Info("joining the cluster", "coordinators", n.cfg.Join)
+	for {
+		err := n.requestMembership(ctx, true)
+		switch status.Code(err) {
+		case codes.OK:
+			return nil
+		case codes.FailedPrecondition, codes.InvalidArgument, codes.Unauthenticated, codes.PermissionDenied:
+			return fmt.Errorf("join the cluster: %s", status.Convert(err).Message())
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		n.logger.Warn("waiting for a leader to admit this coordinator", "answer", status.Convert(err).Message())
+		wait.Until(ctx, nil, time.Now().Add(RetryInterval))
+	}
+}
+
+// idResolver makes Raft address peers by id. dialPeer finds their network addresses.
+type idResolver struct{}
+
+// ServerAddr implements raft.ServerAddressProvider.
+func (idResolver) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
+	return raft.ServerAddress(id), nil
+}
+
+// dialPeer connects to a peer's Raft port, trying each of its possible addresses. Every attempt but the last gets half
+// of the remaining time.
+func (n *Node) dialPeer(ctx context.Context, id string) (net.Conn, error) {
+	addresses := n.raftAddresses(id)
+	err := fmt.Errorf("unknown coordinator %s", id)
+	for i, address := range addresses {
+		attempt, cancel := ctx, context.CancelFunc(func() {})
+		if deadline, ok := ctx.Deadline(); ok && i+1 < len(addresses) {
+			attempt, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		}
+		var conn net.Conn
+		conn, err = n.dialRaft(attempt, address)
+		cancel()
+		if err == nil {
+			return conn, nil
+		}
+	}
+	return nil, err
+}
+
+// raftAddresses returns the possible Raft addresses of a peer, in order: from the state; from Raft's configuration, for
+// a restart when the state is still empty; and from Config, in case all coordinators moved at the same time.
+func (n *Node) raftAddresses(id string) []string {
+	var addresses []string
+	add := func(address string) {
+		if address != "" && !slices.Contains(addresses, address) {
+			addresses = append(addresses, address)
+		}
+	}
+	n.store.View(func(m *state.Machine) { add(m.Coordinator(id).GetRaftAddress()) })
+	if n.opened.Load() {
+		for _, server := range n.servers() {
+			if server.ID == raft.ServerID(id) {
+				add(string(server.Address))
+			}
+		}
+	}
+	for _, peer := range n.cfg.Peers {
+		if peer.ID == id {
+			add(peer.RaftAddress)
+		}
+	}
+	return addresses
+}

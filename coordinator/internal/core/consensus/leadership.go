@@ -1,0 +1,316 @@
+package consensus
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/wait"
+)
+
+// Leadership runs the Raft-level tasks of a leader for one term.
+type Leadership struct {
+	node      *Node
+	peers     *peerHealth
+	membersMu wait.Mutex // see LockMembers
+	resign    func()
+	reconnect func()
+}
+
+// NewLeadership returns the Leadership for a new term. resign must end the term, whatever Raft's state is. reconnect must
+// close the streams of agents and tasks, which then learn of new coordinators and formats.
+func (n *Node) NewLeadership(resign, reconnect func()) *Leadership {
+	return &Leadership{node: n, peers: &peerHealth{unreachable: make(map[string]bool)}, membersMu: make(wait.Mutex, 1), resign: resign, reconnect: reconnect}
+}
+
+// Run reconciles membership, raises the state format, and watches peers and the disk until ctx ends.
+func (l *Leadership) Run(ctx context.Context) {
+	wait.All(ctx, l.reconcileMembers, l.raiseFormat, l.watchDisk, func(ctx context.Context) { l.peers.watch(ctx, l.node.raft) })
+}
+
+// LockMembers acquires the lock that is held from reading the members to committing an entry that relies on them.
+func (l *Leadership) LockMembers(ctx context.Context) (unlock func(), err error) {
+	return l.membersMu.Lock(ctx)
+}
+
+// commit proposes an entry, and returns the error of either the log or the state machine.
+func (l *Leadership) commit(ctx context.Context, entry *weirv1.Entry) error {
+	result, err := l.node.Propose(ctx, entry)
+	return cmp.Or(err, result.Err)
+}
+
+// The replicated state defines the coordinators and their addresses, and the leader reconciles Raft's configuration
+// with it. If leadership changes during a membership change, the next leader completes it (K5).
+
+// MaxJoinLag is how many entries a new member may lag behind when it is promoted to voter.
+const MaxJoinLag = 256
+
+// configurationChange is one step from Raft's configuration toward the membership in the state.
+type configurationChange struct {
+	kind    changeKind
+	id      raft.ServerID
+	address raft.ServerAddress // Raft address; unset for a removal
+}
+
+type changeKind string
+
+const (
+	addMember     changeKind = "add"     // as a non-voter
+	promoteMember changeKind = "promote" // to voter
+	moveMember    changeKind = "move"    // to another address
+	removeMember  changeKind = "remove"
+	transferFirst changeKind = "handOver" // the leader is being removed, which its successor must do
+)
+
+// nextChange returns the next change to make, or nil if Raft's configuration matches members. Additions precede
+// removals, and the leader is removed last.
+func nextChange(servers []raft.Server, members []*weirv1.Coordinator, self string) *configurationChange {
+	for _, member := range members {
+		id, address := raft.ServerID(member.Id), raft.ServerAddress(member.RaftAddress)
+		i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == id })
+		switch {
+		case i < 0:
+			return &configurationChange{addMember, id, address}
+		case member.Voter && servers[i].Suffrage != raft.Voter:
+			return &configurationChange{promoteMember, id, address}
+		case servers[i].Address != address:
+			return &configurationChange{moveMember, id, address}
+		}
+	}
+	var change *configurationChange
+	for _, server := range servers {
+		switch {
+		case slices.ContainsFunc(members, func(m *weirv1.Coordinator) bool { return raft.ServerID(m.Id) == server.ID }):
+		case server.ID == raft.ServerID(self):
+			change = &configurationChange{kind: transferFirst, id: server.ID}
+		default:
+			return &configurationChange{kind: removeMember, id: server.ID}
+		}
+	}
+	return change
+}
+
+// reconcileMembers reconciles Raft's configuration with the state until ctx is canceled. When the addresses change, it
+// makes agents and tasks reconnect.
+func (l *Leadership) reconcileMembers(ctx context.Context) {
+	var lastAddresses []string
+	for ctx.Err() == nil {
+		var members []*weirv1.Coordinator
+		changed := l.node.store.Watch(fsm.TopicMembers, func(m *state.Machine) { members = m.Coordinators() })
+		if addresses := fsm.AddressesOf(members); !slices.Equal(addresses, lastAddresses) {
+			if lastAddresses != nil {
+				l.reconnect()
+			}
+			lastAddresses = addresses
+		}
+		change := nextChange(l.node.servers(), members, l.node.cfg.Self.ID)
+		if change == nil {
+			wait.Until(ctx, changed, time.Time{})
+			continue
+		}
+		err := l.node.await(ctx, func() error { return l.reconfigure(change) })
+		if ctx.Err() != nil {
+			return
+		} else if err != nil {
+			l.node.logger.Info("membership change not applied yet", "change", change.kind, "member", change.id, "error", err)
+			wait.Until(ctx, nil, time.Now().Add(RetryInterval))
+			continue
+		}
+		l.node.logger.Info("membership changed", "change", change.kind, "member", change.id)
+	}
+}
+
+func (l *Leadership) reconfigure(change *configurationChange) error {
+	switch change.kind {
+	case addMember, moveMember: // AddNonvoter does not demote an existing voter.
+		return l.node.raft.AddNonvoter(change.id, change.address, 0, RPCTimeout).Error()
+	case promoteMember:
+		return l.node.raft.AddVoter(change.id, change.address, 0, RPCTimeout).Error()
+	case removeMember:
+		return l.node.raft.RemoveServer(change.id, 0, RPCTimeout).Error()
+	default:
+		return l.node.raft.LeadershipTransfer().Error()
+	}
+}
+
+// RecordMembers commits the initial members of a new cluster, or this coordinator's address if it has changed.
+func (l *Leadership) RecordMembers(ctx context.Context) error {
+	var known []*weirv1.Coordinator
+	l.node.store.View(func(m *state.Machine) { known = m.Coordinators() })
+	var updates []*weirv1.Coordinator
+	if len(known) == 0 {
+		for _, peer := range l.node.cfg.Peers {
+			updates = append(updates, &weirv1.Coordinator{Id: peer.ID, Address: peer.Address, RaftAddress: peer.RaftAddress, Voter: true})
+		}
+	}
+	for _, member := range known {
+		if member.Id == l.node.cfg.Self.ID && !l.node.cfg.Self.hasAddresses(member) {
+			member.Address, member.RaftAddress = l.node.cfg.Self.Address, l.node.cfg.Self.RaftAddress
+			updates = append(updates, member)
+		}
+	}
+	if len(updates) == 0 {
+		return nil
+	}
+	entry := &weirv1.Coordinators{Coordinators: updates}
+	if len(known) == 0 {
+		entry.TlsOnly, entry.FoundedFormat = true, state.Format
+	}
+	return l.commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: entry}})
+}
+
+// peerHealth tracks which members fail to respond to the leader's heartbeats.
+type peerHealth struct {
+	mu          sync.Mutex      // guards unreachable
+	unreachable map[string]bool // by id
+}
+
+// Unreachable returns, by id, whether a member currently fails to respond to heartbeats.
+func (l *Leadership) Unreachable() map[string]bool {
+	l.peers.mu.Lock()
+	defer l.peers.mu.Unlock()
+	return maps.Clone(l.peers.unreachable)
+}
+
+func (h *peerHealth) set(id raft.ServerID, unreachable bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.unreachable[string(id)] = unreachable
+}
+
+// watch observes the heartbeat results of r until ctx is canceled.
+func (h *peerHealth) watch(ctx context.Context, r *raft.Raft) {
+	observations := make(chan raft.Observation, 64) // Raft drops observations when this is full, but repeats failures.
+	observer := raft.NewObserver(observations, false, func(o *raft.Observation) bool {
+		switch o.Data.(type) {
+		case raft.FailedHeartbeatObservation, raft.ResumedHeartbeatObservation:
+			return true
+		}
+		return false
+	})
+	r.RegisterObserver(observer)
+	defer r.DeregisterObserver(observer)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case o := <-observations:
+			switch event := o.Data.(type) {
+			case raft.FailedHeartbeatObservation:
+				h.set(event.PeerID, true)
+			case raft.ResumedHeartbeatObservation:
+				h.set(event.PeerID, false)
+			}
+		}
+	}
+}
+
+// Package state defines the log formats. The code below raises the format on the leader, and keeps older releases from
+// using the data directory of each coordinator.
+
+// FormatInterval is how often the leader checks whether all coordinators support the next format.
+const FormatInterval = time.Second
+
+// raiseFormat commits each newer format as soon as all coordinators support it. It returns at the newest format, or
+// when ctx is canceled.
+func (l *Leadership) raiseFormat(ctx context.Context) {
+	client, err := l.node.NewClient(l.node.cfg.Self.Address)
+	if err != nil {
+		panic(fmt.Sprintf("coordinator: create client: %v", err))
+	}
+	defer client.Close()
+	lastBlocker := ""
+	for ctx.Err() == nil && l.node.store.Format() < state.Format {
+		next := l.node.store.Format() + 1
+		members := l.node.store.Coordinators()
+		blocker := l.formatBlocker(ctx, client, members, next)
+		if blocker == "" {
+			if err := l.CommitFormat(ctx, next, members); err == nil {
+				l.node.logger.Info("state format upgraded", "format", next)
+				l.reconnect() // Agents and tasks report their capabilities again.
+				continue
+			} else if ctx.Err() == nil {
+				blocker = err.Error()
+			}
+		}
+		if blocker != lastBlocker && ctx.Err() == nil {
+			l.node.logger.Info("state format not upgraded yet", "format", next-1, "reason", blocker)
+			lastBlocker = blocker
+		}
+		wait.Until(ctx, nil, time.Now().Add(FormatInterval))
+	}
+}
+
+// formatBlocker returns the reason why a format cannot be committed yet, or "" if there is none.
+func (l *Leadership) formatBlocker(ctx context.Context, client *control.Client, members []*weirv1.Coordinator, format uint32) string {
+	ctx, cancel := context.WithTimeout(ctx, RPCTimeout)
+	defer cancel()
+	for _, server := range l.node.servers() {
+		if !slices.ContainsFunc(members, func(m *weirv1.Coordinator) bool { return m.Id == string(server.ID) }) {
+			return fmt.Sprintf("coordinator %s is being removed", server.ID)
+		}
+	}
+	for _, member := range members {
+		if member.Id == l.node.cfg.Self.ID {
+			continue
+		}
+		if supported, err := client.SupportsFormat(ctx, member.Address, format); err != nil {
+			return fmt.Sprintf("coordinator %s is not responding", member.Id)
+		} else if !supported {
+			return fmt.Sprintf("coordinator %s runs an older release", member.Id)
+		}
+	}
+	return ""
+}
+
+// CommitFormat commits a format that the given members support. It fails if the membership has changed since they were
+// checked.
+func (l *Leadership) CommitFormat(ctx context.Context, format uint32, members []*weirv1.Coordinator) error {
+	done, err := l.membersMu.Lock(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	if !slices.Equal(fsm.AddressesOf(members), fsm.AddressesOf(l.node.store.Coordinators())) {
+		return fmt.Errorf("cluster membership has changed")
+	}
+	// The entry changes no member. Its only effect is its format.
+	empty := new(weirv1.Coordinators)
+	l.node.store.View(func(m *state.Machine) { empty.FoundedFormat = m.FoundedFormat() })
+	return l.commit(ctx, &weirv1.Entry{Format: format, Command: &weirv1.Entry_Coordinators{Coordinators: empty}})
+}
+
+// watchFormat returns an error if this coordinator reads data of a newer release, and nil when ctx is canceled. Each
+// time the format is raised, it replaces all retained snapshots with new ones. After a downgrade, the older release
+// then finds no readable snapshot and exits, instead of treating the log as empty.
+func (n *Node) watchFormat(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-n.store.Stopped():
+			return fmt.Errorf("coordinator: %w", n.store.NewerError())
+		case <-n.store.FormatRaised():
+		}
+		if err := n.latchTLS(); err != nil {
+			return fmt.Errorf("coordinator: %w", err)
+		}
+		for saved := 0; saved < keptSnapshots && ctx.Err() == nil && n.store.NewerError() == nil; {
+			if err := n.await(ctx, func() error { return n.raft.Snapshot().Error() }); err == nil {
+				saved++
+			} else {
+				wait.Until(ctx, nil, time.Now().Add(FormatInterval))
+			}
+		}
+	}
+}

@@ -1,0 +1,149 @@
+package explain
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// waits returns the steps that are queued or blocked.
+func (f Facts) waits() []*weirv1.Wait {
+	var list []*weirv1.Wait
+	for _, step := range f.Run.GetSteps() {
+		wait := &weirv1.Wait{Step: step.GetName(), Reason: step.GetReason(), Since: step.GetQueuedAt()}
+		switch step.GetState() {
+		case weirv1.StepState_STEP_STATE_QUEUED:
+			wait.Reason = cmp.Or(wait.Reason, "its tasks are about to start")
+		case weirv1.StepState_STEP_STATE_RUNNING:
+			if wait.Reason == "" {
+				continue
+			}
+			wait.Since = nil // It has run since it was queued.
+		default:
+			continue
+		}
+		list = append(list, wait)
+	}
+	return list
+}
+
+// progress returns the progress of the running steps.
+func (f Facts) progress() []*weirv1.Headway {
+	var list []*weirv1.Headway
+	for _, step := range f.Run.GetSteps() {
+		if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING || workflow.AwaitsApproval(step) {
+			continue
+		}
+		h := &weirv1.Headway{Step: step.GetName()}
+		if counts := loops.Count(step.GetChildren()); counts.Total > 0 {
+			h.Done, h.Total, h.Unit = uint64(counts.Finished()), uint64(counts.Total), "runs"
+		}
+		for _, p := range f.Progress {
+			if p.GetStep() == step.GetName() && p.GetTotalVersions() > 0 {
+				h.Done, h.Total, h.Unit = p.GetVersion(), p.GetTotalVersions(), "training steps"
+				if p.GetTotalRounds() > 0 {
+					h.Done, h.Total, h.Unit = uint64(p.GetRound()), uint64(p.GetTotalRounds()), "rounds"
+				}
+				h.Speed, h.SpeedUnit = p.GetExamplesPerSecond(), workflow.ThroughputUnit(step)
+				h.ScoreName, h.Score, h.BestScore = p.GetScoreName(), p.GetScore(), p.GetBestScore()
+				if h.Done > 0 {
+					h.Loss = proto.Float64(p.GetLoss())
+				}
+			}
+		}
+		if elapsed := workflow.Worked(step, f.Now); h.Done > 0 && h.Done < h.Total && h.Done*50 >= h.Total || h.Unit == "runs" && h.Done > 0 {
+			h.SecondsLeft = elapsed.Seconds() * float64(h.Total-h.Done) / float64(h.Done)
+		}
+		list = append(list, h)
+	}
+	return list
+}
+
+// describeActive returns a sentence about a run's progress or the reason for which it waits, and the step concerned.
+func (f Facts) describeActive(waits []*weirv1.Wait, progress []*weirv1.Headway) (step, summary string) {
+	switch {
+	case len(progress) > 0:
+		h := progress[0]
+		for _, other := range progress[1:] {
+			if h.Total == 0 { // Prefer a step that reports its progress.
+				h = other
+			}
+		}
+		summary = h.Step + " is running"
+		if started := stepNamed(f.Run, h.Step).GetStartedAt(); started != nil {
+			summary += " (" + humanize.Duration(f.Now.Sub(started.AsTime())) + " elapsed)"
+		}
+		switch h.Unit {
+		case "runs":
+			summary = fmt.Sprintf("%s: %d of %d runs finished", h.Step, h.Done, h.Total)
+		case "training steps":
+			summary = fmt.Sprintf("%s is at step %s of %s", h.Step, humanize.Count(h.Done), humanize.Count(h.Total))
+		}
+		if h.SecondsLeft > 0 {
+			summary += fmt.Sprintf(", about %s left", humanize.Duration(time.Duration(h.SecondsLeft*float64(time.Second)).Round(time.Second)))
+		}
+		for _, wait := range waits {
+			if wait.Step == h.Step {
+				summary += "; waiting: " + wait.Reason
+			}
+		}
+		if degraded := Degraded(stepNamed(f.Run, h.Step)); degraded != "" {
+			summary += "; " + degraded
+		}
+		return h.Step, summary
+	case len(waits) > 0 && workflow.AwaitsApproval(stepNamed(f.Run, waits[0].Step)):
+		return waits[0].Step, waits[0].Step + " " + waits[0].Reason
+	case len(waits) > 0:
+		return waits[0].Step, fmt.Sprintf("%s is waiting: %s", waits[0].Step, waits[0].Reason)
+	}
+	return "", "The run is about to start"
+}
+
+// outcome returns a run's main metric and models, and compares the metric with the earlier run's.
+func (f Facts) outcome() *weirv1.Outcome {
+	current := summary.Of(f.Run)
+	o := &weirv1.Outcome{Metric: current.GetMainMetric(), Models: f.Models}
+	o.Value, o.HigherIsBetter = current.GetMetrics()[o.Metric], summary.DirectionOf(f.Run, o.Metric) == summary.Highest
+	earlier, ok := f.Earlier.GetMetrics()[o.Metric]
+	delta := o.Value - earlier
+	if ok && f.Comparable && o.Metric != "" && !current.GetMainMetricDirectionUnknown() && !math.IsNaN(delta) && !math.IsInf(delta, 0) {
+		o.EarlierRun, o.EarlierValue = f.Earlier.GetNumber(), earlier
+	}
+	return o
+}
+
+// describeOutcome returns a sentence about a successful run.
+func (f Facts) describeOutcome(o *weirv1.Outcome) string {
+	sentence := "Succeeded" + f.durationSuffix()
+	if o.Metric != "" {
+		name := strings.ReplaceAll(o.Metric[strings.LastIndexByte(o.Metric, '.')+1:], "_", " ")
+		sentence = fmt.Sprintf("Succeeded with %s %s", name, summary.FormatMetric(o.Value))
+		improved := (o.Value > o.EarlierValue) == o.HigherIsBetter
+		switch {
+		case o.EarlierRun == 0:
+		case o.Value == o.EarlierValue:
+			sentence += fmt.Sprintf(", the same as run %d", o.EarlierRun)
+		case improved:
+			sentence += fmt.Sprintf(", better than run %d (%s)", o.EarlierRun, summary.FormatMetric(o.EarlierValue))
+		default:
+			sentence += fmt.Sprintf(", worse than run %d (%s)", o.EarlierRun, summary.FormatMetric(o.EarlierValue))
+		}
+	}
+	for _, model := range o.Models {
+		sentence += fmt.Sprintf("; registered %s@%d", model.Model, model.Version)
+		if len(model.Deployments) > 0 {
+			sentence += ", deployed as " + strings.Join(model.Deployments, ", ")
+		}
+	}
+	return sentence
+}

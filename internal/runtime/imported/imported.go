@@ -1,0 +1,124 @@
+// Package imported executes imported models for a serving process, which remains responsible for the listener, queue,
+// batching, deadlines and versions.
+//
+// LightGBM and XGBoost models, and ONNX models that use common operators, run in-process. All others run in a separate
+// runtime process, using the protocol in docs/guides/plugins.md. Start with Load, or with Inspect for a model that is
+// not yet registered.
+package imported
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"path"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/foreign"
+	"github.com/weir-ml/weir/serve/protocol"
+)
+
+// Model is a loaded imported model. It is safe for concurrent use.
+type Model interface {
+	// Signature returns the signature against which requests are validated.
+	Signature() *model.Signature
+	// Run computes the outputs for a batch. inputs has one tensor per input, in signature order, all with the same
+	// number of records. Several requests may be concatenated if CanMerge allows it. An error that wraps a
+	// *protocol.StatusError is a client error. Run does not retain inputs.
+	Run(ctx context.Context, inputs []protocol.Tensor) (outputs []protocol.Tensor, err error)
+	// TakesTurns reports whether calls to Run are serialized.
+	TakesTurns() bool
+	// Bytes returns the model's memory use.
+	Bytes() int64
+	// Close releases the model. It must be called after the last Run.
+	Close() error
+}
+
+// Config holds the dependencies that the serving process provides.
+type Config struct {
+	Store  blob.Store
+	Logger *slog.Logger
+	// Dir is the directory for the model files of runtime processes. Empty means the system's temporary directory.
+	Dir string
+}
+
+// Load loads a version of an imported model.
+func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model, error) {
+	d, err := foreign.Read(ctx, cfg.Store, version.GetPrefix())
+	if err != nil {
+		return nil, err
+	}
+	read := func(name string) ([]byte, error) {
+		file, known := d.Files[name]
+		if !known {
+			return nil, fmt.Errorf("the model has no file %s", name)
+		}
+		return cas.New(cfg.Store).Get(ctx, file.Digest, file.Bytes)
+	}
+	return start(ctx, cfg, *d, version.GetPrefix(), read, func(dir string) error { return d.Fetch(ctx, cfg.Store, dir) })
+}
+
+// Load loads the model from its local files, as it will run once it is registered.
+func (f *Found) Load(ctx context.Context) (Model, error) {
+	d := f.Description
+	d.Files = make(map[string]cas.File, len(f.Paths))
+	for name := range f.Paths {
+		d.Files[name] = cas.File{}
+	}
+	read := func(name string) ([]byte, error) { return os.ReadFile(f.Paths[name]) }
+	return start(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, d, "model", read, func(dir string) error { return linkFiles(f.Paths, dir) })
+}
+
+// start loads a model in its runtime. read returns one of the model's files, and fetch puts all of them in a directory.
+func start(ctx context.Context, cfg Config, d foreign.Description, prefix string,
+	read func(name string) ([]byte, error), fetch func(dir string) error,
+) (_ Model, err error) {
+	signature := d.Signature
+	d.Signature = cmp.Or(d.Declared, signature) // The runtimes execute the files as they are.
+	var m Model
+	var declared int
+	switch d.Runtime {
+	case foreign.Kept:
+		return nil, errors.New(d.Unserved())
+	case foreign.Trees:
+		if m, err = loadTrees(&d, signature.Inputs, read); err != nil {
+			return nil, fmt.Errorf("%s: %w", prefix, err)
+		}
+	case foreign.ONNX:
+		n, err := openNative(read)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", prefix, err)
+		}
+		if err := n.graph.Check(); err != nil && cfg.Logger != nil { // An earlier release registered it without this check.
+			cfg.Logger.Warn("predictions may be wrong; register the model again to serve it with onnxruntime",
+				"model", prefix, "error", err)
+		}
+		n.signature = d.Signature
+		m, declared = n, n.graph.Batch()
+	default:
+		settings := make(map[string]string)
+		if d.Runtime == foreign.Torch {
+			settings[foreign.MethodsSetting] = "" // Without it, the runtime detects them as at registration.
+		}
+		maps.Copy(settings, d.Settings)
+		p, err := startProgram(ctx, cfg, path.Dir(prefix), d.Runtime, settings, fetch)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", prefix, err)
+		}
+		p.signature = d.Signature
+		m, declared = p, p.records
+	}
+	// A cancelled probe would make a coupled model look independent.
+	if m = adaptBatching(context.WithoutCancel(ctx), m, d.Records, declared); d.Declared != nil {
+		if m, err = withNames(m, signature); err != nil {
+			return nil, err
+		}
+	}
+	return withDecision(m, signature.Decision)
+}

@@ -1,0 +1,134 @@
+package program_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weir-ml/weir/internal/plugin"
+	"github.com/weir-ml/weir/internal/runtime/program"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/test/python"
+)
+
+// parent is a fork server with PyTorch imported, shared by all tests. TestMain stops it.
+var parent struct {
+	once    sync.Once
+	address string
+	end     func()
+}
+
+func openParent(t *testing.T, interpreter string) (address string) {
+	t.Helper()
+	parent.once.Do(func() {
+		source, err := plugin.PythonPackage()
+		if err != nil {
+			t.Fatal(err)
+		}
+		dir, err := os.MkdirTemp("", "weir-parent-")
+		if err != nil {
+			t.Fatal(err)
+		}
+		server, err := plugin.OpenForkServer(plugin.ForkServerConfig{
+			Dir: dir, Command: []string{interpreter, "-m", "weir.training.parent"},
+			Environment: plugin.Environment(os.Environ(), source.Path(), plugin.Capability()),
+			Logger:      slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(context.Background())
+		var running sync.WaitGroup
+		running.Go(func() { server.Run(ctx) })
+		parent.address = server.Address()
+		parent.end = func() {
+			cancel()
+			running.Wait()
+			_ = errors.Join(source.Close(), os.RemoveAll(dir)) // Best-effort cleanup.
+		}
+	})
+	return parent.address
+}
+
+// Forked programs compute the same results as freshly started ones, including replacements for killed programs.
+func TestPythonForkedProgramsMatchFreshOnes(t *testing.T) {
+	cfg := program.Config{Program: model.Program{Class: "net:Net"}, Schema: schema(7, 3), Seed: 3}
+	cfg.Python, cfg.Parent = python.With(t, "torch"), "none"
+	b := batch(33, cfg.Schema, 5)
+	gradient := func(cfg program.Config) ([]float32, *program.Program, time.Duration) {
+		startTime := time.Now()
+		p, d := start(t, cfg)
+		gradient := make([]float32, len(d.Start))
+		if _, err := p.Gradient(d.Start, b, gradient); err != nil {
+			t.Fatal(err)
+		}
+		return gradient, p, time.Since(startTime)
+	}
+	want, _, unforkedTime := gradient(cfg)
+	cfg.Parent = openParent(t, cfg.Python)
+	var output bytes.Buffer
+	cfg.Output = &output
+	first, p, _ := gradient(cfg)
+	if !slices.Equal(first, want) {
+		t.Error("the forked program's gradient differs")
+	}
+	for range 3 {
+		group, err := unix.Getpgid(p.PID())
+		if err != nil || group != unix.Getpgrp() {
+			t.Errorf("the program is in process group %d, %v", group, err)
+		}
+		if err := unix.Kill(p.PID(), unix.SIGKILL); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := p.Gradient(want, b, want); err == nil || errors.As(err, new(*program.Fault)) {
+			t.Errorf("a killed program: %v", err)
+		}
+		var second []float32
+		var elapsed time.Duration
+		second, p, elapsed = gradient(cfg)
+		if !slices.Equal(second, first) {
+			t.Error("the replacement's gradient differs")
+		}
+		t.Logf("the next gradient after %s, and %s without a parent", elapsed, unforkedTime)
+	}
+}
+
+// A program must not outlive its worker, even if the worker is killed.
+func TestPythonProgramsExitWithTheirWorker(t *testing.T) {
+	address := openParent(t, python.With(t, "torch"))
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	worker := exec.Command(self, "worker", address)
+	worker.Stderr = t.Output()
+	output, err := worker.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := worker.Start(); err != nil {
+		t.Fatal(err)
+	}
+	var pid int
+	_, scanErr := fmt.Fscan(output, &pid)
+	program, openErr := unix.PidfdOpen(pid, 0)
+	if err := errors.Join(scanErr, openErr, worker.Process.Kill()); err != nil {
+		t.Fatal(err)
+	}
+	defer unix.Close(program)
+	_ = worker.Wait()      // It was killed.
+	const timeout = 30_000 // ms
+	if n, err := unix.Poll([]unix.PollFd{{Fd: int32(program), Events: unix.POLLIN}}, timeout); n != 1 {
+		t.Errorf("the program is still running: %d, %v", n, err)
+	}
+}

@@ -1,0 +1,37 @@
+package scoring
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
+	"github.com/weir-ml/weir/model"
+)
+
+// Expect prepares a model with a large embedding table for the records of a source: it reads them once, so that only
+// their rows are copied to disk. It does nothing for other models. Invalid records are left for Predict to report.
+func Expect(ctx context.Context, m Model, source dataloader.Source, open dataloader.Opener) {
+	n, ok := m.(*native)
+	if !ok {
+		return
+	}
+	p := n.predictor
+	table, ok := p.Bundle.RowReader.(*rowdisk.Copy)
+	if !ok {
+		return
+	}
+	keys, err := model.BindCategories(p.Categories, func(name string) (int, error) { return slices.Index(p.Columns, name), nil })
+	if err != nil {
+		return
+	}
+	keys.UseMarkers(p.Markers, p.Bundle.Schema.Quantities)
+	var buffer []uint64
+	// After an error, the table is copied completely if that turns out to be necessary.
+	_ = source.Read(ctx, open, p.Columns, func(fields []string, _ *dataloader.Place) error {
+		if buffer, _, err = keys.Read(buffer[:0], fields); err == nil {
+			table.Expect(buffer)
+		}
+		return nil
+	})
+}

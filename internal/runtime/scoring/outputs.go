@@ -1,0 +1,127 @@
+package scoring
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/model"
+)
+
+// A model is run on about sampleRecords records of a table, sampleBatch at a time.
+const sampleRecords, sampleBatch = 1000, 32
+
+// OutputBaseline returns the drift baseline of the outputs of a model that was trained on data. It scores a sample of
+// data, and one of the records that its split held out.
+func OutputBaseline(ctx context.Context, p *model.Predictor, data dataloader.Dataset, open dataloader.Opener) (*drift.Outputs, error) {
+	m, sets := Native(p), splitOf(data)
+	var scored [2]drift.Scored
+	for i, set := range sets {
+		s, err := scoreSample(ctx, m, set.Source(), open, set.Records, "")
+		if isBound := i > 0 && errors.Is(err, dataloader.ErrRecordCount); err != nil && !isBound {
+			return nil, err
+		}
+		scored[i] = s.Scored
+	}
+	return drift.NewOutputs(predictionNames(m.Info()), p.Bundle.Schema.Categories, scored[0], scored[1]), nil
+}
+
+// splitOf returns a training set without downsampling, followed by its test set, or else its validation set, if that is
+// in the same files. The size of the second is an upper bound.
+func splitOf(data dataloader.Dataset) []dataloader.Dataset {
+	if data.Selection == nil {
+		return []dataloader.Dataset{data}
+	}
+	all, training := 0, *data.Selection
+	data.Files, data.Selection, training.Downsample = slices.Clone(data.Files), &training, nil
+	for i, f := range data.Files {
+		all, data.Records, data.Files[i].Dropped = all+f.Records, data.Records+f.Dropped, 0
+	}
+	heldOut, other := data, training
+	other.Test = other.Holdout > 0 || other.From > 0
+	if other.Validates = !other.Test; other.Validates && other.Validation == 0 && other.Middle == 0 {
+		return []dataloader.Dataset{data}
+	}
+	if heldOut.Selection = &other; all > data.Records {
+		heldOut.Records = all - data.Records
+	}
+	return []dataloader.Dataset{data, heldOut}
+}
+
+// predictionNames describes each of the values that a model predicts for a record.
+func predictionNames(info Info) []string {
+	names := slices.Clone(info.Labels)
+	for _, class := range info.Classes {
+		names = append(names, fmt.Sprintf("probability of %.40q", class))
+	}
+	if len(names) < info.Width() {
+		return make([]string, info.Width())
+	}
+	return names
+}
+
+// sample is what a model returned for some records of a table.
+type sample struct {
+	drift.Scored
+	// values is as in Predictions, and labels has the label of each record.
+	values []float64
+	labels []string
+}
+
+func (s *sample) add(p Predictions, width int) {
+	s.values = append(s.values, p.Values...)
+	if s.Predictions == nil {
+		s.Predictions = make([][]float32, width)
+	}
+	for i, x := range p.Values {
+		s.Predictions[i%width] = append(s.Predictions[i%width], imported.Narrow(x))
+	}
+	if n := len(p.Categories); s.Values == nil && n > 0 {
+		s.Values, s.Unknown = make([]int, n), make([]int, n)
+	}
+	for i, c := range p.Categories {
+		s.Values[i], s.Unknown[i] = s.Values[i]+c.Values, s.Unknown[i]+c.Unknown
+	}
+}
+
+// scoreSample scores a random sample of a source that has about numRecords records. label is a column, or empty.
+func scoreSample(ctx context.Context, m Model, source dataloader.Source, open dataloader.Opener, numRecords int, label string) (*sample, error) {
+	columns := m.Info().Columns()
+	if label != "" {
+		columns = slices.Insert(columns, 0, label)
+	}
+	s, builder, random := new(sample), NewBatchBuilder(m.Info(), source.Markers()), rand.NewPCG(0, 0)
+	var places []dataloader.RecordPlace // of the builder's records
+	flush := func() error {
+		p, err := m.Predict(ctx, builder.Take())
+		if rejected, ok := errors.AsType[*model.RecordError](err); ok {
+			return fmt.Errorf("%s: %w", places[rejected.Record], rejected)
+		}
+		s.add(p, m.Info().Width())
+		places = places[:0]
+		return err
+	}
+	err := source.Read(ctx, open, columns, func(fields []string, at *dataloader.Place) error {
+		if random.Uint64()%uint64(max(numRecords, 1)) >= sampleRecords {
+			return nil
+		}
+		if places = append(places, at.Later()); label != "" {
+			s.labels = append(s.labels, strings.Clone(at.Plain(0, fields[0])))
+		}
+		if err := builder.Add(fields, at); err != nil || builder.Rows() < sampleBatch {
+			return err
+		}
+		return flush()
+	})
+	if hasReadAll := err == nil || errors.Is(err, dataloader.ErrRecordCount); hasReadAll && builder.Rows() > 0 {
+		err = cmp.Or(flush(), err)
+	}
+	return s, err
+}

@@ -1,0 +1,103 @@
+package scoring
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"strings"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/model"
+)
+
+// InvertedAUC is the AUC below which a classifier's classes are probably named in the wrong order.
+const InvertedAUC = 0.4
+
+// minDeviations is how many standard errors an AUC must be below 0.5, so that a rare class raises no false alarm.
+const minDeviations = 4
+
+// UseReference sets the drift baselines of a model from a table like its training data. It fails unless the model can
+// score a sample of that table, and calls warn if the predictions contradict the table's labels.
+func UseReference(ctx context.Context, found *imported.Found, source dataloader.Source, open dataloader.Opener, warn func(string)) error {
+	r, err := readReference(ctx, found.Description.Signature, source, open)
+	if err != nil {
+		return err
+	}
+	found.Description.Baseline = r.baseline()
+	if found.Coupled { // Such a model cannot score any table.
+		return nil
+	}
+	loaded, err := found.Load(ctx)
+	if err != nil {
+		return err
+	}
+	defer loaded.Close() // No prediction is pending.
+	m, err := Imported(loaded, found.Description.Signature)
+	if err != nil || m.Info().TakesFiles { // The table does not have the content of the files.
+		return err
+	}
+	s, err := scoreSample(ctx, m, source, open, r.records, r.label)
+	if err != nil {
+		return fmt.Errorf("the model cannot score this table: %w", err)
+	}
+	var categories []string
+	for _, p := range found.Description.Signature.Inputs {
+		if p.Datatype == model.DatatypeText {
+			categories = append(categories, p.Name)
+		}
+	}
+	found.Description.OutputBaseline = drift.NewOutputs(predictionNames(m.Info()), categories, s.Scored, drift.Scored{})
+	labels := r.classesOf(s.labels)
+	for class, name := range m.Info().Classes {
+		if auc, deviation := classAUC(s.values, labels, class); auc < InvertedAUC && 0.5-auc > minDeviations*deviation {
+			warn(fmt.Sprintf("the model is worse than chance on the reference table: its auc for the class %.40q is %.2f; %s", name, auc, ClassOrderAdvice(m)))
+			break
+		}
+	}
+	return nil
+}
+
+// ClassOrderAdvice returns a hint on how to check the class order of an imported classifier.
+func ClassOrderAdvice(m Model) string {
+	if r, ok := m.(*reordered); ok {
+		m = r.Model
+	}
+	return fmt.Sprintf("its classes are named in the order %.200s; register it again with 'classes' in the order of its probabilities, "+
+		"which for an estimator is classes_ and usually sorted", strings.Join(m.Info().Classes, ", "))
+}
+
+// classesOf returns the class of each label, or -1 if it has none.
+func (r *reference) classesOf(labels []string) []int {
+	classes := make([]int, len(labels))
+	for i, label := range labels {
+		class, known := r.classes[imported.CategoryKey(label)]
+		if classes[i] = class; !known {
+			classes[i] = -1
+		}
+	}
+	return classes
+}
+
+// classAUC returns the AUC of one class against the others, and its standard error for a model without skill. The AUC
+// is NaN unless both kinds of records occur.
+func classAUC(probabilities []float64, labels []int, class int) (auc, deviation float64) {
+	var positives, negatives []float64
+	for record, label := range labels {
+		if p := probabilities[record*(len(probabilities)/len(labels))+class]; label == class {
+			positives = append(positives, p)
+		} else if label >= 0 {
+			negatives = append(negatives, p)
+		}
+	}
+	balance := 0 // pairs in the right order minus those in the wrong order
+	for _, p := range positives {
+		for _, q := range negatives {
+			balance += cmp.Compare(p, q)
+		}
+	}
+	pairs := len(positives) * len(negatives)
+	return float64(pairs+balance) / float64(2*pairs), math.Sqrt(float64(len(positives)+len(negatives)+1) / float64(12*pairs))
+}

@@ -1,0 +1,100 @@
+package scoring
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/runtime/imported"
+)
+
+// lightGBM returns a model of age, city and store that predicts its second class in Oslo.
+func lightGBM(t *testing.T) string {
+	content, err := os.ReadFile("../../model/forest/lightgbm/testdata/model.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(content)
+}
+
+func writeFile(t *testing.T, name, content string) string {
+	path := filepath.Join(t.TempDir(), name)
+	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func inspect(t *testing.T, content string, names imported.Names) *imported.Found {
+	path := writeFile(t, "model.txt", content)
+	found, err := imported.Inspect(t.Context(), path, "")
+	if err == nil {
+		err = found.Name(path, names)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return found
+}
+
+func TestReferenceTableIsScored(t *testing.T) {
+	complete := lightGBM(t)
+	truncated, _, _ := strings.Cut(complete, "pandas_categorical")
+	// The records are sorted by label, so the first ones do not reveal the order of the classes.
+	records := strings.Repeat("True,Rome,10,no\n", 1500) + strings.Repeat("false,Oslo,10,yes\n", 1500)
+	const header = "age,city,store,left\n"
+	for name, c := range map[string]struct{ model, header, classes, want string }{
+		"right order":       {complete, header, "no,yes", ""},
+		"wrong order":       {complete, header, "yes,no", `is 0.00; its classes are named in the order yes, no;`},
+		"no label":          {complete, "age,city,store,other\n", "yes,no", ""},
+		"no category names": {truncated, header, "no,yes", "error: the model cannot score this table: "},
+		"space in a name":   {strings.Replace(complete, "=age ", "=my_age ", 1), "my " + header, "no,yes", "specify 'columns' (my age,city,store)"},
+	} {
+		found := inspect(t, c.model, imported.Names{Label: "left", Classes: strings.Split(c.classes, ",")})
+		table, err := dataloader.NewSource([]dataloader.File{{Path: writeFile(t, "a.csv", c.header+records)}}, nil, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got string
+		if err := UseReference(t.Context(), found, table, source.Open, func(text string) { got += text }); err != nil {
+			got = fmt.Sprint("error: ", err)
+		} else if found.Description.Baseline == nil {
+			t.Errorf("%s: no baseline", name)
+		}
+		if !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestImportedTreesCountUnseenCategories(t *testing.T) {
+	found := inspect(t, lightGBM(t), imported.Names{Label: "left"})
+	loaded, err := found.Load(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := Imported(loaded, found.Description.Signature)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := m.Predict(t.Context(), Batch{Rows: 4, Columns: []Column{
+		{Numbers: make([]float64, 4)}, {Strings: []string{"Oslo", "OSLO", "", "NA"}}, {Strings: []string{"10", "20.0", "35", "11"}},
+	}})
+	if err != nil || p.Categorical != 8 || p.Unknown != 2 {
+		t.Errorf("got %d unseen values of %d (%v), want 2 of 8", p.Unknown, p.Categorical, err)
+	}
+}
+
+func TestAdviceNamesTheOrderOfTheModel(t *testing.T) {
+	m, err := WithClasses(ascending{"stayed", "left"}, []string{"left", "stayed"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if advice := ClassOrderAdvice(m); !strings.Contains(advice, "stayed, left") {
+		t.Error(advice)
+	}
+}

@@ -1,0 +1,415 @@
+// Package warmstart implements warm starts: it finds the base model, encodes new data with its schema, and provides the
+// initial parameters to the parameter servers. Start with Open.
+//
+// The initial state is a pure function of the base model and the settings, so each server computes its partitions
+// independently and can recompute them after a failure.
+package warmstart
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+
+	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/model/rowfile"
+	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/runtime/checkpoint/reader"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// ErrIncompatible marks permanent errors: the data or settings are incompatible with the base model.
+var ErrIncompatible = errors.New("cannot warm start from the earlier model")
+
+// Model is the base model of a warm start.
+type Model struct {
+	store blob.Store
+	// base describes the base model. If the model was exported, its checkpoint may have been deleted.
+	base      model.Trained
+	exportDir string // directory of the exported files, or ""
+
+	model *model.Model
+	// Notes are warnings for the user, such as differences between the new data and the base model's.
+	Notes []string
+	// History is the training history of the new model; see After.
+	History model.History
+	// keepsState is set if the optimizer state is inherited, and updates is that optimizer's update count.
+	keepsState bool
+	updates    uint64
+	// chained is set if the job follows edition.ChainedJobs.
+	chained bool
+}
+
+// Open loads the base model named in config, if any (see Exists), and modifies config so that the data is encoded with
+// the base model's schema.
+func Open(ctx context.Context, store blob.Store, config *workflow.TrainConfig) (*Model, error) {
+	w := &Model{store: store, chained: config.Data.Schema.Edition.Has(edition.ChainedJobs)}
+	if config.Mode == "" || config.Mode == workflow.ModeSync { // In other modes, optimizers keep separate update counts.
+		w.History.Optimizer, w.History.RowOptimizer = config.Optimizer.Name, rowOptimizer(config)
+	}
+	if len(config.From) > 0 && string(config.From) != "null" {
+		if err := w.resolve(ctx, config.From); err != nil {
+			return nil, fmt.Errorf("from: %w", err)
+		}
+		if err := w.adaptConfig(config); err != nil {
+			return nil, fmt.Errorf("from: %w: %w", ErrIncompatible, err)
+		}
+	}
+	if !w.chained {
+		w.recordData(config)
+		return w, nil
+	}
+	if err := w.selectNew(config); err != nil {
+		return nil, fmt.Errorf("from: %w: %w", ErrIncompatible, err)
+	}
+	w.continueCounters(config)
+	return w, w.checkTableState(ctx, config)
+}
+
+// checkTableState warns if the job depends on row counts or ages, and the checkpoint that held them has been deleted.
+func (w *Model) checkTableState(ctx context.Context, config *workflow.TrainConfig) error {
+	if w.exportDir == "" || w.keepsState || config.Table.AdmitAfter <= 1 && config.Table.ExpireAfter == 0 {
+		return nil
+	}
+	_, err := checkpoint.Read(ctx, w.store, w.base.Checkpoint)
+	if errors.Is(err, blob.ErrNotFound) {
+		w.notef("from: the earlier model's checkpoint no longer exists, so the counters for 'admit_after' and 'expire_after' restart at 0")
+		return nil
+	}
+	return err
+}
+
+// Exists reports whether the job has a base model.
+func (w *Model) Exists() bool { return w != nil && w.model != nil }
+
+// Frozen returns the frozen tensors of the base model, which the new model must keep.
+func (w *Model) Frozen() model.Base { return w.base.Spec.Program.Base() }
+
+// Catalog returns the catalog of the base model, or nil, and the directory of its exported files, or "".
+func (w *Model) Catalog() (spec *model.CatalogSpec, dir string) {
+	return w.base.Spec.Catalog, w.exportDir
+}
+
+// Updates returns the update count of the inherited optimizer state, or 0 if there is none.
+func (w *Model) Updates() uint64 { return w.updates }
+
+// resolve loads the metadata of the model that value, the 'from' setting, refers to.
+func (w *Model) resolve(ctx context.Context, value json.RawMessage) error {
+	if err := json.Unmarshal(value, &w.base); err != nil {
+		return err
+	}
+	var exported model.Exported
+	if err := json.Unmarshal(value, &exported); err != nil || exported.Prefix == "" {
+		if err == nil && w.base.Checkpoint == "" {
+			err = errors.New("the value is not a model")
+		}
+		return err
+	}
+	w.exportDir = exported.Prefix
+	description, err := w.store.Get(ctx, path.Join(exported.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)
+	if err != nil {
+		return err
+	}
+	var b model.Bundle
+	if err := json.Unmarshal(description, &b); err != nil {
+		return err
+	}
+	w.base = model.Trained{Checkpoint: b.Checkpoint, Version: b.TrainingVersion, Digest: b.Digest, Decision: b.Decision, Spec: b.Spec, Schema: b.Schema, Parallel: b.Parallel, History: b.History}
+	return nil
+}
+
+// adaptConfig adapts config to the base model and decides whether to inherit the optimizer state.
+func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
+	if w.base.Spec.Trees != nil {
+		return errors.New("the earlier model consists of trees, from which training cannot continue; remove 'from'")
+	}
+	if w.model, err = model.New(w.base.Spec, w.base.Schema); err != nil {
+		return err
+	}
+	if !config.Again && !w.chained {
+		if err := w.rejectSeenFiles(config); err != nil {
+			return err
+		}
+	}
+	continueSchema := config.Data.Schema.Continue
+	if w.chained && config.Model.Program != nil && w.base.Spec.Program != nil {
+		continueSchema = config.Data.Schema.ContinueProgram
+	}
+	if config.Data.Schema, w.Notes, err = continueSchema(w.base.Schema); err != nil {
+		return err
+	}
+	if w.base.Decision != nil {
+		w.notef("from: the earlier model's decision threshold is not kept, because training changes the probabilities; add a decision_threshold step")
+	}
+	prev, cur := w.base.History, w.History
+	w.keepsState = prev.Optimizer != "" && prev.Optimizer == cur.Optimizer && prev.RowOptimizer == cur.RowOptimizer
+	switch requested := config.OptimizerState; {
+	case requested != nil && !*requested:
+		w.keepsState = false
+	case requested != nil && !w.keepsState && prev.Optimizer == "":
+		return errors.New("the model has no recorded optimizer state; remove 'optimizer_state'")
+	case requested != nil && !w.keepsState:
+		return fmt.Errorf("optimizer mismatch: the saved state of %s is incompatible with %s; use the same optimizer, or remove 'optimizer_state'", prev.Optimizer, cur.Optimizer)
+	case requested == nil && !w.keepsState:
+		w.Notes = append(w.Notes, "the optimizer differs from the earlier model's, so its state is reset; the first updates may be large")
+	}
+	if w.keepsState {
+		w.updates, w.History.Updates = prev.Updates, prev.Updates
+	}
+	return nil
+}
+
+func rowOptimizer(config *workflow.TrainConfig) string {
+	if name := config.Table.Optimizer.Name; name != "" {
+		return name
+	}
+	return config.Optimizer.Name
+}
+
+// rejectSeenFiles returns an error if the base model was trained on any of the job's files.
+func (w *Model) rejectSeenFiles(config *workflow.TrainConfig) error {
+	var seen []string
+	for i, digest := range config.Data.Contents() {
+		if !slices.Contains(w.base.History.Data, digest) {
+			continue
+		}
+		if len(config.Data.Contents()) != len(config.Data.Files) {
+			seen = append(seen, fmt.Sprintf("all %d files", len(config.Data.Files)))
+			break
+		}
+		seen = append(seen, path.Base(config.Data.Files[i].Path))
+	}
+	if len(seen) == 0 {
+		return nil
+	}
+	return errAlreadyTrained(seen)
+}
+
+// recordData adds the job's files to the new model's history.
+func (w *Model) recordData(config *workflow.TrainConfig) {
+	w.History.Data = slices.Clone(w.base.History.Data)
+	for _, digest := range config.Data.Contents() {
+		if !slices.Contains(w.History.Data, digest) {
+			w.History.Data = append(w.History.Data, digest)
+		}
+	}
+}
+
+// Start is the initial state of a warm-started model. Its methods may be called once per partition.
+type Start struct {
+	*Model
+	mapping  *model.Heir
+	manifest *checkpoint.Manifest // nil if the values come from exported files
+	rows     *model.Rows          // embedding rows from the exported files
+	rowFiles *rowfile.Table       // replaces rows for a large table
+	// Slots holds the flat parameter vector, followed by the optimizer state vectors if they are inherited.
+	Slots [][]float32
+	// Missed is the inherited count of skipped updates per tensor; see optim.Tensors. Asynchronous jobs count in a
+	// different unit, so it is empty unless both jobs are synchronous.
+	Missed map[int]uint64
+}
+
+// Begin returns the initial state for m. initial holds the cold-start parameters, and Begin overwrites those that are
+// inherited.
+func (w *Model) Begin(ctx context.Context, config *workflow.TrainConfig, m *model.Model, initial []float32) (*Start, error) {
+	s := &Start{Model: w}
+	var err error
+	if s.mapping, err = m.Inherit(config.Data.Schema, w.model, w.base.Schema); err != nil {
+		return nil, fmt.Errorf("from: %w: %w", ErrIncompatible, err)
+	}
+	var old []float32
+	// Only the checkpoint has the counts and ages of rows.
+	if needed := w.exportDir == "" || w.keepsState; needed || w.chained && len(w.model.Tables()) > 0 {
+		s.manifest, err = checkpoint.Read(ctx, w.store, w.base.Checkpoint)
+		if err != nil && (needed || !errors.Is(err, blob.ErrNotFound)) {
+			return nil, w.checkpointError(err)
+		}
+	}
+	if s.manifest != nil {
+		if old, err = s.readSlot(ctx, 0); err != nil {
+			return nil, err
+		}
+	} else {
+		bundle, err := w.readExported(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("from: %w", err)
+		}
+		old, s.rows, s.rowFiles = bundle.Parameters, bundle.Rows, bundle.RowFiles
+	}
+	s.mapping.Parameters(initial, old)
+	s.Slots = [][]float32{initial}
+	if w.keepsState {
+		for slot := 1; slot < s.manifest.NumSlots(); slot++ {
+			if old, err = s.readSlot(ctx, slot); err != nil {
+				return nil, err
+			}
+			inherited := make([]float32, len(initial))
+			s.mapping.Slot(inherited, old)
+			s.Slots = append(s.Slots, inherited)
+		}
+		s.Missed = make(map[int]uint64)
+		for _, part := range s.manifest.Parts {
+			if part.Marks == nil && config.Mode != workflow.ModeAsync && config.Mode != workflow.ModeSSP {
+				maps.Copy(s.Missed, part.Missed)
+			}
+		}
+	}
+	return s, nil
+}
+
+// checkpointError wraps an error from reading the checkpoint, and suggests a fix if only the exported model remains.
+func (w *Model) checkpointError(err error) error {
+	if w.exportDir != "" && errors.Is(err, blob.ErrNotFound) {
+		return fmt.Errorf("from: %w: the model's optimizer state was deleted together with its training run; set 'optimizer_state: false'", ErrIncompatible)
+	}
+	return fmt.Errorf("from: %w", err)
+}
+
+// readSlot reads a slot of the base model's checkpoint, in tensor order.
+func (s *Start) readSlot(ctx context.Context, slot int) ([]float32, error) {
+	values, err := s.manifest.ReadSlot(ctx, s.store, slot)
+	if err != nil {
+		return nil, fmt.Errorf("from: %w", err)
+	}
+	division, err := s.model.Divide(s.base.Parallel, s.base.Spec)
+	if err != nil {
+		return nil, fmt.Errorf("from: %w", err)
+	}
+	return division.Join(values), nil
+}
+
+func (w *Model) readExported(ctx context.Context) (*model.Bundle, error) {
+	description, err := w.store.Get(ctx, path.Join(w.exportDir, model.DescriptionFile), model.MaxDescriptionBytes)
+	if err != nil {
+		return nil, err
+	}
+	weights, err := w.store.Get(ctx, path.Join(w.exportDir, model.WeightsFile), model.MaxWeightsBytes)
+	if err != nil {
+		return nil, err
+	}
+	b, _, err := model.UnmarshalBundle(description, weights)
+	return b, err
+}
+
+// Rows streams the initial embedding rows of a partition. dimension is the embedding size, and width also includes the
+// optimizer state, which is zero unless inherited.
+func (s *Start) Rows(ctx context.Context, partition, partitions, dimension, width int) checkpoint.Source {
+	return func(yield func(*sparse.Rows, error) bool) {
+		baseTables := s.model.Tables()
+		if len(baseTables) == 0 {
+			return
+		}
+		oldDimension := baseTables[0].Dimension
+		for old, err := range s.baseRows(ctx, 0, partition, partitions, oldDimension) {
+			if err != nil {
+				yield(nil, fmt.Errorf("from: %w", err))
+				return
+			}
+			next := sparse.Rows{Width: width}
+			for i, key := range old.Keys {
+				if sparse.Partition(key, partitions) != partition {
+					continue
+				}
+				values := make([]float32, width)
+				s.mapping.Row(values[:dimension], old.Row(i)[:oldDimension])
+				if s.keepsState {
+					s.copyRowState(values[dimension:], old.Row(i)[oldDimension:], dimension, oldDimension)
+				}
+				lastUsed := uint64(0)
+				if s.chained {
+					lastUsed = old.Used[i]
+				}
+				next.Keys, next.Counts, next.Used = append(next.Keys, key), append(next.Counts, old.Counts[i]), append(next.Used, lastUsed)
+				next.Values = append(next.Values, values...)
+			}
+			if !yield(&next, nil) {
+				return
+			}
+		}
+	}
+}
+
+// Waiting streams a partition's keys that the base model counted but had not yet admitted to the table.
+func (s *Start) Waiting(ctx context.Context, partition, partitions int) checkpoint.Source {
+	return func(yield func(*sparse.Rows, error) bool) {
+		const table = 1 // See shard.State.Tables.
+		if !s.chained || s.manifest == nil || len(s.manifest.Parts[0].Tables) <= table {
+			return
+		}
+		for old, err := range s.baseRows(ctx, table, partition, partitions, 0) {
+			if err != nil {
+				yield(nil, fmt.Errorf("from: %w", err))
+				return
+			}
+			var next sparse.Rows
+			for i, key := range old.Keys {
+				if sparse.Partition(key, partitions) == partition {
+					next.Keys, next.Counts = append(next.Keys, key), append(next.Counts, old.Counts[i])
+					next.Used = append(next.Used, old.Used[i])
+				}
+			}
+			if !yield(&next, nil) {
+				return
+			}
+		}
+	}
+}
+
+// copyRowState copies a row's optimizer state, which has either one value per element and slot, or values shared by the
+// whole row.
+func (s *Start) copyRowState(dst, src []float32, dimension, oldDimension int) {
+	if len(src)%oldDimension != 0 || len(dst)%dimension != 0 {
+		copy(dst, src)
+		return
+	}
+	for slot := range min(len(src)/oldDimension, len(dst)/dimension) {
+		s.mapping.Row(dst[slot*dimension:(slot+1)*dimension], src[slot*oldDimension:(slot+1)*oldDimension])
+	}
+}
+
+// baseRows streams the rows of those base model partitions whose key ranges overlap the given new partition.
+func (s *Start) baseRows(ctx context.Context, table, partition, partitions, dimension int) checkpoint.Source {
+	return func(yield func(*sparse.Rows, error) bool) {
+		if s.manifest == nil {
+			s.exportedRows(ctx, partition, partitions, dimension)(yield)
+			return
+		}
+		parts := len(s.manifest.Parts)
+		for i := partition * parts / partitions; i < parts && i*partitions < (partition+1)*parts; i++ {
+			for rows, err := range s.manifest.Rows(ctx, s.store, table, i) {
+				if !yield(rows, err) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// exportedRows is baseRows for exported files. They have no counts and ages, so each row counts as just seen once.
+func (s *Start) exportedRows(ctx context.Context, partition, partitions, dimension int) checkpoint.Source {
+	return func(yield func(*sparse.Rows, error) bool) {
+		emit := func(keys []uint64, values []float32) bool {
+			counts, used := slices.Repeat([]uint64{1}, len(keys)), slices.Repeat([]uint64{s.History.Steps}, len(keys))
+			return yield(&sparse.Rows{Keys: keys, Counts: counts, Used: used, Width: dimension, Values: values}, nil)
+		}
+		if s.rowFiles == nil {
+			emit(s.rows.All())
+			return
+		}
+		for rows, err := range reader.StreamRowFiles(ctx, s.store, s.exportDir, s.rowFiles, partition, partitions) {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			if !emit(rows.Keys, rows.Values) {
+				return
+			}
+		}
+	}
+}

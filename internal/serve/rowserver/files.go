@@ -1,0 +1,153 @@
+package rowserver
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"runtime/debug"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/model/rowfile"
+	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
+)
+
+// FileCache maps row files from copies on the node's disk. Processes share the copies, and hold a shared lock on those
+// that they use. The last user removes a copy. One whose user was killed stays for the replacement process.
+type FileCache struct {
+	dir   string // empty if copies are temporary
+	store blob.Store
+}
+
+// orphanTime is the age from which an unused copy is removed.
+const orphanTime = time.Hour
+
+// NewFileCache returns a cache below the node's cache directory, which may be empty.
+func NewFileCache(nodeCache string, store blob.Store) *FileCache {
+	if nodeCache == "" {
+		return &FileCache{store: store}
+	}
+	return &FileCache{dir: filepath.Join(nodeCache, "served-rows"), store: store}
+}
+
+// Open maps and verifies the files that hold a part of the table in the bundle at prefix. No file may be used after
+// release.
+func (c *FileCache) Open(ctx context.Context, prefix string, t *rowfile.Table, part Part) (files rowfile.Set, release func(), err error) {
+	if c.dir != "" {
+		if err := os.MkdirAll(c.dir, 0o700); err != nil {
+			return nil, nil, err
+		}
+		c.removeOrphans()
+	}
+	var copies []*mapping
+	release = func() {
+		for _, m := range copies {
+			m.close()
+		}
+	}
+	files = make(rowfile.Set, len(t.Files))
+	for i, end := part.Overlap(len(files)); i < end; i++ {
+		m, err := c.open(ctx, prefix, t, i)
+		if err != nil {
+			release()
+			return nil, nil, err
+		}
+		files[i], copies = m.rows, append(copies, m)
+	}
+	return files, release, nil
+}
+
+// open maps the copy of file i. It downloads the file if the copy is missing or damaged.
+func (c *FileCache) open(ctx context.Context, prefix string, t *rowfile.Table, i int) (*mapping, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	key, name := path.Join(prefix, rowfile.Name(i)), ""
+	if c.dir != "" {
+		// The key is part of the name, so that a bundle cannot get another team's file by listing its hash (I13).
+		name = filepath.Join(c.dir, fmt.Sprintf("%x", sha256.Sum256([]byte(key+"\x00"+t.Files[i].SHA256))))
+		if file, err := os.Open(name); err == nil {
+			if m, err := mapFile(file, name, t, i); err == nil {
+				return m, nil
+			}
+		}
+	}
+	content, err := c.store.Get(ctx, key, t.Files[i].Bytes)
+	if err != nil {
+		return nil, err
+	}
+	// The garbage collector does not see the mapped files, and would let dead buffers take the memory reserved for them.
+	defer debug.FreeOSMemory()
+	file, err := os.CreateTemp(c.dir, "rows-*")
+	if err != nil {
+		return nil, err
+	}
+	// There is no fsync, because every user verifies the copy.
+	if _, err = file.Write(content); err == nil && name != "" {
+		err = os.Rename(file.Name(), name)
+	}
+	_ = os.Remove(file.Name()) // It no longer exists after the rename.
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("copy %s to the node's disk: %w", key, err), file.Close())
+	}
+	return mapFile(file, name, t, i)
+}
+
+func (c *FileCache) removeOrphans() {
+	entries, _ := os.ReadDir(c.dir) // The next load tries again.
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > orphanTime {
+			removeUnused(filepath.Join(c.dir, e.Name()))
+		}
+	}
+}
+
+// removeUnused removes a copy unless a process has locked it. A process that is just opening it keeps its content.
+func removeUnused(name string) {
+	file, err := os.Open(name)
+	if err != nil {
+		return
+	}
+	defer file.Close() // opened only for locking
+	if unix.Flock(int(file.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
+		_ = os.Remove(name) // Otherwise it remains an orphan.
+	}
+}
+
+// mapping is a verified copy of a row file.
+type mapping struct {
+	file    *os.File
+	name    string // empty for a temporary copy
+	content []byte
+	rows    *rowfile.File
+}
+
+// mapFile takes ownership of file.
+func mapFile(file *os.File, name string, t *rowfile.Table, i int) (m *mapping, err error) {
+	m = &mapping{file: file, name: name}
+	_ = unix.Flock(int(file.Fd()), unix.LOCK_SH|unix.LOCK_NB) // Without the lock, the copy may lose its name, but not its content.
+	if m.content, err = rowdisk.Map(file); err == nil {
+		m.rows, err = t.Open(i, m.content)
+	}
+	if err != nil {
+		m.close()
+		return nil, err
+	}
+	return m, nil
+}
+
+func (m *mapping) close() {
+	if m.content != nil {
+		_ = rowdisk.Unmap(m.content) // It fails only for an invalid mapping.
+	}
+	_ = m.file.Close() // Nothing is buffered.
+	if m.name != "" {
+		removeUnused(m.name)
+	}
+}

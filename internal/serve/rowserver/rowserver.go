@@ -1,0 +1,68 @@
+// Package rowserver serves embedding tables that are too large for the heap of one process. A [FileCache] maps row files
+// from the node's disk. [Peers] reads the rows that other processes hold, and [Respond] serves such lookups.
+//
+// A lookup is a mux request that names the version with its digest. All numbers are little-endian:
+//
+//	request   n keys as uint64
+//	response  n rows as float32, then one byte for each key: 1 if it has no row, otherwise 0
+//
+// A row that cannot be read is an error. Zeros stand only for a key that its own shard does not have (SH3).
+package rowserver
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/weir-ml/weir/internal/kernel/raw"
+	"github.com/weir-ml/weir/internal/model/rowfile"
+	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/serve/protocol"
+)
+
+// Part is one of Count equal ranges of keys; see sparse.Partition.
+type Part struct{ Index, Count int }
+
+// Has reports whether a key belongs to the part.
+func (p Part) Has(key uint64) bool { return sparse.Partition(key, p.Count) == p.Index }
+
+// Overlap returns the range [first, end) of n equal ranges of keys that overlap the part.
+func (p Part) Overlap(n int) (first, end int) {
+	return p.Index * n / p.Count, ((p.Index+1)*n + p.Count - 1) / p.Count
+}
+
+// FileBytes returns the size of the row files that hold the part.
+func (p Part) FileBytes(t *rowfile.Table) (bytes int64) {
+	first, end := p.Overlap(len(t.Files))
+	for _, e := range t.Files[first:end] {
+		bytes += e.Bytes
+	}
+	return bytes
+}
+
+// maxLookupBytes bounds the request and the response of one lookup together.
+const maxLookupBytes = 4 << 20
+
+func maxLookupKeys(dimension int) int { return max(maxLookupBytes/(8+4*dimension+1), 1) }
+
+// Respond serves a lookup from the rows of a part.
+func Respond(ctx context.Context, rows model.RowReader, part Part, dimension int, request []byte) (*mux.Answer, error) {
+	n := len(request) / 8
+	if len(request)%8 != 0 || n > maxLookupKeys(dimension) {
+		return nil, protocol.Errorf(http.StatusBadRequest, "lookup: invalid size of %d bytes", len(request))
+	}
+	keys := make([]uint64, n)
+	copy(raw.Bytes(keys), request)
+	for _, key := range keys {
+		if !part.Has(key) {
+			return nil, protocol.Errorf(http.StatusBadRequest, "lookup: key %#x does not belong to shard %d of %d", key, part.Index, part.Count)
+		}
+	}
+	buffer := make([]float32, n*dimension+(n+3)/4)
+	body := raw.Bytes(buffer)[:n*(4*dimension+1)]
+	if err := rows.ReadRows(ctx, buffer[:n*dimension], keys, func(i int) { body[4*n*dimension+i] = 1 }); err != nil {
+		return nil, err
+	}
+	return &mux.Answer{Code: http.StatusOK, Header: mux.Header{JSONBytes: -1}, Body: body}, nil
+}
