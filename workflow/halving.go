@@ -137,13 +137,19 @@ func EndedEarly(children *weirv1.Children) (count int) {
 
 // DescribeRound describes the latest round, to complete "the step lets …".
 func DescribeRound(children *weirv1.Children) string {
-	round, runs := Round(children), 0
+	runs, extent := RoundSize(children)
+	return fmt.Sprintf("the best %d of %d runs go on to %s", runs, len(children.GetList()), extent)
+}
+
+// RoundSize returns the number of runs in the latest round, and how far they train, such as "a third".
+func RoundSize(children *weirv1.Children) (runs int, extent string) {
+	round := Round(children)
 	for _, child := range children.GetList() {
 		if child.Round == round {
 			runs++
 		}
 	}
-	return fmt.Sprintf("the best %d of %d runs go on to %s", runs, len(children.GetList()), rounds[round].name)
+	return runs, rounds[round].name
 }
 
 // usesHalving reports whether the checked fields of a step enable successive halving.

@@ -6,6 +6,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/run/wording"
 )
 
 func TestCensusCountsRunsStepsAndNodes(t *testing.T) {
@@ -33,12 +34,12 @@ func TestEventsAreEmittedOnce(t *testing.T) {
 	l.export(t, "A")
 	const replica = "deployment/d/1/serve/0/1"
 	end := l.apply(servingEntry(replica, 1, "")).Events
-	if last := end[len(end)-1]; last.Run != 1 || last.Ended != weirv1.RunState_RUN_STATE_SUCCEEDED || last.Event.Message != "run succeeded" {
+	if last := end[len(end)-1]; last.Run != 1 || last.Ended != weirv1.RunState_RUN_STATE_SUCCEEDED || wording.Display(last.Event.Message) != "run succeeded" {
 		t.Errorf("events for the end of the run: %v", end)
 	}
 	lost := taskStatus(replica, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil)
 	events := l.apply(lost).Events
-	if len(events) != 1 || events[0].Run != 0 || events[0].Event.Message != "serve 0 on n1 was killed by SIGKILL" {
+	if len(events) != 1 || events[0].Run != 0 || wording.Display(events[0].Event.Message) != "serve 0 on n1 was killed by SIGKILL" {
 		t.Errorf("events for the loss of a replica: %v", events)
 	}
 	if repeated := l.apply(lost).Events; len(repeated) != 0 {

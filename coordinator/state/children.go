@@ -219,27 +219,10 @@ func (c change) reportToParent(run *weirv1.Run) error {
 			return workflow.StartStep(parent, step.Name, c.now)
 		}
 		if workflow.RunEnded(run.State) && isNotable(step.Children, slot) {
-			c.emit(parent, &weirv1.Event{
-				Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name, Message: step.Name + " " + describeChild(step, slot),
-			})
+			c.emitStep(parent, step, c.phrase.Child(step, slot))
 		}
 		return nil
 	})
-}
-
-// describeChild formats the result of a child run as one line.
-func describeChild(step *weirv1.Step, child *weirv1.Child) string {
-	text := fmt.Sprintf("run %d %s", child.Number, statePhrases[strings.TrimPrefix(child.State.String(), "RUN_STATE_")])
-	if child.Pruned {
-		return fmt.Sprintf("run %d was pruned: %s", child.Number, child.Reason)
-	}
-	if score := child.Outputs[step.Children.Score]; score != "" {
-		text += fmt.Sprintf(" with %s %s", step.Children.Score, score)
-	}
-	if child.Reason != "" {
-		text += ": " + child.Reason
-	}
-	return text
 }
 
 // endChildren cancels the child runs of a step that has finished or is about to be retried.

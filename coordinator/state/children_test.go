@@ -8,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
@@ -238,8 +239,8 @@ func TestHalvingResumesBestRunsInRounds(t *testing.T) {
 	}
 	var messages []string
 	for _, event := range run.Events {
-		if strings.Contains(event.Message, "go on") {
-			messages = append(messages, event.Message)
+		if wording.NextRound.In(event.Message) {
+			messages = append(messages, wording.Sentence(event.Message))
 		}
 	}
 	if got := strings.Join(messages, "; "); got != "sweep lets the best 2 of 6 runs go on to a third; sweep lets the best 1 of 6 runs go on to the end" {

@@ -1,10 +1,10 @@
 package state
 
 import (
-	"fmt"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -30,9 +30,9 @@ func (c change) recordCommandCheckpoint(o taskRef, saved *weirv1.Checkpoint) {
 	c.state.Checkpoints = keepLast(c.state.Checkpoints, maxCheckpoints)
 	o.step.Checkpoint = proto.CloneOf(saved)
 	c.touch(o.run)
-	message := fmt.Sprintf("%s has saved its state, checkpoint %d", o.step.Name, saved.Version)
+	message := c.phrase(wording.CommandSaved, o.step.Name, saved.Version)
 	if saved.CommittedStep != nil {
-		message = fmt.Sprintf("%s committed step %d as checkpoint %d", o.step.Name, *saved.CommittedStep, saved.Version)
+		message = c.phrase(wording.CommandCommit, o.step.Name, *saved.CommittedStep, saved.Version)
 	}
 	c.emit(o.run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: o.step.Name, Version: saved.Version, Message: message})
 }

@@ -1,10 +1,10 @@
 package state
 
 import (
-	"fmt"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -74,6 +74,6 @@ func (c change) endStart(o taskRef, blameless bool) {
 	p.Skipped = newest.Version
 	c.emit(o.run, &weirv1.Event{
 		Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: step.Name, Version: newest.Version,
-		Message: fmt.Sprintf("%s failed before it saved again; its next start skips checkpoint %d, which may be incomplete", step.Name, newest.Version),
+		Message: c.phrase(wording.CheckpointSkip, step.Name, newest.Version),
 	})
 }

@@ -6,15 +6,14 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault/planted"
-	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // simultaneousWindow is the time within which the losses of a replicated job count as one, as after a node failure.
@@ -75,19 +74,18 @@ func amendAssignment(a *weirv1.Assignment, copies []training.Copies, fence wire.
 
 // describeChange returns the event message for a new assignment, or "" if it needs no event. Intermediate assignments
 // get none: the loss of a process has its own event, and copies move one at a time.
-func (c topology) describeChange(old, next *weirv1.Assignment, rollback bool) string {
-	message := fmt.Sprintf("%s on %s, %s on %s", humanize.Amount(int(next.Replicas), "replica"), humanize.Amount(len(next.Workers), "worker"),
-		humanize.Amount(int(next.Partitions), "partition"), humanize.Amount(len(next.Servers), "server"))
+func (c topology) describeChange(phrase wording.Writer, old, next *weirv1.Assignment, rollback bool) string {
+	message := phrase(wording.Assigned, next.Replicas, len(next.Workers), next.Partitions, len(next.Servers))
 	if c.Parallel.Shards > 1 {
-		message = fmt.Sprintf("%d shards of %s", c.Parallel.Shards, message)
+		message = phrase(wording.Shards, c.Parallel.Shards) + message
 	}
 	switch isComplete := func(a *weirv1.Assignment) bool { return a.GetShortSince() == nil && underReplicated(a) == 0 }; {
 	case rollback && old != nil:
-		return message + fmt.Sprintf(", from version %d", next.Restore.GetVersion())
+		return message + phrase(wording.Resumed, next.Restore.GetVersion())
 	case !isComplete(next), isComplete(old) && old != nil && sameMembers(old.Workers, next.Workers) && sameMembers(old.Servers, next.Servers):
 		return ""
 	case next.CopiesWanted > 1:
-		message += fmt.Sprintf(", %d copies of each", next.CopiesWanted)
+		message += phrase(wording.Copies, next.CopiesWanted)
 	}
 	return message
 }

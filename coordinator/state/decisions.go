@@ -2,10 +2,10 @@ package state
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 )
 
 // Decision is the end of a rollout.
@@ -37,12 +37,13 @@ func (m *Machine) Decisions(since time.Time) (decisions []Decision) {
 	return decisions
 }
 
-// decisionOf interprets a history note. Only its text distinguishes a promotion from another deploy.
+// decisionOf interprets a history note.
 func decisionOf(note *weirv1.DeploymentNote) (reason string, promoted, ok bool) {
 	if note.What == noteRolledBack {
-		return note.Text, false, true
+		return wording.Sentence(note.Text), false, true
 	}
-	action, reason, _ := strings.Cut(note.Text, ": ")
-	promoted = action == "promoted" && (note.What == noteDeploying || note.What == noteServing)
-	return reason, promoted, promoted
+	if args := wording.Promoted.Find(note.Text); args != nil && (note.What == noteDeploying || note.What == noteServing) {
+		return args[0], true, true
+	}
+	return "", false, false
 }

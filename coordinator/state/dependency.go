@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/slurm/batch"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 )
 
 // A job stores only its unmet dependencies. A failed dependency is never removed, so the job waits until a user
@@ -261,7 +261,7 @@ func (c change) reevaluateDependencies(run *weirv1.Run) error {
 	}
 	if neverSatisfied(job) && job.KillOnInvalidDependency {
 		return c.update(run, func() error {
-			c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: "its dependency can never be met"})
+			c.emitRun(run, c.phrase(wording.NeverSatisfied))
 			return workflow.Cancel(run, c.now)
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/serve/traffic"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
@@ -119,11 +120,11 @@ func (c change) deployAll(deploys *weirv1.Deploys) error {
 		}
 		req := deployRequest{alias: d.GetAlias(), user: deploys.User, id: id, secret: d.GetSecret(), layout: d.GetLayout(), warning: d.GetWarning()}
 		if deploys.User == "" && d.GetAlias() != "" {
-			req.reason = d.Alias + " names it now"
+			req.reason = c.phrase(wording.AliasMoved, d.Alias)
 		}
 		err := json.Unmarshal([]byte(d.GetConfig()), &req.config)
 		if req.config.Model.Point != "" {
-			req.reason = "checkpoint " + req.config.Model.Point
+			req.reason = c.phrase(wording.FollowedStep, req.config.Model.Point)
 		}
 		if err == nil {
 			err = c.checkCompared(&req.config, d)
@@ -212,10 +213,10 @@ func (c change) settleRollout(run *weirv1.Run, step *weirv1.Step) {
 		trial := d.Trial
 		d.Trial = nil
 		if trial.Ready {
-			c.addNote(d, &weirv1.DeploymentNote{What: noteRolledBack, Text: describeStep(step), Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
+			c.addNote(d, &weirv1.DeploymentNote{What: noteRolledBack, Text: c.phrase.Step(step), Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
 			return
 		}
-		c.concludeDeploy(d, trial.Version, noteFailed, describeStep(step))
+		c.concludeDeploy(d, trial.Version, noteFailed, c.phrase.Step(step))
 	}
 }
 
@@ -265,14 +266,14 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 			return fmt.Errorf("%w: traffic fraction %v must be greater than 0 and less than 1; to send all requests to the candidate, promote it; to send none, roll back", ErrInvalid, request.Share)
 		}
 		trial.Share, trial.ShareAt = share, c.timestamp()
-		note.What, note.Text = noteShare, cmp.Or(request.Reason, describeRollout(trial))
+		note.What, note.Text = noteShare, cmp.Or(request.Reason, c.sharePhrase(trial, wording.Share, wording.ShadowShare))
 		c.addNote(d, note)
 		return nil
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_PROMOTE:
 		if !trial.Ready {
 			return fmt.Errorf("%w: version %d is still loading; wait until it is ready", ErrInvalid, trial.Version.Version)
 		}
-		note.What, note.Text, note.Change = noteDeploying, "promoted"+reasonSuffix(request.Reason), 0
+		note.What, note.Text, note.Change = noteDeploying, c.phrase(wording.Promoted, request.Reason), 0
 		c.addNote(d, note)
 		c.notifyDecision(d, outcomePromoted, request.Reason, user)
 		c.concludeFollowedTest(d, true)
@@ -286,7 +287,8 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 			return fmt.Errorf("%w: deployment %s has no previous version to roll back to", ErrInvalid, d.Name)
 		}
 		before := d.Earlier[len(d.Earlier)-1]
-		c.addNote(d, &weirv1.DeploymentNote{What: noteDeploying, Text: "taken back version " + strconv.FormatUint(d.Version, 10) + reasonSuffix(request.Reason), Model: before.Model, Version: before.Version, User: user})
+		text := c.phrase(wording.Rollback, d.Version, request.Reason)
+		c.addNote(d, &weirv1.DeploymentNote{What: noteDeploying, Text: text, Model: before.Model, Version: before.Version, User: user})
 		return c.switchVersion(d, before, true)
 	}
 	return fmt.Errorf("%w: unknown deployment action %v", ErrInvalid, request.Action)

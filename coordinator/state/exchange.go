@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
@@ -51,7 +52,7 @@ func (c change) startExchange(d *weirv1.Deployment, next *weirv1.Exchange) error
 	}
 	superseded := d.Next
 	if superseded != nil && !sameVersion(superseded.Version, next.Version) {
-		c.concludeDeploy(d, superseded.Version, noteFailed, fmt.Sprintf("version %d was deployed meanwhile", next.Version.Version))
+		c.concludeDeploy(d, superseded.Version, noteFailed, c.phrase(wording.Superseded, next.Version.Version))
 	}
 	d.Next, d.Problem, d.UpdatedAt = next, "", c.timestamp()
 	setReplicas(d, d.Tasks)
@@ -197,7 +198,7 @@ func (c change) settleExchange(run *weirv1.Run, step *weirv1.Step) {
 		return
 	}
 	if d := c.deployment(config.Name); d.GetNext() != nil && d.Next.RunId == run.Id && d.Next.Step == step.Name {
-		c.abortExchange(d, cmp.Or(step.Reason, describeStep(step)))
+		c.abortExchange(d, cmp.Or(step.Reason, c.plain(c.phrase.Step(step))))
 	}
 }
 

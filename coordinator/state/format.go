@@ -248,6 +248,8 @@ const (
 	RuleStragglers Rule = 7
 	// RuleRestartNotes: every restart of a command gang adds a note to its step. It added EVENT_KIND_RESTARTED.
 	RuleRestartNotes Rule = 7
+	// RuleCodes: events and deployment histories store codes with arguments instead of sentences. See package wording.
+	RuleCodes Rule = 7
 )
 
 // Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.

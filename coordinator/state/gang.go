@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 )
 
 // isTraining reports whether a step is a training job, with workers and parameter servers.
@@ -60,14 +60,14 @@ func (c change) assign(run *weirv1.Run, step *weirv1.Step) error {
 		Replicas: config.Replicas, Partitions: config.Partitions,
 		Workers: workers, Servers: servers,
 	}
-	message := config.describe(next)
+	message := config.describe(c.phrase, next)
 	if !sameMembers(old.GetServers(), servers) || len(old.GetCopies()) > 0 {
 		// This is the first assignment, or the state of some partition is lost or on another server. All partitions
 		// roll back to the checkpoint, the only version that they are known to share.
 		next.Lineage++
 		next.Restore = proto.CloneOf(step.Checkpoint)
 		if old != nil {
-			message += fmt.Sprintf(", from version %d", next.Restore.GetVersion())
+			message += c.phrase(wording.Resumed, next.Restore.GetVersion())
 		}
 	}
 	step.Assignment = next
@@ -94,7 +94,7 @@ func (c change) rollBack(run *weirv1.Run, step *weirv1.Step) error {
 	step.Assignment = next
 	c.emit(run, &weirv1.Event{
 		Kind: weirv1.EventKind_EVENT_KIND_ASSIGNED, Step: step.Name, Fence: proto.CloneOf(next.Fence),
-		Version: next.Restore.GetVersion(), Message: fmt.Sprintf("all partitions again, from version %d", next.Restore.GetVersion()),
+		Version: next.Restore.GetVersion(), Message: c.phrase(wording.RolledBack, next.Restore.GetVersion()),
 	})
 	return nil
 }
@@ -115,13 +115,11 @@ type topology struct {
 func (c topology) numUnits() uint32 { return c.Replicas * max(c.Parallel.Shards, 1) }
 
 // describe formats an assignment for an event message.
-func (c topology) describe(a *weirv1.Assignment) string {
-	shards := ""
+func (c topology) describe(phrase wording.Writer, a *weirv1.Assignment) string {
 	if c.Parallel.Shards > 1 {
-		shards = fmt.Sprintf(" of %d shards", c.Parallel.Shards)
+		return phrase(wording.AssignedShards, a.Replicas, c.Parallel.Shards, len(a.Workers), a.Partitions, len(a.Servers))
 	}
-	return fmt.Sprintf("%d replicas%s on %d workers, %d partitions on %d servers",
-		a.Replicas, shards, len(a.Workers), a.Partitions, len(a.Servers))
+	return phrase(wording.AssignedOnce, a.Replicas, len(a.Workers), a.Partitions, len(a.Servers))
 }
 
 // topologyOf parses and validates the topology in the settings of a training step.

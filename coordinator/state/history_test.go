@@ -11,12 +11,14 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus/wal"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
 )
@@ -55,6 +57,28 @@ func TestReleasesAgree(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// From format 7 on, events are stored as codes, and users read the same text as before.
+func TestEventsAreCoded(t *testing.T) {
+	m, coded := state.New(), 0
+	for i, r := range readHistory(t, "testdata/format-6.history.gz") {
+		r.entry.Format = state.Format
+		for _, e := range m.Apply(uint64(i+1), r.entry).Events {
+			stored, sentence := e.Event.Message, wording.Sentence(e.Event.Message)
+			if wording.Display(stored) != wording.Display(sentence) || strings.Contains(sentence, "\x1e") {
+				t.Fatalf("%q is displayed as %q, but its sentence as %q", stored, wording.Display(stored), wording.Display(sentence))
+			}
+			if stored != sentence {
+				coded++
+			} else if e.Event.Kind != weirv1.EventKind_EVENT_KIND_PREEMPTED { // The leader composes this message.
+				t.Fatalf("%q is stored as a sentence", stored)
+			}
+		}
+	}
+	if coded == 0 {
+		t.Error("the history has no events")
 	}
 }
 

@@ -133,9 +133,7 @@ func (c change) loseJobNode(o taskRef, event *weirv1.Event) error {
 	if mayRequeue(o.run) && c.isBlameless(o) {
 		return c.vacateStep(o.run, o.step, "it has lost node "+o.task.Node)
 	}
-	return workflow.FailStep(o.run, o.step.Name, &weirv1.Failure{
-		Step: o.step.Name, Attempt: o.step.Attempt, Task: proto.CloneOf(o.task), Message: event.Message,
-	}, c.now)
+	return c.failByTask(o, event.Message)
 }
 
 // reportOf returns the report of a job's first node for the current start, or nil.

@@ -4,13 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
-
-	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/slurm/batch"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 )
 
 // maxSignals is how many recent signals a job retains for nodes that have not received them yet.
@@ -154,14 +153,14 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 		job.Held = job.Held || change.Verb == weirv1.JobChange_VERB_REQUEUE_HOLD
 		return c.requeueJob(run, entry.User)
 	case weirv1.JobChange_VERB_HOLD:
-		job.Held, action = true, "held"
+		job.Held, action = true, c.phrase(wording.JobHeld)
 	case weirv1.JobChange_VERB_RELEASE:
-		job.Held, action = false, "released"
+		job.Held, action = false, c.phrase(wording.JobReleased)
 	case weirv1.JobChange_VERB_SUSPEND:
-		job.SuspendedAt, action = c.timestamp(), "suspended"
+		job.SuspendedAt, action = c.timestamp(), c.phrase(wording.JobSuspended)
 	case weirv1.JobChange_VERB_RESUME:
 		job.SuspendedMs += uint64(max(c.now.Sub(job.SuspendedAt.AsTime()).Milliseconds(), 0))
-		job.SuspendedAt, action = nil, "resumed"
+		job.SuspendedAt, action = nil, c.phrase(wording.JobResumed)
 	case weirv1.JobChange_VERB_SIGNAL:
 		if change.Signal == nil {
 			return fmt.Errorf("%w: no signal specified", ErrInvalid)
@@ -170,26 +169,24 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 		if signal.Number = 1; len(job.Signals) > 0 {
 			signal.Number += job.Signals[len(job.Signals)-1].Number
 		}
-		job.Signals, action = keepLast(append(job.Signals, signal), maxSignals), "sent "+signal.Name
+		job.Signals, action = keepLast(append(job.Signals, signal), maxSignals), c.phrase(wording.JobSignaled, signal.Name)
 	case weirv1.JobChange_VERB_UPDATE:
 		c.updateJob(run, entry)
-		action = "updated"
+		action = c.phrase(wording.JobUpdated)
 	default:
 		return fmt.Errorf("%w: unknown job action %v", ErrInvalid, change.Verb)
 	}
 	c.syncJobStep(run) // Update the timeout before update enforces it.
 	return c.update(run, func() error {
-		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: byUser("run was "+action, entry.User)})
+		c.emitRun(run, action+c.phrase.By(entry.User))
 		return nil
 	})
 }
 
-func byUser(message, user string) string { return strings.TrimSuffix(message+" by "+user, " by ") }
-
 // requeueJob requeues a running or finished job.
 func (c change) requeueJob(run *weirv1.Run, user string) error {
 	if !workflow.RunEnded(run.State) {
-		return c.requeue(run, run.Steps[0], byUser("run was requeued", user))
+		return c.requeue(run, run.Steps[0], c.phrase(wording.JobRequeued)+c.phrase.By(user))
 	}
 	if task := run.Job.Task; task != nil && c.peekRun(task.Job) != nil {
 		if err := c.reopenJob(c.run(c.peekRun(task.Job).Id)); err != nil {

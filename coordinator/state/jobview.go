@@ -4,16 +4,15 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/slurm/batch"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // This file presents runs as Slurm jobs. The caller owns the results, unless they are documented as read-only.
@@ -215,7 +214,7 @@ func outcomeOf(run *weirv1.Run) weirv1.JobState {
 // failureOf maps the failure of a run to a Slurm job state.
 func failureOf(run *weirv1.Run) weirv1.JobState {
 	switch task := run.Failure.GetTask(); {
-	case task == nil && strings.Contains(run.Failure.GetMessage(), workflow.TookTooLong):
+	case task == nil && wording.Timeout.In(run.Failure.GetMessage()):
 		return weirv1.JobState_JOB_STATE_TIMEOUT
 	case task.GetExit().GetOutOfMemory():
 		return weirv1.JobState_JOB_STATE_OUT_OF_MEMORY

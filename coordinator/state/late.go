@@ -6,6 +6,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -33,19 +34,19 @@ func (c change) setLate(late *weirv1.TaskLate) error {
 	if isLate(o.task) == (late.Reason != "") {
 		return nil
 	}
-	message := describeSlot(o.id) + " on " + o.task.Node + " "
+	message := c.processPhrase(o)
 	if late.Reason != "" {
 		if err := c.maySetAside(o, late); err != nil {
 			return err
 		}
 		o.task.LateSince = c.timestamp()
-		message += late.Reason + ": others do its work"
+		message += c.phrase(wording.Reported, late.Reason) + c.phrase(wording.Late)
 	} else {
 		pause := c.now.Sub(o.task.LateSince.AsTime())
 		if o.task.Lapses == 0 || pause < maxShortPause<<o.task.Lapses {
 			o.task.Lapses++
 		}
-		message += fmt.Sprintf("answers again after %v", pause.Round(100*time.Millisecond))
+		message += c.phrase(wording.Responsive, pause.Round(100*time.Millisecond))
 		o.task.LateSince = nil
 	}
 	return c.update(o.run, func() error {

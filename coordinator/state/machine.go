@@ -30,6 +30,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -123,6 +124,8 @@ type change struct {
 	progress []*weirv1.Reached
 	// team is the team on whose behalf the entry was proposed. It is empty for the coordinators' own entries.
 	team string
+	// phrase formats the messages of events and deployment histories, as the format in force stores them.
+	phrase wording.Writer
 }
 
 // Apply applies the entry at the given log index. It takes ownership of entry, which the caller must not modify
@@ -152,10 +155,14 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 	if entry.GetFormat() == 0 {
 		return Result{Err: fmt.Errorf("%w: it has no format", ErrInvalid)}
 	}
-	c := change{Machine: m, index: index, now: entry.GetTime().AsTime(), progress: entry.GetReached(), team: entry.GetTeam()}
-	if oldFormat := m.state.Format; entry.Format > oldFormat {
-		m.state.Format = entry.Format
-		c.migrate(oldFormat)
+	oldFormat := m.state.Format
+	m.state.Format = max(oldFormat, entry.Format)
+	c := change{Machine: m, index: index, now: entry.GetTime().AsTime(), progress: entry.GetReached(), team: entry.GetTeam(), phrase: wording.Plain}
+	if m.Has(RuleCodes) {
+		c.phrase = wording.Coded
+	}
+	if oldFormat < uint32(RulePools) && m.Has(RulePools) {
+		c.adoptExchanges()
 	}
 	// A client may retry a request that was committed before a leader change. The receipt makes that idempotent.
 	if id := entry.GetRequestId(); id != "" {
@@ -372,13 +379,6 @@ func (c change) execute(entry *weirv1.Entry) (runID string, err error) {
 		}
 	}
 	return "", fmt.Errorf("%w: unknown command", ErrInvalid)
-}
-
-// migrate converts the state from oldFormat to the format that has just come into force.
-func (c change) migrate(oldFormat uint32) {
-	if oldFormat < uint32(RulePools) && c.Has(RulePools) {
-		c.adoptExchanges()
-	}
 }
 
 // Changes returns what the last entry may have affected.

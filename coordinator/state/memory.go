@@ -1,10 +1,9 @@
 package state
 
 import (
-	"fmt"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/run/wording"
 )
 
 // The size of a user's model is unknown until its code has run, so a default memory reservation grows on demand (RS5).
@@ -28,15 +27,13 @@ func (c change) growMemory(o taskRef, event *weirv1.Event) bool {
 		needed = (needed + memoryUnit - 1) / memoryUnit * memoryUnit
 		event.Kind, event.TaskId, event.Pid, event.Exit = weirv1.EventKind_EVENT_KIND_STEP, "", 0, nil // Nothing has failed.
 		if c.raiseMemory(o.step, group, needed) {
-			event.Message = fmt.Sprintf("%s reserves %d MiB per %s to fit its model", o.step.Name, group.Resources.MemoryBytes>>20, RoleName(o.id.Role))
+			event.Message = c.phrase(wording.MemoryRaised, o.step.Name, group.Resources.MemoryBytes>>20, RoleName(o.id.Role))
 			break
 		}
 		group.MemoryGrows = false // The estimate may be too high, so the task runs with what it has.
-		event.Message = fmt.Sprintf("%s may run out of memory, because the cluster cannot provide the %d MiB per %s that its model needs",
-			o.step.Name, needed>>20, RoleName(o.id.Role))
+		event.Message = c.phrase(wording.MemoryShort, o.step.Name, needed>>20, RoleName(o.id.Role))
 	case exit.GetOutOfMemory() && had > 0 && had < maxDoubledMemory && c.raiseMemory(o.step, group, min(2*had, maxDoubledMemory)):
-		event.Message = fmt.Sprintf("%s on %s ran out of memory with the default of %d MiB; it restarts with %d MiB, which costs no attempt",
-			describeSlot(o.id), o.task.Node, had>>20, group.Resources.MemoryBytes>>20)
+		event.Message = c.processPhrase(o) + c.phrase(wording.MemoryDoubled, had>>20, group.Resources.MemoryBytes>>20)
 	default:
 		return false
 	}

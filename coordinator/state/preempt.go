@@ -8,6 +8,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
@@ -87,7 +88,7 @@ func (c change) preempt(preemptions []*weirv1.Preemption) error {
 		case p.TaskId != "":
 			problems = errors.Join(problems, c.preemptSpare(run, step, p))
 		case (c.isPreemptible(step) || p.Stalled && c.preemptibleIfStalled(step)) && holdsResources(step):
-			problems = errors.Join(problems, c.preemptStep(run, step, cmp.Or(p.Reason, step.Name+" is preempted")))
+			problems = errors.Join(problems, c.preemptStep(run, step, cmp.Or(p.Reason, c.phrase(wording.StepPreempted, step.Name))))
 		}
 	}
 	return problems

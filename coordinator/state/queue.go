@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"fmt"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 )
 
 // The leader orders the queue in memory, with package schedule. The state keeps only what the next leader needs to make
@@ -41,7 +41,7 @@ func (c change) setPriority(request *weirv1.SetPriorityRequest) error {
 	case workflow.RunEnded(run.State):
 		return fmt.Errorf("%w: run %d has already finished", ErrInvalid, run.Number)
 	}
-	c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: "run has the priority " + workflow.PriorityName(request.Priority)})
+	c.emitRun(run, c.phrase(wording.RunPriority, workflow.PriorityName(request.Priority)))
 	c.prioritize(run, request.Priority)
 	return nil
 }

@@ -195,7 +195,7 @@ func (c change) loseReplica(o taskRef) error {
 	deployment := o.deployment
 	o.task.State = weirv1.TaskState_TASK_STATE_LOST
 	i := slices.Index(deployment.Tasks, o.task)
-	event := lostEvent(o)
+	event := c.lostEvent(o)
 	blameless := c.requeueTask(o, event) || c.isBlameless(o)
 	switch steady := o.task.Frames && o.task.StartedAt != nil && c.now.Sub(o.task.StartedAt.AsTime()) >= steadyTime; {
 	case steady:
@@ -221,7 +221,7 @@ func (c change) loseReplica(o taskRef) error {
 			return nil
 		}
 		if step.Restarts++; step.Restarts > maxDeployLosses || o.task.Exit.GetPermanent() {
-			c.failDeploy(run, step, event.Message)
+			c.failDeploy(run, step, c.plain(event.Message))
 		}
 		return nil
 	})
@@ -244,7 +244,7 @@ func (c change) recordReplicaLoss(o taskRef, event *weirv1.Event, blameless bool
 		return nil
 	}
 	if next.Losses++; next.Losses > maxDeployLosses || o.task.Exit.GetPermanent() {
-		return c.endExchange(o.deployment, event.Message)
+		return c.endExchange(o.deployment, c.plain(event.Message))
 	}
 	return nil
 }

@@ -200,7 +200,7 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 	step.Assignment = next
 	c.releaseDisconnected(step)
 	unfinished := slices.ContainsFunc(servers, func(s training.Server) bool { return s.Leaving && isMember(next, s.Task) })
-	if message := config.describeChange(old, next, rollback); message != "" && (rollback || !unfinished) {
+	if message := config.describeChange(c.phrase, old, next, rollback); message != "" && (rollback || !unfinished) {
 		c.emit(run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_ASSIGNED, Step: step.Name, Fence: proto.CloneOf(next.Fence),
 			Version: next.Restore.GetVersion(), Message: message,

@@ -7,6 +7,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/run/wording"
 )
 
 // A task that its node cannot start is requeued: it is placed again without using up an attempt or a restart.
@@ -38,14 +39,14 @@ func (c change) requeueTask(o taskRef, event *weirv1.Event) bool {
 		}
 		if slices.Contains(tried, task.Node) || len(tried)+1 >= maxRejections || !c.hasOtherNode(o, append(avoided, task.Node)) {
 			if others := slices.DeleteFunc(slices.Clone(tried), func(node string) bool { return node == task.Node }); len(others) > 0 {
-				event.Message += fmt.Sprintf("; %s could not start it either", strings.Join(others, ", "))
+				event.Message += c.phrase(wording.RejectedToo, strings.Join(others, ", "))
 			}
 			return false
 		}
 		task.RejectedBy = append(slices.Clip(task.RejectedBy), task.Node)
 	}
 	task.Requeues++
-	event.Message = fmt.Sprintf("%s cannot run on %s: %s; it is requeued, which costs no attempt", describeSlot(o.id), task.Node, exit.Message)
+	event.Message = c.phrase(wording.Rejected, RoleName(o.id.Role), o.id.Index, task.Node, exit.Message) + c.phrase(wording.Requeued)
 	return true
 }
 

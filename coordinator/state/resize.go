@@ -6,6 +6,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -62,7 +63,7 @@ func (c change) restartResized(run *weirv1.Run, step *weirv1.Step, reason string
 		return nil
 	}
 	return c.update(run, func() error {
-		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RESIZED, Step: step.Name, Message: step.Name + " restarts from its checkpoint " + reason})
+		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RESIZED, Step: step.Name, Message: c.phrase(wording.StepResized, step.Name, reason)})
 		c.preemptTasks(step)
 		return workflow.RequeueStep(run, step.Name, "it changes its size", c.now)
 	})

@@ -1,12 +1,11 @@
 package state
 
 import (
-	"fmt"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
@@ -34,10 +33,8 @@ func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
 		return nil
 	}
 	if c.mustNotRepeat(o) {
-		event.Message += "; it is not started again, since it may have done a part of its work: give the step restarts or retries if that does no harm"
-		return workflow.FailStep(o.run, step.Name, &weirv1.Failure{
-			Step: step.Name, Attempt: step.Attempt, Task: proto.CloneOf(o.task), Message: event.Message,
-		}, c.now)
+		event.Message += c.phrase(wording.NotRepeated)
+		return c.failByTask(o, event.Message)
 	}
 	blameless := c.isBlameless(o) || c.lostToLink(o)
 	if c.endStart(o, blameless); blameless {
@@ -53,12 +50,12 @@ func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
 	switch {
 	case o.task.Exit.GetPermanent():
 	case sameExits >= maxSameExits && !harmless, sameExits >= maxHarmlessExits:
-		message += fmt.Sprintf("; %d processes in its place ended like this, all at version %d", sameExits, event.Version)
+		message += c.phrase(wording.SameFailure, sameExits, event.Version)
 	case harmless && o.id.Role == weirv1.Role_ROLE_PS:
-		event.Message += "; others have copies of its partitions"
+		event.Message += c.phrase(wording.Replicated)
 		return nil
 	case harmless:
-		event.Message += "; others do its work"
+		event.Message += c.phrase(wording.Reassigned)
 		return nil
 	case simultaneous:
 		return nil
@@ -69,9 +66,7 @@ func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
 		}
 		return nil
 	}
-	return workflow.FailStep(o.run, step.Name, &weirv1.Failure{
-		Step: step.Name, Attempt: step.Attempt, Task: proto.CloneOf(o.task), Message: message,
-	}, c.now)
+	return c.failByTask(o, message)
 }
 
 // mustNotRepeat reports whether a command that was lost with its node is unsafe to rerun: its step allows no restarts,

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -54,10 +55,7 @@ func (c change) compareSettings(run *weirv1.Run) {
 		}
 		trainingID := run.Id + "/" + step.Name
 		c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == trainingID })
-		c.emit(run, &weirv1.Event{
-			Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name,
-			Message: step.Name + " begins anew, since other settings were given: " + strings.Join(changed, ", "),
-		})
+		c.emitStep(run, step, c.phrase(wording.StepStartsOver, step.Name, strings.Join(changed, ", ")))
 	}
 }
 

@@ -1,10 +1,10 @@
 package state_test
 
 import (
-	"strings"
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -60,7 +60,7 @@ func TestChangedSettingsDiscardCheckpoint(t *testing.T) {
 			}
 			reported := false
 			for _, event := range run.Events {
-				reported = reported || strings.Contains(event.Message, "train begins anew, since other settings were given: batch")
+				reported = reported || wording.Display(event.Message) == "train restarts from scratch because these settings changed: batch"
 			}
 			if reported != test.fromScratch {
 				t.Errorf("event for discarding the checkpoint: %v", reported)

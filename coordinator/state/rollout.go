@@ -5,15 +5,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/serve/traffic"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 )
 
 // A deploy either replaces the current version or starts a rollout of a candidate beside it. In both cases processes
@@ -111,7 +110,7 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 			ErrInvalid, d.Name, d.Trial.Version.Version, d.Name)
 	}
 	if isDecided := d.Trial.GetReady() && sameVersion(d.Trial.Version, version) && !req.config.Tried(); !isDecided { // Otherwise afterSwap concludes the rollout.
-		if err := c.abortRollout(d, fmt.Sprintf("version %d is deployed", version.Version), req.run); err != nil {
+		if err := c.abortRollout(d, c.phrase(wording.Replaced, version.Version), req.run); err != nil {
 			return nil, err
 		}
 	}
@@ -149,7 +148,7 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 		return nil, err
 	}
 	d.Trial, trial.Change = trial, c.index
-	c.addNote(d, req.note(noteDeploying, "to be tried beside version "+strconv.FormatUint(current.Version, 10)))
+	c.addNote(d, req.note(noteDeploying, c.phrase(wording.Candidate, current.Version)))
 	return d, nil
 }
 
@@ -283,7 +282,7 @@ func (c change) candidateLoaded(d *weirv1.Deployment, problem string) error {
 		c.concludeDeploy(d, trial.Version, noteFailed, problem)
 	} else {
 		trial.Ready, trial.StartedAt, trial.ShareAt = true, c.timestamp(), c.timestamp()
-		c.concludeDeploy(d, trial.Version, noteRollout, "gets "+describeRollout(trial))
+		c.concludeDeploy(d, trial.Version, noteRollout, c.sharePhrase(trial, wording.Receives, wording.Shadows))
 		if trial.UntilDecided {
 			return nil
 		}
@@ -315,13 +314,13 @@ func (c change) finishWaitingStep(d *weirv1.Deployment, trial *weirv1.Trial, wai
 	return c.update(run, end)
 }
 
-// describeRollout describes the traffic that a candidate receives.
-func describeRollout(trial *weirv1.Trial) string {
-	share := strconv.FormatFloat(float64(trial.Share)*100/traffic.FullShare, 'g', -1, 64) + " % of the requests"
+// sharePhrase reports the percentage of the traffic that a candidate receives or shadows.
+func (c change) sharePhrase(trial *weirv1.Trial, receives, shadows *wording.Code) string {
+	percent := float64(trial.Share) * 100 / traffic.FullShare
 	if trial.Shadow {
-		return "copies of " + share
+		return c.phrase(shadows, percent)
 	}
-	return share
+	return c.phrase(receives, percent)
 }
 
 // abortRollout ends the rollout of a deployment, if any, and returns all traffic to the current version. within is as
@@ -335,10 +334,10 @@ func (c change) abortRollout(d *weirv1.Deployment, reason string, within *weirv1
 	d.Trial = nil
 	if trial.Ready {
 		c.addNote(d, &weirv1.DeploymentNote{What: noteRolledBack, Text: reason, Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
-		return c.finishWaitingStep(d, trial, trial.Waiting, fmt.Sprintf("version %d was taken back%s", trial.Version.Version, reasonSuffix(reason)), within)
+		return c.finishWaitingStep(d, trial, trial.Waiting, fmt.Sprintf("version %d was taken back%s", trial.Version.Version, reasonSuffix(c.plain(reason))), within)
 	}
 	c.concludeDeploy(d, trial.Version, noteFailed, reason)
-	return c.finishWaitingStep(d, trial, trial.Waiting, reason, within)
+	return c.finishWaitingStep(d, trial, trial.Waiting, c.plain(reason), within)
 }
 
 // afterSwap updates the history after a version has replaced previous, which is nil for the first version. isRollback

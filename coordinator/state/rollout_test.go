@@ -8,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"pgregory.net/rapid"
 )
 
@@ -96,7 +97,7 @@ func TestCandidateGetsTrafficOnceLoaded(t *testing.T) {
 	l.mustApply(t, deploymentAction(promote, nil))
 	l.serve(t, 2)
 	d := l.want(t, "2")
-	if last := d.Notes[len(d.Notes)-1]; last.What != "serving" || last.Text != "promoted" {
+	if last := d.Notes[len(d.Notes)-1]; last.What != "serving" || !wording.Promoted.In(last.Text) {
 		t.Errorf("its history ends with %v", last)
 	}
 	l.mustApply(t, deploymentAction(rollback, nil))

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -198,8 +199,12 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	}
 	c.compareSettings(run)
 	emitRunEvent := func() {
-		if run.State != runBefore {
-			c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: describeRun(run)})
+		switch {
+		case run.State == runBefore:
+		case run.StartError != "" && workflow.RunEnded(run.State):
+			c.emitRun(run, c.phrase(wording.RunNotStarted, run.StartError))
+		default:
+			c.emitRun(run, c.phrase.Run(run))
 		}
 	}
 	if !workflow.RunEnded(run.State) {
@@ -207,7 +212,8 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	}
 	for i, step := range run.Steps {
 		if workflow.Round(step.Children) > roundsBefore[i] {
-			c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name, Message: step.Name + " lets " + workflow.DescribeRound(step.Children)})
+			runs, extent := workflow.RoundSize(step.Children)
+			c.emitStep(run, step, c.phrase(wording.NextRound, step.Name, runs, len(step.Children.List), extent))
 		}
 		if step.State == stepsBefore[i] && step.Attempt == attemptsBefore[i] {
 			continue
@@ -218,7 +224,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 			c.settleRollout(run, step)
 			c.settleDeployment(run, step)
 		}
-		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name, Message: describeStep(step)})
+		c.emitStep(run, step, c.phrase.Step(step))
 	}
 	if workflow.RunEnded(run.State) {
 		emitRunEvent()
@@ -251,29 +257,20 @@ func (c change) emit(run *weirv1.Run, event *weirv1.Event) {
 	c.events = append(c.events, runEvent)
 }
 
-// statePhrases holds the phrase for each run or step state in event messages.
-var statePhrases = map[string]string{
-	"PENDING": "waits", "WAITING": "waits", "QUEUED": "is queued", "RUNNING": "is running",
-	"SUCCEEDED": "succeeded", "FAILED": "failed", "SKIPPED": "was skipped", "CANCELLED": "was cancelled",
+func (c change) emitRun(run *weirv1.Run, message string) {
+	c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_RUN, Message: message})
 }
 
-func describeStep(step *weirv1.Step) string {
-	message := step.Name + " " + statePhrases[strings.TrimPrefix(step.State.String(), "STEP_STATE_")]
-	if step.Reason != "" {
-		message += ": " + step.Reason
-	}
-	return message
+func (c change) emitStep(run *weirv1.Run, step *weirv1.Step, message string) {
+	c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name, Message: message})
 }
 
-func describeRun(run *weirv1.Run) string {
-	message := "run " + statePhrases[strings.TrimPrefix(run.State.String(), "RUN_STATE_")]
-	if run.StartError != "" && workflow.RunEnded(run.State) {
-		return "run could not start: " + run.StartError
+// plain returns a message from c.phrase as text, for the fields that never hold codes.
+func (c change) plain(message string) string {
+	if !c.Has(RuleCodes) {
+		return message
 	}
-	if run.Failure != nil {
-		message += fmt.Sprintf(": step %s: %s", run.Failure.Step, run.Failure.Message)
-	}
-	return message
+	return wording.Sentence(message)
 }
 
 func findStep(run *weirv1.Run, name string) *weirv1.Step {
@@ -283,20 +280,4 @@ func findStep(run *weirv1.Run, name string) *weirv1.Step {
 		}
 	}
 	return nil
-}
-
-// ParseStepEvent returns the step state and the reason in an event's message. It is the inverse of describeStep. ok is
-// false for other events.
-func ParseStepEvent(event *weirv1.Event) (state weirv1.StepState, reason string, ok bool) {
-	rest, ok := strings.CutPrefix(event.GetMessage(), event.GetStep()+" ")
-	if !ok || event.GetKind() != weirv1.EventKind_EVENT_KIND_STEP {
-		return 0, "", false
-	}
-	verb, reason, _ := strings.Cut(rest, ": ")
-	for number, name := range weirv1.StepState_name {
-		if statePhrases[strings.TrimPrefix(name, "STEP_STATE_")] == verb {
-			return weirv1.StepState(number), reason, true
-		}
-	}
-	return 0, "", false
 }

@@ -67,7 +67,7 @@ func (c change) updateSearch(update *weirv1.SearchUpdate) error {
 			}
 			trial := step.Children.List[event.Trial]
 			if event.Reason != "" {
-				c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name, Message: step.Name + " " + describeChild(step, trial)})
+				c.emitStep(run, step, c.phrase.Child(step, trial))
 			}
 			if child := c.run(trial.RunId); trial.Pruned && child != nil {
 				child.Pruned = trial.Reason

@@ -2,10 +2,10 @@ package state
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 )
 
 // A training job with a range of workers needs only the minimum. The other workers are spares, which use idle capacity
@@ -78,7 +78,7 @@ func (c change) preemptSpare(run *weirv1.Run, step *weirv1.Step, p *weirv1.Preem
 		o.task.Preempted = true
 		c.emit(run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, TaskId: o.task.Id, Pid: o.task.Pid,
-			Message: cmp.Or(p.Reason, fmt.Sprintf("spare %s on %s is preempted", describeSlot(o.id), o.task.Node)),
+			Message: cmp.Or(p.Reason, c.phrase(wording.SparePreempted, RoleName(o.id.Role), o.id.Index, o.task.Node)),
 		})
 		c.releasePlaced(step)
 		return c.assign(run, step)

@@ -9,6 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/notify"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -67,10 +68,10 @@ func (c change) recordLosses(run *weirv1.Run, step *weirv1.Step, report *weirv1.
 		if len(s.Spikes) > maxSpikes { // A deployment that holds must not advance when a spike is forgotten.
 			s.Spikes[1].Version, s.Spikes = s.Spikes[0].Version, s.Spikes[1:]
 		}
-		text := fmt.Sprintf("segment %d has a loss of %.3g, against %.3g for those before it", loss.FirstSegment, loss.Loss, usual)
-		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name, Message: step.Name + " has a loss spike: " + text})
+		text := c.phrase(wording.SegmentLoss, loss.FirstSegment, fmt.Sprintf("%.3g", loss.Loss), fmt.Sprintf("%.3g", usual))
+		c.emitStep(run, step, c.phrase(wording.LossSpike, step.Name)+text)
 		if !continues {
-			cause := fmt.Sprintf("%s; if its data is wrong, run 'weir run retry %d --without %d'", text, run.Number, loss.FirstSegment)
+			cause := fmt.Sprintf("%s; if its data is wrong, run 'weir run retry %d --without %d'", c.plain(text), run.Number, loss.FirstSegment)
 			n := runNotification(run, notify.LossSpike, "has a loss spike in step "+step.Name, cause)
 			n.Step = step.Name
 			c.enqueue(c.rootRun(run).GetNotify(), n)

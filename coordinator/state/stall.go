@@ -9,6 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 )
 
 // A command stalls when all its processes are idle. Most ranks of a healthy gang are idle for as long as it runs, so
@@ -122,8 +123,8 @@ func (c change) declareStall(run *weirv1.Run, step *weirv1.Step) error {
 	for _, task := range live {
 		task.StackRequest, task.Idle = 0, &weirv1.Idle{Request: task.StackRequest}
 	}
-	idleFor := "no metric, log line or checkpoint for " + formatStall(milliseconds(c.stallCheck(step).AfterMs))
-	note := "stalled: " + idleFor + "; " + describeStacks(groups)
+	stalled := wording.Plain(wording.Stalled, "no metric, log line or checkpoint for "+formatStall(milliseconds(c.stallCheck(step).AfterMs)))
+	note := stalled + "; " + describeStacks(groups)
 	if exited := len(step.Tasks) - len(live); exited > 0 {
 		note += fmt.Sprintf("; %d of %d processes have already exited", exited, len(step.Tasks))
 	}
@@ -136,8 +137,8 @@ func (c change) declareStall(run *weirv1.Run, step *weirv1.Step) error {
 	if err != nil {
 		return err
 	}
-	o.task.Exit = &weirv1.Exit{Message: "stalled: " + idleFor}
-	event := lostEvent(o)
+	o.task.Exit = &weirv1.Exit{Message: stalled}
+	event := c.lostEvent(o)
 	event.Step = step.Name
 	err = c.applyRestartPolicy(o, event)
 	o.task.Preempted = step.Gang == nil // Without rounds, only this ends a running process and frees its slot.
@@ -153,7 +154,7 @@ func formatStall(d time.Duration) string {
 // addStepNote records a fact about a step both as an event and among its notes.
 func (c change) addStepNote(run *weirv1.Run, step *weirv1.Step, kind weirv1.EventKind, note string) {
 	step.Notes = keepLast(append(step.Notes, note), maxStepNotes)
-	c.emit(run, &weirv1.Event{Kind: kind, Step: step.Name, Message: step.Name + " " + note})
+	c.emit(run, &weirv1.Event{Kind: kind, Step: step.Name, Message: c.phrase(wording.StepNote, step.Name, note)})
 }
 
 // stackGroup is a set of ranks that are blocked in the same place. stack and task belong to the first of them.

@@ -5,14 +5,13 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/profile"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 )
 
 // The timing of a training job stays out of the log. Only the leader's decisions about stragglers enter it (TM6).
@@ -26,11 +25,11 @@ func (c change) changeStraggler(change *weirv1.StragglerChange) error {
 	if !o.isCurrent() || o.step == nil || !isAssignedTraining(o.step) || !isMember(o.step.Assignment, o.task.Id) {
 		return fmt.Errorf("%w: task %s is not an active member of a training job", ErrStale, change.TaskId)
 	}
-	message := change.Reason
+	message := c.phrase(wording.Reported, change.Reason)
 	if s := change.Straggler; s != nil && s.ReplicaLimit != nil {
-		message += ": it keeps " + humanize.Amount(int(*s.ReplicaLimit), "replica") + ", and the others take the rest"
+		message += c.phrase(wording.Relieved, *s.ReplicaLimit)
 	} else if s == nil && hasReplicaLimit(o.task) {
-		message += ": it gets its replicas back"
+		message += c.phrase(wording.Recovered)
 	}
 	o.task.Straggler = change.Straggler
 	return c.update(o.run, func() error {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -40,14 +41,11 @@ func (c change) appendSegments(change *weirv1.StreamAppend) error {
 			s.Segments, s.Records, s.BadRecords = append(s.Segments, segment), s.Records+segment.Records, s.BadRecords+segment.BadRecords
 			if segment.Warning != "" && c.Has(RuleStreamAccounts) {
 				s.Warnings++
-				c.emit(o.run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: o.step.Name, Message: o.step.Name + " warns: " + segment.Warning})
+				c.emitStep(o.run, o.step, c.phrase(wording.SegmentWarning, o.step.Name, segment.Warning))
 			}
 			if segment.Problem != "" {
 				s.Broken++
-				c.emit(o.run, &weirv1.Event{
-					Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: o.step.Name,
-					Message: fmt.Sprintf("%s skips the broken segment %d: %s", o.step.Name, s.Count, segment.Problem),
-				})
+				c.emitStep(o.run, o.step, c.phrase(wording.SegmentBroken, o.step.Name, s.Count, segment.Problem))
 			}
 		}
 		return nil
@@ -89,7 +87,7 @@ func (c change) rewindStream(run *weirv1.Run, retry *weirv1.RunRetry) {
 	}
 	c.emit(run, &weirv1.Event{
 		Kind: weirv1.EventKind_EVENT_KIND_STEP, Step: step.Name,
-		Message: fmt.Sprintf("%s returns to step %d to train without the segments %v", step.Name, step.Checkpoint.GetVersion(), rewind.Segments),
+		Message: c.phrase(wording.StreamRewound, step.Name, step.Checkpoint.GetVersion(), rewind.Segments),
 	})
 }
 

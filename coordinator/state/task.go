@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
@@ -102,7 +103,7 @@ func (c change) observeRunning(o taskRef, pid uint32) error {
 	return c.update(o.run, func() error {
 		c.emit(o.run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_TASK_STARTED, Step: o.step.Name, TaskId: o.task.Id, Pid: pid,
-			Message: fmt.Sprintf("%s runs on %s", describeSlot(o.id), o.task.Node),
+			Message: c.phrase(wording.Started, RoleName(o.id.Role), o.id.Index, o.task.Node),
 		})
 		if o.startAwaits(isPlaced) {
 			return nil
@@ -186,7 +187,7 @@ func mergeExits(reported, seen *weirv1.Exit) *weirv1.Exit {
 // empty for the scheduler to fill.
 func (c change) loseTask(o taskRef) error {
 	o.task.State = weirv1.TaskState_TASK_STATE_LOST
-	event := lostEvent(o)
+	event := c.lostEvent(o)
 	event.Step = o.step.Name
 	if workflow.IsJob(o.run) && o.task.Exit.GetWithNode() && !c.neverStarted(o) {
 		return c.loseJobNode(o, event)
@@ -205,17 +206,26 @@ func (c change) loseTask(o taskRef) error {
 		o.step.Restarts++
 		return nil
 	}
-	return workflow.FailStep(o.run, o.step.Name, &weirv1.Failure{
-		Step: o.step.Name, Attempt: o.step.Attempt, Task: proto.CloneOf(o.task), Message: event.Message,
-	}, c.now)
+	return c.failByTask(o, event.Message)
 }
 
 // lostEvent returns the event for a lost task.
-func lostEvent(o taskRef) *weirv1.Event {
+func (c change) lostEvent(o taskRef) *weirv1.Event {
 	return &weirv1.Event{
 		Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, TaskId: o.task.Id, Pid: o.task.Pid, Exit: proto.CloneOf(o.task.Exit),
-		Message: fmt.Sprintf("%s on %s %s", describeSlot(o.id), o.task.Node, DescribeExit(o.task.Exit)),
+		Message: c.processPhrase(o) + c.phrase.Exit(o.task.Exit),
 	}
+}
+
+// processPhrase names a process and its node at the start of a message.
+func (c change) processPhrase(o taskRef) string {
+	return c.phrase(wording.Process, RoleName(o.id.Role), o.id.Index, o.task.Node)
+}
+
+// failByTask fails the attempt of a lost task.
+func (c change) failByTask(o taskRef, message string) error {
+	failure := &weirv1.Failure{Step: o.step.Name, Attempt: o.step.Attempt, Task: proto.CloneOf(o.task), Message: c.plain(message)}
+	return workflow.FailStep(o.run, o.step.Name, failure, c.now)
 }
 
 // releasePlaced ends the undesired tasks of a step that have not been seen running, because their agent may never start
@@ -306,24 +316,3 @@ func (c change) succeed(run *weirv1.Run, step *weirv1.Step, outputs map[string]s
 }
 
 func describeSlot(id TaskID) string { return fmt.Sprintf("%s %d", RoleName(id.Role), id.Index) }
-
-// DescribeExit describes how a process exited, as a phrase that follows the name of the process.
-func DescribeExit(exit *weirv1.Exit) string {
-	var description string
-	switch {
-	case exit.GetOutOfMemory():
-		description = "ran out of memory"
-	case exit.GetSignal() != "":
-		description = "was killed by " + exit.GetSignal()
-	case exit.GetCode() != 0:
-		description = fmt.Sprintf("exited with code %d", exit.GetCode())
-	case exit.GetMessage() != "":
-		return exit.GetMessage()
-	default:
-		description = "ended"
-	}
-	if exit.GetMessage() != "" {
-		return description + ": " + exit.GetMessage()
-	}
-	return description
-}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
@@ -72,7 +73,7 @@ func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
 		step.Checkpoint = proto.CloneOf(checkpoint)
 		c.emit(run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: step.Name, Version: checkpoint.Version,
-			Message: fmt.Sprintf("%s has a checkpoint of version %d", step.Name, checkpoint.Version),
+			Message: c.phrase(wording.Checkpoint, step.Name, checkpoint.Version),
 		})
 		c.recordLosses(run, step, losses)
 		if step.Assignment.GetShortSince() != nil { // The grace period for replacement servers may have expired.
@@ -105,7 +106,7 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 	return c.update(run, func() error {
 		c.emit(run, &weirv1.Event{
 			Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: step.Name, Version: step.Checkpoint.GetVersion(),
-			Message: fmt.Sprintf("the checkpoint of version %d is damaged, %s has that of version %d: %s", version, step.Name, step.Checkpoint.GetVersion(), damage.Reason),
+			Message: c.phrase(wording.CheckpointCorrupt, version, step.Name, step.Checkpoint.GetVersion(), damage.Reason),
 		})
 		if isActive(step) && isDamaged(step.Assignment.GetRestore()) {
 			return c.rollBack(run, step)

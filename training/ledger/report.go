@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/run/wording"
 )
 
 // Report returns the breakdown of wall time in its API form.
@@ -74,7 +75,7 @@ func taskOutcome(task string, events []*weirv1.Event) string {
 		if at < 0 {
 			return ""
 		}
-		return events[at].GetMessage()
+		return wording.Display(events[at].GetMessage())
 	}
 	late, end := firstMessage(weirv1.EventKind_EVENT_KIND_TASK_LATE), cmp.Or(firstMessage(weirv1.EventKind_EVENT_KIND_TASK_LOST), firstMessage(weirv1.EventKind_EVENT_KIND_PREEMPTED))
 	if late != "" && end != "" {

@@ -6,12 +6,12 @@ import (
 	"maps"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/protobuf/proto"
 )
 
 // decide commits pool resizes and the outcomes of loading versions. needed is the replica count of the largest
@@ -63,7 +63,7 @@ func (s *Manager) readiness(deployment string, request state.LoadRequest, versio
 		return 0, ""
 	}
 	if crashes := s.crashes[modelKeyOf(deployment, version)]; crashes.count >= maxCrashes {
-		problem = fmt.Sprintf("%d serving processes exited while loading the model; the last one %s", crashes.count, state.DescribeExit(crashes.last))
+		problem = fmt.Sprintf("%d serving processes exited while loading the model; the last one %s", crashes.count, wording.Plain.Exit(crashes.last))
 	}
 	for _, process := range pool.Processes {
 		if !process.Frames {
@@ -213,7 +213,7 @@ func (s *Manager) growAfterCrash(deployment string, request state.LoadRequest, p
 		}
 		size.PoolSize = &weirv1.PoolSize{Pool: request.Pool, Processes: uint32(pool.Desired), Resources: withMemory(pool.Resources, d.memory)}
 		size.failure = &weirv1.Serving{Deployment: deployment, Version: version.Version, Digest: version.Digest, Error: fmt.Sprintf(
-			"a process that was loading the model %s; its node does not have enough free memory for a %d MiB process", state.DescribeExit(d.last), d.memory>>20)}
+			"a process that was loading the model %s; its node does not have enough free memory for a %d MiB process", wording.Plain.Exit(d.last), d.memory>>20)}
 		return size, true
 	}
 	return size, false

@@ -6,24 +6,19 @@ import (
 	"cmp"
 	"encoding/hex"
 	"encoding/json"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
-
-// exitPrefix matches the task, node and exit code at the start of a failure message. A summary drops them to leave
-// space for the cause.
-var exitPrefix = regexp.MustCompile(`\b[a-z]+ \d+ on \S+ exited with code \d+: `)
 
 // maxParamBytes is the size above which a setting is omitted, because such values are not searched for.
 const maxParamBytes = 1 << 10
@@ -43,7 +38,8 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 	s.Pruned = run.GetPruned() != ""
 	addSchedule(s, run)
 	if failure := run.GetFailure(); failure != nil {
-		s.Failure = strings.TrimPrefix(failure.Step+": ", ": ") + exitPrefix.ReplaceAllString(failure.Message, "")
+		// The task, node and exit code are dropped to leave space for the cause.
+		s.Failure = strings.TrimPrefix(failure.Step+": ", ": ") + wording.FailedByExit.Remove(failure.Message)
 	}
 	for name, value := range run.GetInputs() {
 		if run.GetLogged().GetAlone() { // MLflow params are indexed regardless of their length.

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/internal/run/wording"
+	"google.golang.org/protobuf/proto"
 )
 
 // The values of weirv1.Cause.Kind.
@@ -109,8 +109,8 @@ func taskOf(run *weirv1.Run, id state.TaskID, event *weirv1.Event) *weirv1.Task 
 			task.Resources = group.GetResources()
 		}
 	}
-	if _, rest, ok := strings.Cut(event.GetMessage(), " on "); ok {
-		task.Node, _, _ = strings.Cut(rest, " ")
+	if process := wording.Process.Find(event.GetMessage()); process != nil {
+		task.Node = process[2]
 	}
 	return task
 }
@@ -137,7 +137,7 @@ func (f Facts) cause() *weirv1.Cause {
 		counts := loops.Count(children)
 		c.AllRuns, c.FailedRuns = uint32(counts.Total), uint32(counts.Failed)
 	}
-	if step.GetTimeoutMs() > 0 && strings.Contains(c.Message, "longer than its timeout") {
+	if step.GetTimeoutMs() > 0 && wording.Timeout.In(c.Message) {
 		c.Kind = kindTimeout
 	}
 	if task == nil {

@@ -2,19 +2,16 @@ package explain
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 )
-
-// stalledRank matches the rank that the diagnosis of a stall singles out.
-var stalledRank = regexp.MustCompile(`^[^;]*; (rank \d+) on \S+ (differs|is stopped)`)
 
 // isStall reports whether Weir ended a task because its command had stalled.
 func isStall(task *weirv1.Task) bool {
-	return task.GetExit().GetCode() == 0 && strings.HasPrefix(task.GetExit().GetMessage(), "stalled: ")
+	return task.GetExit().GetCode() == 0 && wording.Stalled.In(task.GetExit().GetMessage())
 }
 
 // diagnoseStall completes the cause of a stall with the place of each rank, which the step's notes have. No log line is
@@ -27,8 +24,10 @@ func diagnoseStall(c *weirv1.Cause, step *weirv1.Step) {
 			break
 		}
 	}
-	if found := stalledRank.FindStringSubmatch(c.Message); found != nil {
-		c.Process = found[1]
+	for _, code := range []*wording.Code{wording.RankDiffers, wording.RankStopped} {
+		if args := code.Find(c.Message); args != nil {
+			c.Process = "rank " + args[1]
+		}
 	}
 }
 

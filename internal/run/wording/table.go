@@ -7,8 +7,7 @@ package wording
 // the source joins two string literals.
 type entry struct{ stored, displayed string }
 
-// table is applied from top to bottom. Clients parse "ROLE INDEX on NODE" and "longer than its timeout" in messages
-// (see internal/run/explain), so no entry may change those.
+// table rewords the phrases of plain text that have no Code. It is applied from top to bottom.
 var table = []entry{
 	// The prefix of state.ErrInvalid refers to the entry of the Raft log, which users never see.
 	{"invalid entry|: ", ""},
@@ -19,8 +18,6 @@ var table = []entry{
 	{"try %d of %d failed: ", "attempt %d of %d failed: "},
 	{"step %s made no %s: it ", "step %s produced no %s: it "},
 	{"run %d of step %s made no ", "run %d of step %s produced no "},
-	{" begins anew, since other settings were given: ", " restarts from scratch because these settings changed: "},
-	{"run has the priority ", "run priority was set to "},
 	{"nothing was heard of its program any more", "the program that logged this run stopped reporting"},
 
 	// Tasks and nodes.
@@ -30,24 +27,8 @@ var table = []entry{
 	{"goes on from what is saved: the cluster was restored", "restarts from its last checkpoint: the cluster was restored"},
 	{"it has lost node ", "it lost node "},
 	{"ended without outputs", "exited without writing its outputs"},
-	{"answers again after ", "is responding again after "},
-	{": others do its work$", "; its work was reassigned"},
-	{"; others do its work$", "; its work was reassigned"},
-	{"; others have copies of its partitions$", "; other servers have copies of its partitions"},
-	{"; it is requeued, which costs no attempt", "; it is requeued without using an attempt"},
-	{"; %d processes in its place ended like this, all at version %d$", "; this task has failed the same way %d times, always at step %d"},
-	{
-		"; it is not started again, since it may have done a part of its work: give the step restarts or retries if that does no harm$",
-		"; it is not restarted, because it may have had side effects; set 'restarts' or 'retries' on the step if it is safe to repeat",
-	},
 
-	// Training jobs and checkpoints.
-	{"all partitions again, from version %d", "all partitions are restored from step %d"},
-	{", from version %d", ", resuming from step %d"},
-	{"the checkpoint of version %d is damaged, %s has that of version %d", "the checkpoint at step %d is corrupt, so %s falls back to step %d"},
-	{" has a checkpoint of version %d", " saved a checkpoint at step %d"},
-	{"^checkpoint of version %d", "checkpoint at step %d"}, // The marks on a chart omit the start of the message.
-	{" has saved its state, checkpoint %d", " saved checkpoint %d"},
+	// Training jobs.
 	{"it was preempted at version %d", "it was preempted at step %d"},
 	{
 		"it was preempted, could not commit another checkpoint, and goes back to version %d",
@@ -59,7 +40,6 @@ var table = []entry{
 	{"each of step %s has no %q", "step %s has no loop variable %q"},
 	{"each takes a list of values or a range such as ", "'each' must be a list of values or a range such as "},
 	{"each is not JSON: ", "'each' is not valid JSON: "},
-	{" lets |the best %d of %d runs go on to ", " continues the best %d of %d runs to "},
 	{"ended after %v: rank %d of %d", "stopped early after %v of training: rank %d of %d"},
 	{"no run has a number as its ", "no run has a numeric value for "},
 	{" runs did not succeed, the first: ", " runs did not succeed; first failure: "},
@@ -97,13 +77,7 @@ var table = []entry{
 	},
 
 	// Deployments and rollouts.
-	{" names it now$", " now points to this version"},
-	{"^taken back version ", "rollback from version "},
 	{"version %d was taken back", "version %d was rolled back"},
-	{"to be tried beside version ", "candidate for a rollout against version "},
-	{"^gets |copies of |%s| % of the requests", "shadows %s% of the requests"},
-	{"^gets |%s| % of the requests", "receives %s% of the requests"},
-	{"version %d was deployed meanwhile", "superseded by version %d"},
 	{"another version is deployed to %s meanwhile", "superseded by another version of %s"},
 	{"step %s of run %d deploys to %s too", "superseded by step %s of run %d, which also deploys to %s"},
 	{" replicas, from %d to %d", " replicas; its range is %d to %d"},

@@ -1,9 +1,11 @@
-// Package wording translates messages from the wording in which they are stored to the wording that users see.
+// Package wording defines the messages that the state machine stores, and renders them for users.
 //
-// Text that the state machine writes, such as events and failure reasons, is part of the replicated state. Every release
-// must derive the same state from the same log, so that text cannot be edited in the source. Display rewords it on the
-// way out instead, which also covers runs that earlier releases recorded. To reword such a message, add an entry to
-// table.go. Code in the coordinator always sees the stored wording, and clients always see the displayed wording.
+// Every release must derive the same state from the same log, so stored text cannot be edited. From log format 7 on,
+// events and deployment histories therefore store a Code with its arguments, and Display renders them at the API.
+// Earlier formats store the same phrases as English sentences. Code.Find reads both, so that no other package depends on
+// a wording.
+//
+// Failure reasons and validation errors are plain text in every format. To reword one, add an entry to table.go.
 //
 // The package is pure and safe for concurrent use.
 package wording
@@ -26,36 +28,53 @@ type rule struct {
 }
 
 var (
-	verbPattern  = regexp.MustCompile(`%[dsqv]`)
-	verbPatterns = map[string]string{"%d": `(\d+)`, "%s": `(\S+)`, "%q": `("[^"]*")`, "%v": `(.+?)`}
+	verbPattern  = regexp.MustCompile(`%[cdeoqrsv]`)
+	slotPattern  = regexp.MustCompile(`%[cdeoqrsv]|\(s\)`)
+	verbPatterns = map[string]string{
+		"%d": `(\d+)`, "%s": `(\S+)`, "%q": `("[^"]*")`, "%v": `(.+?)`, "%c": `([^;]*)`,
+		"%r": `(?s:: (.*))?$`, "%o": `(?s:: (.*))?$`,
+		"%e": `(waits|is queued|is running|succeeded|failed|was skipped|was cancelled)`,
+	}
 )
 
-var rules = sync.OnceValue(func() []rule {
-	compiled := make([]rule, len(table))
-	for i, e := range table {
-		compiled[i] = compile(e)
+// rules reword plain text: the phrases that have a code, then all others.
+var rules = sync.OnceValue(func() (compiled []rule) {
+	for _, c := range codes {
+		if c.displayed != "" { // What follows the phrase stays as it is, so that later rules apply to it.
+			compiled = append(compiled, compile(entry{strings.TrimSuffix(c.stored, "%r"), strings.TrimSuffix(c.displayed, "%r")}))
+		}
+	}
+	for _, e := range table {
+		compiled = append(compiled, compile(e))
 	}
 	return compiled
 })
 
-func compile(e entry) rule {
-	stored, atStart := strings.CutPrefix(strings.ReplaceAll(e.stored, "|", ""), "^")
+// patternOf compiles a stored wording into an expression with one group per verb.
+func patternOf(stored string) *regexp.Regexp {
+	stored, atStart := strings.CutPrefix(strings.ReplaceAll(stored, "|", ""), "^")
 	stored, atEnd := strings.CutSuffix(stored, "$")
-	r := rule{suffix: atEnd && !atStart}
-	for _, literal := range verbPattern.Split(stored, -1) {
-		if len(literal) > len(r.needle) {
-			r.needle = literal
-		}
-	}
 	pattern := verbPattern.ReplaceAllStringFunc(regexp.QuoteMeta(stored), func(v string) string { return verbPatterns[v] })
+	if strings.HasSuffix(stored, "%v") { // The text extends to the end of the message.
+		pattern = strings.TrimSuffix(pattern, verbPatterns["%v"]) + `(?s:(.*))`
+	}
 	if atStart {
 		pattern = "^" + pattern
 	}
 	if atEnd {
 		pattern += "$"
 	}
+	return regexp.MustCompile(strings.ReplaceAll(pattern, `\(s\)`, "s?"))
+}
+
+func compile(e entry) rule {
+	r := rule{pattern: patternOf(e.stored), suffix: strings.HasSuffix(e.stored, "$") && !strings.HasPrefix(e.stored, "^")}
+	for _, literal := range verbPattern.Split(strings.ReplaceAll(strings.Trim(e.stored, "^$"), "|", ""), -1) {
+		if len(literal) > len(r.needle) {
+			r.needle = literal
+		}
+	}
 	group := 0
-	r.pattern = regexp.MustCompile(pattern)
 	r.replacement = verbPattern.ReplaceAllStringFunc(strings.ReplaceAll(e.displayed, "$", "$$"), func(string) string {
 		group++
 		return "${" + strconv.Itoa(group) + "}"
@@ -63,9 +82,17 @@ func compile(e entry) rule {
 	return r
 }
 
-// Display returns a message with every stored phrase replaced by its displayed wording. It does not change the output
-// of a program that the message quotes.
+// Display returns a stored message in the wording that users see. It does not change the output of a program that the
+// message quotes.
 func Display(message string) string {
+	if phrases := decode(message); phrases != nil {
+		return join(phrases, phrase.displayed)
+	}
+	return reword(message)
+}
+
+// reword is Display for plain text.
+func reword(message string) string {
 	processOutput := ""
 	if start := strings.Index(message, "exited with code "); start >= 0 { // The output of the process follows.
 		message, processOutput = message[:start], message[start:]

@@ -19,12 +19,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
@@ -33,7 +27,13 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/control/overload"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/wait"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // RetryInterval is the delay before retrying a proposal that failed while this coordinator still leads.
@@ -372,7 +372,7 @@ func (n *Node) logEvents(events []state.RunEvent) {
 		if item.Ended != 0 || item.Event.Kind == weirv1.EventKind_EVENT_KIND_TASK_LOST {
 			level = slog.LevelInfo
 		}
-		n.logger.Log(context.Background(), level, "event", "run", item.Run, "step", item.Event.Step, "task", item.Event.TaskId, "message", item.Event.Message)
+		n.logger.Log(context.Background(), level, "event", "run", item.Run, "step", item.Event.Step, "task", item.Event.TaskId, "message", wording.Display(item.Event.Message))
 	}
 }
 

@@ -12,17 +12,17 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/coordinator/runs/tensorboard"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/workflow"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -205,7 +205,11 @@ func marksOf(from lookup.MetricSource, s *series.Series, first, last uint64) []*
 			if countsRounds { // The series counts rounds, and a checkpoint's round is not recorded.
 				at = s.StepAt(event.GetTime().AsTime())
 			}
-			add(at, "checkpoint", strings.TrimPrefix(event.GetMessage(), from.Step+" has a "))
+			if wording.Checkpoint.In(event.GetMessage()) {
+				add(at, "checkpoint", fmt.Sprintf("checkpoint at step %d", event.GetVersion()))
+			} else {
+				add(at, "checkpoint", event.GetMessage())
+			}
 		}
 	}
 	slices.SortStableFunc(marks, func(a, b *weirv1.CurveMark) int { return int(int64(a.Step) - int64(b.Step)) })

@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // The values of Span.What. Rested is the time between the end of a run and its retry.
@@ -79,7 +79,7 @@ func (b *builder) add(event *weirv1.Event) {
 			b.idleSpans = append(b.idleSpans, &weirv1.Span{What: Rested, Begin: b.endedAt, End: event.GetTime()})
 		}
 		b.endedAt = nil
-		if !strings.HasSuffix(event.GetMessage(), " is running") {
+		if args := wording.RunState.Find(event.GetMessage()); args == nil || args[0] != "RUNNING" {
 			b.endedAt = event.GetTime()
 		}
 		return
@@ -101,7 +101,7 @@ func (b *builder) add(event *weirv1.Event) {
 	case weirv1.EventKind_EVENT_KIND_PREEMPTED:
 		b.preempted[step.Step] = b.preempted[step.Step] || event.GetTaskId() == ""
 	case weirv1.EventKind_EVENT_KIND_STEP:
-		if state, reason, ok := state.ParseStepEvent(event); ok {
+		if state, reason, ok := wording.StepChange(event); ok {
 			advance(step, state, reason, event.Time, b.preempted[step.Step])
 			delete(b.preempted, step.Step)
 		}

@@ -10,16 +10,16 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/host/software"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // maxShownFiles is the maximum number of logged files that 'weir run show' lists.
@@ -284,7 +284,7 @@ func describeExit(exit *weirv1.Exit) string {
 		return "out of memory"
 	case exit.GetSignal() != "":
 		return exit.GetSignal()
-	case exit.GetCode() == 0 && strings.HasPrefix(exit.GetMessage(), "stalled"): // The failure was recorded before the kill.
+	case exit.GetCode() == 0 && wording.Stalled.In(exit.GetMessage()): // The failure was recorded before the kill.
 		return "stalled"
 	}
 	return fmt.Sprintf("exit code %d", exit.GetCode())
