@@ -211,19 +211,6 @@ func (c change) removeUser(name string) error {
 	return nil
 }
 
-// executeAccess applies the entries that change access control. known is false for all other entries.
-func (c change) executeAccess(entry *weirv1.Entry) (known bool, err error) {
-	switch command := entry.GetCommand().(type) {
-	case *weirv1.Entry_AddJoinToken:
-		return true, c.addJoinToken(command.AddJoinToken)
-	case *weirv1.Entry_MachineJoined:
-		return true, c.joinMachine(command.MachineJoined.GetMachine())
-	case *weirv1.Entry_ChangeAccess:
-		return true, c.changeAccess(command.ChangeAccess)
-	}
-	return false, nil
-}
-
 // Access returns the access control state. The caller must not modify it.
 func (m *Machine) Access() *weirv1.Access { return m.state.Access }
 

@@ -17,6 +17,9 @@ var ErrNewer = errors.New("written by a newer release of Weir; install that rele
 // tests it with Machine.Has, and keeps the old behavior if the rule is not in force (F2).
 type Rule uint32
 
+// RuleFirst is always in force.
+const RuleFirst Rule = 1
+
 // Rules introduced by format 2.
 const (
 	// RuleOwnSettings: a retried training job resumes from its checkpoint only if its settings are unchanged, apart

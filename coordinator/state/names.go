@@ -29,33 +29,6 @@ var kindNouns = map[string]string{KindModel: "model", KindData: "data set", Kind
 // lineageRuns is how many of the most recent runs that used a version its lineage lists.
 const lineageRuns = 20
 
-// executeNamed applies the entries for names and schedules. known is false for all other entries.
-func (c change) executeNamed(entry *weirv1.Entry) (known bool, err error) {
-	switch command := entry.GetCommand().(type) {
-	case *weirv1.Entry_AddVersion:
-		return true, c.addVersion(command.AddVersion)
-	case *weirv1.Entry_RemoveVersion:
-		return true, c.removeVersion(command.RemoveVersion)
-	case *weirv1.Entry_SetAlias:
-		return true, c.setAlias(command.SetAlias)
-	case *weirv1.Entry_ShareName:
-		return true, c.shareName(command.ShareName)
-	case *weirv1.Entry_PutSchedule:
-		return true, c.putSchedule(command.PutSchedule)
-	case *weirv1.Entry_ChangeSchedule:
-		return true, c.changeSchedule(command.ChangeSchedule)
-	case *weirv1.Entry_ScheduleInstant:
-		return true, c.fireAtInstant(command.ScheduleInstant)
-	case *weirv1.Entry_ChangeBackfill:
-		if c.Has(RuleLogicalTime) {
-			return true, c.changeBackfill(command.ChangeBackfill)
-		}
-	case *weirv1.Entry_ScheduleFailure:
-		return true, c.failFiring(command.ScheduleFailure)
-	}
-	return false, nil
-}
-
 // nameRecord returns the record of a name, or nil if it does not exist or is not visible.
 func (m *Machine) nameRecord(kind, name string) *weirv1.Base {
 	if i, found := m.baseIndex(kind, name); found && m.isNameVisible(kind, name) {

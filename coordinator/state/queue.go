@@ -13,23 +13,6 @@ import (
 // The leader orders the queue in memory, with package schedule. The state keeps only what the next leader needs to make
 // the same decisions (QU7).
 
-// executeQueue applies the entries for the queue. known is false for all other entries.
-func (c change) executeQueue(entry *weirv1.Entry) (runID string, known bool, err error) {
-	switch command := entry.GetCommand().(type) {
-	case *weirv1.Entry_QueueSettings:
-		c.setQueueSettings(command.QueueSettings)
-	case *weirv1.Entry_Usage:
-		c.state.Usage = command.Usage
-	case *weirv1.Entry_Heads:
-		c.state.Heads = command.Heads
-	case *weirv1.Entry_SetPriority:
-		return command.SetPriority.GetRun(), true, c.setPriority(command.SetPriority)
-	default:
-		return "", false, nil
-	}
-	return "", true, nil
-}
-
 // QueueSettings returns the queue settings, or nil for the defaults. They are immutable, so the caller may retain them.
 func (m *Machine) QueueSettings() *weirv1.QueueSettings { return m.state.QueueSettings }
 

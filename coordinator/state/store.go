@@ -18,25 +18,6 @@ import (
 // StoreState.removed. The leader then deletes its files, and RunsPurged takes it off that list, so a change of leader
 // leaves nothing behind.
 
-// executeStore applies the entries of RuleStore.
-func (c change) executeStore(entry *weirv1.Entry) (known bool, err error) {
-	switch command := entry.GetCommand().(type) {
-	case *weirv1.Entry_RemoveRuns:
-		return true, c.applyRemoval(command.RemoveRuns)
-	case *weirv1.Entry_RunsPurged:
-		purged := make(map[string]bool)
-		for _, id := range command.RunsPurged.GetIds() {
-			purged[id] = true
-		}
-		store := c.storeState()
-		store.Removed = slices.DeleteFunc(store.Removed, func(run *weirv1.RemovedRun) bool { return purged[run.Id] })
-		return true, nil
-	case *weirv1.Entry_SetStoreQuota:
-		return true, c.setStoreQuota(command.SetStoreQuota.GetTeam(), command.SetStoreQuota.GetBytes())
-	}
-	return false, nil
-}
-
 func (c change) storeState() *weirv1.StoreState {
 	if c.state.Store == nil {
 		c.state.Store = new(weirv1.StoreState)
@@ -44,7 +25,19 @@ func (c change) storeState() *weirv1.StoreState {
 	return c.state.Store
 }
 
-func (c change) setStoreQuota(team string, limit uint64) error {
+// forgetPurged drops the removed runs whose files have been deleted.
+func (c change) forgetPurged(request *weirv1.RunsPurged) error {
+	purged := make(map[string]bool)
+	for _, id := range request.GetIds() {
+		purged[id] = true
+	}
+	store := c.storeState()
+	store.Removed = slices.DeleteFunc(store.Removed, func(run *weirv1.RemovedRun) bool { return purged[run.Id] })
+	return nil
+}
+
+func (c change) setStoreQuota(request *weirv1.SetStoreQuotaRequest) error {
+	team, limit := request.GetTeam(), request.GetBytes()
 	if _, set := c.state.Store.GetQuotas()[team]; !set && !c.HasTeam(team) {
 		return fmt.Errorf("%w: team %q does not exist; list the teams with 'weir team ls'", ErrNotFound, team)
 	}

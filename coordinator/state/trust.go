@@ -7,13 +7,14 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// applyFounding applies the settings with which a cluster is founded. It needs no rule, because earlier releases never
-// set these fields.
-func (c change) applyFounding(founding *weirv1.Coordinators) {
+// setCoordinators records coordinators, and the settings with which a cluster is founded. Those need no rule, because
+// earlier releases never set them.
+func (c change) setCoordinators(founding *weirv1.Coordinators) error {
 	c.recordFounding(founding)
 	if founding.GetTlsOnly() {
 		c.access().TlsOnly = true
 	}
+	return c.putCoordinators(founding.GetCoordinators())
 }
 
 // OnlyTLS reports whether calls from other machines must be encrypted.
