@@ -76,25 +76,20 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		w.Remove() // Inputs that did not fit must not make the disk look full.
 		onStatus(r.startFailure(spec, err))
 	}
-	if err := r.requireHealthy(spec); err != nil {
-		fail(err)
-		return
-	}
-	if problem != nil {
-		fail(fmt.Errorf("%w: %w", errNoSecret, problem))
-		return
-	}
 	var releaseUser func()
-	var err error
-	if w.User, releaseUser, err = r.users.acquire(taskspec.RunID(id)); err != nil {
+	err := r.requireHealthy(spec)
+	if err == nil && problem != nil {
+		err = fmt.Errorf("%w: %w", errNoSecret, problem)
+	}
+	if err == nil {
+		w.User, releaseUser, err = r.users.acquire(taskspec.RunID(id))
+	}
+	if err != nil {
 		fail(err)
 		return
 	}
 	defer releaseUser()
-	if w.User != nil && spec.GetResources().GetGpus() > 0 {
-		w.User = w.User.In(nil) // a copy, because the run's tasks share the user
-		w.User.Groups, _ = device.Groups(os.DirFS("/"))
-	}
+	grantDevices(w, spec)
 	defer w.Remove()
 	launch, err := r.prepare(ctx, spec, w)
 	var batchJob *job.Job
@@ -185,7 +180,6 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	r.cfg.Faults.At(fault.TaskStarted, fault.LatestVersion)
 	onStatus(&weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: uint32(proc.PID()), Software: software})
 
-	isRankZero := spec.GetGang().GetRank() == 0 // only rank 0 reports a gang's outputs
 	stopUploads := uploader.start()
 	checkDisk := r.trackScratch(disk, proc)
 	stopWatch := watch.start(ctx, r.treeOf(proc), &weirv1.TaskStatus{TaskId: id, Pid: uint32(proc.PID()), Software: software}, onStatus)
@@ -206,7 +200,29 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	shipper.Close() // the log must be complete before the exit is reported
 
 	status := &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Pid: uint32(proc.PID()), Exit: exit, Software: software}
-	switch cause := context.Cause(ctx); {
+	if explainExit(status, spec, context.Cause(ctx), interrupted, stderr.LastLine) {
+		r.collectOutputs(ctx, launch.Spec, w, status)
+		taskSecrets.Outputs(status.Outputs)
+	}
+	r.attributeFailure(spec, w, status)
+	exit.Message = taskSecrets.Text(exit.GetMessage())
+	r.logExit(status)
+	onStatus(status)
+}
+
+// grantDevices adds the user of a task with GPUs to the groups that own their device files.
+func grantDevices(w *workdir.Dir, spec *weirv1.TaskSpec) {
+	if w.User != nil && spec.GetResources().GetGpus() > 0 {
+		w.User = w.User.In(nil) // a copy, because the run's tasks share the user
+		w.User.Groups, _ = device.Groups(os.DirFS("/"))
+	}
+}
+
+// explainExit sets the state and the message of a task whose process has exited, and reports whether its outputs must be
+// collected. cause is why the agent stopped the task, if it did.
+func explainExit(status *weirv1.TaskStatus, spec *weirv1.TaskSpec, cause error, interrupted bool, lastError func() string) (hasOutputs bool) {
+	exit := status.Exit
+	switch succeeded := exit.GetCode() == 0 && exit.GetSignal() == ""; {
 	case cause == taskspec.ErrUnwanted:
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	case cause != nil:
@@ -215,24 +231,26 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		if spec.GetRole() == weirv1.Role_ROLE_PS {
 			exit.Message = strings.Replace(exit.GetMessage(), "resources.memory", "resources.servers.memory", 1)
 		}
-	case exit.GetCode() == 0 && exit.GetSignal() == "" && interrupted:
+	case succeeded && interrupted:
 		exit.Message = "stopped before it had finished, after a signal that Weir did not send"
-	case exit.GetCode() == 0 && exit.GetSignal() == "" && !isRankZero:
+	case succeeded && spec.GetGang().GetRank() != 0: // Only rank 0 reports a gang's outputs.
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
-	case exit.GetCode() == 0 && exit.GetSignal() == "":
-		if status.Outputs, err = r.workdirs.Collect(ctx, launch.Spec, w); err != nil {
-			exit.Message, exit.Permanent = err.Error(), context.Cause(ctx) == nil
-			break
-		}
-		taskSecrets.Outputs(status.Outputs)
-		status.State = weirv1.TaskState_TASK_STATE_ENDED
+	case succeeded:
+		return true
 	case exit.GetMessage() == "" && exit.GetSignal() == "" && spec.GetRole() == weirv1.Role_ROLE_COMMAND:
-		exit.Message = stderr.LastLine() // Weir's processes report their errors to the leader directly
+		exit.Message = lastError() // Weir's processes report their errors to the leader directly.
 	}
-	r.attributeFailure(spec, w, status)
-	exit.Message = taskSecrets.Text(exit.GetMessage())
-	r.logExit(status)
-	onStatus(status)
+	return false
+}
+
+// collectOutputs ends a task with its outputs, or records why it has none.
+func (r *runner) collectOutputs(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir, status *weirv1.TaskStatus) {
+	outputs, err := r.workdirs.Collect(ctx, spec, w)
+	if err != nil {
+		status.Exit.Message, status.Exit.Permanent = err.Error(), context.Cause(ctx) == nil
+		return
+	}
+	status.State, status.Outputs = weirv1.TaskState_TASK_STATE_ENDED, outputs
 }
 
 // errNoSecret is the permanent failure of a task whose secrets could not be resolved.
