@@ -6,12 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"pgregory.net/rapid"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/state/retain"
+	"pgregory.net/rapid"
 )
 
 // simulation models a training job whose servers, leaders and sweeps interleave arbitrarily.
@@ -127,7 +126,7 @@ func (sim *simulation) commit(t *rapid.T, version uint64) {
 		return // the manifest is written, but not recorded in the Raft log
 	}
 	delete(sim.frozen, version)
-	sim.committed = state.KeepCheckpoints(append(sim.committed, &weirv1.Checkpoint{Version: version, Manifest: key, Base: m.Base()}), sim.keep)
+	sim.committed = retain.KeepCheckpoints(append(sim.committed, &weirv1.Checkpoint{Version: version, Manifest: key, Base: m.Base()}), sim.keep)
 }
 
 // rollBack simulates replacing a server: all servers restore the latest checkpoint.

@@ -10,10 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
@@ -23,6 +19,11 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/routesync"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // nodeService implements weirv1.NodeServiceServer, the leader's end of each agent's stream.
@@ -189,7 +190,7 @@ type agentOrders struct {
 	// sent is the set of desired tasks as of the last order, or nil before the first.
 	sent map[string]bool
 	// jobs holds the last job order sent, by task.
-	jobs map[string]state.JobOrder
+	jobs map[string]stateview.JobOrder
 	// stackRequests holds the number of the last stack request sent, by task.
 	stackRequests map[string]uint64
 }
@@ -199,15 +200,15 @@ type agentOrders struct {
 // only.
 func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) {
 	order = &weirv1.NodeOrder{Confirmed: o.confirmed, OnlyChanges: o.incremental && o.sent != nil}
-	var withSecrets []state.Task
+	var withSecrets []stateview.Task
 	desired := make(map[string]bool)
 	changed = o.Watch(fsm.NodeTopic(o.node), func(m *state.Machine) {
 		ids := m.DesiredTaskIDs(o.node)
 		if o.canResize {
 			order.Sizes = o.sizeUpdates(m.ServingSizes(o.node))
 		}
-		order.Jobs = o.jobUpdates(m.JobOrders(o.node), time.Now())
-		order.StackRequests = o.stackUpdates(m.StackRequests(o.node, time.Now()))
+		order.Jobs = o.jobUpdates(stateview.JobOrders(m, o.node), time.Now())
+		order.StackRequests = o.stackUpdates(stateview.StackRequests(m, o.node, time.Now()))
 		added := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return o.sent[id] })
 		for _, id := range ids {
 			desired[id] = true
@@ -224,7 +225,7 @@ func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) 
 			ids = added
 		}
 		for _, id := range ids {
-			if task, err := m.Task(id); err == nil {
+			if task, err := stateview.TaskOf(m, id); err == nil {
 				if task.Spec.Role == weirv1.Role_ROLE_COMMAND { // Other tasks receive their scope when they join.
 					task.Spec.Scope = m.ScopeOfTask(id)
 				}
@@ -328,14 +329,14 @@ func batchStatuses(r recvResult[*weirv1.NodeReport], reports <-chan recvResult[*
 // registerNode reconciles the state with an agent's hello. Running tasks that the agent does not list are marked lost.
 // It returns the ended tasks that the agent may forget.
 func (l *leaderState) registerNode(ctx context.Context, hello *weirv1.NodeHello) (confirmed []string, err error) {
-	hello.Node.Stopped = hello.Node.Stopped && l.Has(state.RuleNodesReturn)
-	if l.Has(state.RulePools) {
+	hello.Node.Stopped = hello.Node.Stopped && l.Has(rules.NodesReturn)
+	if l.Has(rules.Pools) {
 		hello.Node.Gateway = hello.Gateway
 	}
-	if l.Has(state.RuleNodeHealth) {
+	if l.Has(rules.NodeHealth) {
 		hello.Node.Fault = hello.Fault
 	}
-	if !l.Has(state.RuleEngines) {
+	if !l.Has(rules.Engines) {
 		hello.Node.Engine, hello.Node.Largest = "", nil
 	}
 	joinEntry := &weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: hello.Node}}
@@ -363,7 +364,7 @@ func (l *leaderState) registerNode(ctx context.Context, hello *weirv1.NodeHello)
 // recordHealth writes a node's health report to the log, unless the state already has it.
 func (l *leaderState) recordHealth(ctx context.Context, node string, health *weirv1.NodeHealth) error {
 	changed := false
-	l.View(func(m *state.Machine) { changed = m.Has(state.RuleNodeHealth) && !m.HasFault(node, health.GetFault()) })
+	l.View(func(m *state.Machine) { changed = m.Has(rules.NodeHealth) && !m.HasFault(node, health.GetFault()) })
 	if !changed {
 		return nil
 	}
@@ -377,9 +378,9 @@ func (l *leaderState) recordHealth(ctx context.Context, node string, health *wei
 }
 
 // jobUpdates returns the job orders that changed since the last call. Deadlines are sent as remaining time.
-func (o *agentOrders) jobUpdates(all []state.JobOrder, now time.Time) (updates []*weirv1.JobOrder) {
+func (o *agentOrders) jobUpdates(all []stateview.JobOrder, now time.Time) (updates []*weirv1.JobOrder) {
 	previous := o.jobs
-	o.jobs = make(map[string]state.JobOrder, len(all))
+	o.jobs = make(map[string]stateview.JobOrder, len(all))
 	for _, job := range all {
 		id := job.Order.TaskId
 		if prev := previous[id]; !prev.Deadline.Equal(job.Deadline) || !proto.Equal(prev.Order, job.Order) {

@@ -397,7 +397,7 @@ func (c *Coordinator) syncRunIndex(ctx context.Context) {
 func (c *Coordinator) watchSecretRotation(ctx context.Context) error {
 	for ctx.Err() == nil {
 		var rotation *weirv1.SecretRotation
-		changed := c.store.Watch(fsm.TopicAccess, func(m *state.Machine) { rotation = m.Rotation() })
+		changed := c.store.Watch(fsm.TopicAccess, func(m *state.Machine) { rotation = m.Directory().Rotation() })
 		updated, err := c.ring.Apply(rotation)
 		if err != nil {
 			return err

@@ -8,12 +8,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
@@ -23,7 +17,13 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // admit authorizes a call, and redirects it if it needs the leader and this coordinator is a follower. For a call that
@@ -300,11 +300,11 @@ func (c *Coordinator) encodeError(err error) error {
 		return c.notLeader()
 	case errors.Is(err, consensus.ErrLogNotWritten): // another coordinator may have space
 		return consensus.Redirect(fmt.Sprintf("coordinator %s is no longer the leader: %v", c.cfg.ID, err), "")
-	case errors.Is(err, state.ErrNotFound):
+	case errors.Is(err, rules.ErrNotFound):
 		code = codes.NotFound
-	case errors.Is(err, state.ErrStale):
+	case errors.Is(err, rules.ErrStale):
 		code = codes.FailedPrecondition
-	case errors.Is(err, state.ErrInvalid):
+	case errors.Is(err, rules.ErrInvalid):
 		code = codes.InvalidArgument
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return status.FromContextError(err).Err()

@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/broker"
@@ -42,7 +40,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 )
 
 // leaderState is everything that exists for one term only. The next leader rebuilds it from the replicated state and from
@@ -280,7 +280,7 @@ func (l *leaderState) deleteOldMarkers(ctx context.Context, prefix, mark string)
 // RunSummaries returns the summaries of changed runs for the change feed, at most changefeed.MaxRuns.
 func (l *leaderState) RunSummaries(ids map[string]bool) []*weirv1.RunSummary {
 	var topLevel []*weirv1.Run
-	l.View(func(m *state.Machine) { topLevel = m.TopRuns(ids, changefeed.MaxRuns) })
+	l.View(func(m *state.Machine) { topLevel = stateview.TopRuns(m, ids, changefeed.MaxRuns) })
 	if err := l.runs().AddLatestMetrics(l.Context(), topLevel...); err != nil {
 		l.Logger().Debug("change feed update is missing logged metrics", "error", err)
 	}

@@ -7,16 +7,16 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 func TestClusterSecretRotation(t *testing.T) {
@@ -48,7 +48,7 @@ func TestClusterSecretRotation(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for !leader.ring.HasApplied(&weirv1.SecretRotation{To: response.Authority, Step: state.ForgetSecret}) {
+		for !leader.ring.HasApplied(&weirv1.SecretRotation{To: response.Authority, Step: access.ForgetSecret}) {
 			wait.Until(ctx, leader.ring.Changed(), time.Now().Add(time.Second))
 			if ctx.Err() != nil {
 				t.Fatalf("the rotation stalled: %v", secrets.CurrentRotation(leader.currentTerm()))
@@ -72,7 +72,7 @@ func TestClusterSecretRotation(t *testing.T) {
 		if _, err := next.Control().GetRun(ctx, &weirv1.GetRunRequest{Run: before.Id}); err != nil {
 			t.Errorf("with the new secret: %v", err)
 		}
-		task := state.Task{Team: rbac.DefaultTeam, Secrets: []*weirv1.SecretUse{{Variable: "TOKEN", Name: "TOKEN"}}}
+		task := stateview.Task{Team: rbac.DefaultTeam, Secrets: []*weirv1.SecretUse{{Variable: "TOKEN", Name: "TOKEN"}}}
 		if decrypted := secrets.Open(leader.currentTerm(), task); string(decrypted[0].Value) != "hunter22" {
 			t.Errorf("a stored secret changed to %v", decrypted[0])
 		}

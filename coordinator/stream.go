@@ -15,6 +15,9 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/data/stream"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // pageFiles and maxSourceFiles keep the list of a source within one message, with and without a cursor.
@@ -22,7 +25,7 @@ const pageFiles, maxSourceFiles = 10_000, 20_000
 
 // appendSegments commits the segments that a task has found. The task repeats an append that has no effect.
 func (c *taskSession) appendSegments(ctx context.Context, change *weirv1.StreamAppend) error {
-	if !c.Has(state.RuleStreams) {
+	if !c.Has(rules.Streams) {
 		return nil
 	}
 	change.TaskId = c.taskID
@@ -75,8 +78,8 @@ func (c *taskSession) fillPage(ctx context.Context, source string, page *sourceP
 	}
 	var versions []*weirv1.NamedVersion
 	c.ViewAll(func(m *state.Machine) {
-		if team != "" && m.Owner(state.Object{Kind: state.KindData, Name: name}, nil).Team == team {
-			versions = m.Versions(state.KindData, name)
+		if team != "" && m.Owner(access.Object{Kind: access.KindData, Name: name}, nil).Team == team {
+			versions = m.Versions(access.KindData, name)
 		}
 	})
 	if len(versions) == 0 {
@@ -99,8 +102,8 @@ func (c *taskSession) fillPage(ctx context.Context, source string, page *sourceP
 func (c *taskSession) fillLabeled(ctx context.Context, team, name string, page *sourcePage) error {
 	var found []*weirv1.Deployment
 	c.ViewAll(func(m *state.Machine) {
-		if team != "" && m.Owner(state.Object{Kind: state.KindDeployment, Name: name}, nil).Team == team {
-			found = m.Deployments(name)
+		if team != "" && m.Owner(access.Object{Kind: access.KindDeployment, Name: name}, nil).Team == team {
+			found = stateview.Deployments(m, name)
 		}
 	})
 	if len(found) != 1 {

@@ -7,11 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/checkpointer"
@@ -25,6 +20,12 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/taskscope"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
 // taskService implements weirv1.TaskServiceServer for workers, parameter servers and serving replicas.
@@ -114,7 +115,7 @@ type taskSession struct {
 	taskID string
 	send   func(*weirv1.TaskOrder) error
 
-	sent    state.Task
+	sent    stateview.Task
 	stopped bool
 	// modelsChanged signals that a serving process has new orders to load or unload models. unregister ends the
 	// subscription.
@@ -135,11 +136,11 @@ type pendingReport struct {
 
 // recordJoin commits that the task has joined, unless an earlier stream already did.
 func (c *taskSession) recordJoin(ctx context.Context, hello *weirv1.TaskHello) error {
-	if hello.Frames = hello.Frames && c.Has(state.RulePools); hello.Frames {
+	if hello.Frames = hello.Frames && c.Has(rules.Pools); hello.Frames {
 		c.modelsChanged, c.unregister = c.routing.Register(c.taskID)
 	}
 	known := false
-	c.View(func(m *state.Machine) { known = m.Joined(hello) })
+	c.View(func(m *state.Machine) { known = stateview.Joined(m, hello) })
 	if known {
 		return nil
 	}
@@ -147,7 +148,7 @@ func (c *taskSession) recordJoin(ctx context.Context, hello *weirv1.TaskHello) e
 	if err != nil {
 		return err
 	}
-	if result.Err != nil && !errors.Is(result.Err, state.ErrStale) {
+	if result.Err != nil && !errors.Is(result.Err, rules.ErrStale) {
 		return result.Err
 	}
 	return nil
@@ -156,13 +157,13 @@ func (c *taskSession) recordJoin(ctx context.Context, hello *weirv1.TaskHello) e
 // sendUpdates sends acknowledgments and state changes to the task, or a stop order if the task is no longer desired.
 // The returned channel is closed when there may be more to send.
 func (c *taskSession) sendUpdates(ctx context.Context) (changed <-chan struct{}, err error) {
-	var current state.Task
+	var current stateview.Task
 	var lookupErr error
 	changed = c.Watch(fsm.TaskTopic(c.taskID), func(m *state.Machine) {
 		if c.sent.Spec == nil {
-			current, lookupErr = m.Task(c.taskID)
+			current, lookupErr = stateview.TaskOf(m, c.taskID)
 		} else {
-			current, lookupErr = m.TaskUpdates(c.taskID)
+			current, lookupErr = stateview.TaskUpdates(m, c.taskID)
 			current.Spec, current.Node = c.sent.Spec, c.sent.Node
 		}
 		for len(c.pending) > 0 && c.pending[0].canAck(m) {
@@ -210,7 +211,7 @@ func (c *taskSession) acks() []*weirv1.TaskOrder {
 }
 
 // updates returns orders for the parts of current that have not been sent on this stream.
-func (c *taskSession) updates(current state.Task) []*weirv1.TaskOrder {
+func (c *taskSession) updates(current stateview.Task) []*weirv1.TaskOrder {
 	var orders []*weirv1.TaskOrder
 	if c.sent.Spec == nil {
 		current.Spec.Token = keyring.TaskToken(c.Keyring().Current(), c.taskID)
@@ -284,7 +285,7 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	case *weirv1.TaskReport_Pong:
 		return nil // Join has already recorded the response.
 	case *weirv1.TaskReport_Copy:
-		if !c.Has(state.RuleCopies) {
+		if !c.Has(rules.Copies) {
 			return nil
 		}
 		_, err := c.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_Copy{Copy: r.Copy}})
@@ -345,7 +346,7 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 func (c *taskSession) deferAck(number uint64, r checkpointer.Report) {
 	if number != 0 {
 		c.pending = append(c.pending, pendingReport{number, func(m *state.Machine) bool {
-			return m.CheckpointSettled(r.GetTraining(), r.GetLineage(), r.GetVersion())
+			return stateview.CheckpointSettled(m, r.GetTraining(), r.GetLineage(), r.GetVersion())
 		}})
 	}
 }
@@ -399,7 +400,7 @@ func endOfStream(err error) error {
 }
 
 // scopeOfTask returns the team data that a worker or parameter server may access, or nil for a serving process.
-func (l *leaderState) scopeOfTask(ctx context.Context, task state.Task) (*weirv1.TaskScope, error) {
+func (l *leaderState) scopeOfTask(ctx context.Context, task stateview.Task) (*weirv1.TaskScope, error) {
 	ctx, cancel := context.WithTimeout(ctx, consensus.RPCTimeout)
 	defer cancel()
 	limits, err := taskscope.Resolver{View: l.ViewAll, Blobs: l.Blobs(), TeamOfRun: l.runs().TeamOf}.Resolve(ctx, task)

@@ -462,9 +462,9 @@ func (p *planner) index(name string) int {
 	return slices.IndexFunc(p.run.Steps, func(s *weirv1.Step) bool { return s.Name == name })
 }
 
-// flowFormat is the log format of state.RuleFlow.
+// flowFormat is the log format of rules.Flow.
 const flowFormat = 6
 
-// hasFlowRule reports whether a run follows state.RuleFlow. The replicated state machine calls this package, so a
+// hasFlowRule reports whether a run follows rules.Flow. The replicated state machine calls this package, so a
 // transition must not change for runs that an earlier release may also apply.
 func hasFlowRule(run *weirv1.Run) bool { return run.GetLogFormat() >= flowFormat }

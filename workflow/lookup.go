@@ -150,7 +150,7 @@ func rounding(read func(path []string) (string, error)) func(path []string) (str
 	}
 }
 
-// lateChoicesFormat is the log format of state.RuleLateChoices.
+// lateChoicesFormat is the log format of rules.LateChoices.
 const lateChoicesFormat = 7
 
 // checkResolved validates settings after their references were resolved. Compile cannot do that, because the outputs of

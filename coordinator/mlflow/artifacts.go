@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/state/rules"
 )
 
 // Artifacts are content-addressed objects. Each also has an empty key that encodes its path, digest and size, so a
@@ -146,7 +146,7 @@ func Files(ctx context.Context, store blob.Store, owner, path string) ([]File, e
 func Find(ctx context.Context, store blob.Store, owner, path string) (File, error) {
 	files, err := Files(ctx, store, owner, path)
 	if err == nil && (len(files) == 0 || files[0].Path != "") {
-		err = fmt.Errorf("%w: artifact %q does not exist", state.ErrNotFound, path)
+		err = fmt.Errorf("%w: artifact %q does not exist", rules.ErrNotFound, path)
 	}
 	if err != nil {
 		return File{}, err

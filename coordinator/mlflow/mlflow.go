@@ -26,11 +26,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/series/history"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -246,11 +246,11 @@ func toAPIError(err error) *apiError {
 		}
 	}
 	switch {
-	case errors.Is(err, state.ErrNotFound):
+	case errors.Is(err, rules.ErrNotFound):
 		return &apiError{codeNotFound, message}
-	case errors.Is(err, state.ErrInvalid):
-		return &apiError{codeInvalidValue, strings.TrimPrefix(message, state.ErrInvalid.Error()+": ")}
-	case errors.Is(err, state.ErrStale), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, rules.ErrInvalid):
+		return &apiError{codeInvalidValue, strings.TrimPrefix(message, rules.ErrInvalid.Error()+": ")}
+	case errors.Is(err, rules.ErrStale), errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return &apiError{codeUnavailable, message}
 	}
 	return &apiError{codeInternal, message}

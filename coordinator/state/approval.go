@@ -1,16 +1,21 @@
 package state
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
-	"slices"
-	"strings"
-
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
-
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/workflow"
+	"slices"
+	"strconv"
+	"strings"
 )
 
 // Approve and alias steps have no processes. The entry that queues such a step also performs it: an alias step succeeds at
@@ -41,8 +46,8 @@ func (c change) startProcessless(run *weirv1.Run) (started bool) {
 }
 
 func (c change) requestApproval(run *weirv1.Run, step *weirv1.Step) error {
-	authors := slices.Concat([]string{run.User}, c.rootRun(run).GetEditors())
-	if user := c.rootRun(run).GetTriggeredBy(); user != "" {
+	authors := slices.Concat([]string{run.User}, c.RootRun(run).GetEditors())
+	if user := c.RootRun(run).GetTriggeredBy(); user != "" {
 		authors = append(authors, user)
 	}
 	if err := workflow.RequestApproval(run, step, authors, c.now); err != nil {
@@ -66,7 +71,7 @@ func (c change) touchAncestors(run *weirv1.Run) {
 
 // recordEditor notes that a user has changed the inputs or settings of a run, and so counts as one of its authors.
 func (c change) recordEditor(run *weirv1.Run, user string) {
-	if c.Has(RuleApprovals) && user != "" && user != run.User && !slices.Contains(run.Editors, user) && workflow.NeedsApproval(run.Steps) {
+	if c.Has(rules.Approvals) && user != "" && user != run.User && !slices.Contains(run.Editors, user) && workflow.NeedsApproval(run.Steps) {
 		run.Editors = append(run.Editors, user)
 	}
 }
@@ -74,13 +79,13 @@ func (c change) recordEditor(run *weirv1.Run, user string) {
 // decideApproval ends a pending approval. The leader has checked the user's role.
 func (c change) decideApproval(d *weirv1.ApprovalDecision, requestID string) error {
 	run := c.run(d.GetRunId())
-	step := findStep(run, d.GetStep())
+	step := proc.FindStep(run, d.GetStep())
 	approves := d.GetDecision() == weirv1.Decision_DECISION_APPROVE
 	switch {
 	case step == nil:
-		return fmt.Errorf("%w: step %q of run %s", ErrNotFound, d.GetStep(), d.GetRunId())
+		return fmt.Errorf("%w: step %q of run %s", rules.ErrNotFound, d.GetStep(), d.GetRunId())
 	case !approves && d.Decision != weirv1.Decision_DECISION_REJECT, len(d.Comment) > workflow.MaxApprovalComment:
-		return fmt.Errorf("%w: the decision is unknown, or its comment is too long", ErrInvalid)
+		return fmt.Errorf("%w: the decision is unknown, or its comment is too long", rules.ErrInvalid)
 	}
 	// A time limit may have expired before its tick was committed.
 	if err := c.update(run, func() error { return nil }); err != nil {
@@ -88,9 +93,9 @@ func (c change) decideApproval(d *weirv1.ApprovalDecision, requestID string) err
 	}
 	switch {
 	case !workflow.AwaitsApproval(step) || step.Attempt != d.Attempt:
-		return fmt.Errorf("%w: %s", ErrInvalid, NotPending(run, step))
+		return fmt.Errorf("%w: %s", rules.ErrInvalid, NotPending(run, step))
 	case approves && slices.Contains(step.Approval.ExcludedUsers, d.User):
-		return fmt.Errorf("%w: step %s forbids self-approval", ErrInvalid, step.Name)
+		return fmt.Errorf("%w: step %s forbids self-approval", rules.ErrInvalid, step.Name)
 	}
 	step.Approval.RequestId = requestID
 	c.touchAncestors(run)
@@ -111,75 +116,103 @@ func NotPending(run *weirv1.Run, step *weirv1.Step) string {
 	return subject + ": not waiting for approval; list the pending approvals with 'weir run approvals'"
 }
 
-// PendingApprovals returns up to limit pending approvals by run number, and their total. Unless runID is empty, they are
-// those of that run and its descendants.
-func (m *Machine) PendingApprovals(runID string, limit int) (pending []*weirv1.StepApproval, total uint64) {
-	for _, o := range m.currentIndex().unfinished {
-		for _, step := range o.run.Steps {
-			if !workflow.AwaitsApproval(step) || !m.isRunVisible(o.run) || runID != "" && !m.IsPartOf(o.run.Id, runID) {
-				continue
-			}
-			if total++; len(pending) < limit {
-				pending = append(pending, m.describeApproval(o.run, step))
-			}
-		}
-	}
-	return pending, total
-}
-
 // DecidedBy returns the approval that the request with this id has decided, or nil.
 func (m *Machine) DecidedBy(requestID string) *weirv1.StepApproval {
 	run := m.run(m.lookup.receipts[requestID].GetRunId())
 	for _, step := range run.GetSteps() {
 		if step.Approval.GetRequestId() == requestID {
-			return m.describeApproval(run, step)
+			return m.DescribeApproval(run, step)
 		}
 	}
 	return nil
 }
 
-func (m *Machine) describeApproval(run *weirv1.Run, step *weirv1.Step) *weirv1.StepApproval {
+// DescribeApproval returns the approval of a step as the API reports it.
+func (m *Machine) DescribeApproval(run *weirv1.Run, step *weirv1.Step) *weirv1.StepApproval {
 	a := &weirv1.StepApproval{
 		RunId: run.Id, Run: run.Number, Workflow: run.Workflow, Step: step.Name, Attempt: step.Attempt, Approval: proto.CloneOf(step.Approval),
-		Submitter: run.User, Team: teamName(run.Team), RequestedAt: proto.CloneOf(step.StartedAt),
+		Submitter: run.User, Team: access.TeamName(run.Team), RequestedAt: proto.CloneOf(step.StartedAt),
 	}
 	if end := workflow.ApprovalExpiry(run, step); !end.IsZero() && workflow.AwaitsApproval(step) {
 		a.ExpiresAt = timestamppb.New(end)
 	}
 	if run.Parent != "" {
-		a.RootRun = m.rootRun(run).GetNumber()
+		a.RootRun = m.RootRun(run).GetNumber()
 	}
 	return a
 }
 
-// approvalReason returns the wait reason of a step that awaits approval. The command precedes the message, so that it
-// remains visible on a narrow terminal.
-func approvalReason(run *weirv1.Run, step *weirv1.Step) string {
-	reason := fmt.Sprintf("needs approval ('weir run approve %d --step %s')", run.Number, step.Name)
-	if message := step.Approval.Message; message != "" {
-		reason += ": " + humanize.Excerpt(strings.Join(strings.Fields(message), " "), 200)
+// runAliasStep moves the alias of a queued alias step and completes the step. An error is the reason for which it fails.
+func (c change) runAliasStep(run *weirv1.Run, step *weirv1.Step) error {
+	var config struct {
+		Model, Data json.RawMessage
+		Alias       string
 	}
-	return reason
+	if err := json.Unmarshal([]byte(step.Config), &config); err != nil {
+		return fmt.Errorf("settings: %w", err)
+	}
+	if problem := workflow.CheckAlias(config.Alias); problem != "" {
+		return errors.New(problem)
+	}
+	team := access.TeamName(run.Team)
+	visible := c.For(rbac.Teams{team})
+	target, err := visible.modelTarget(config.Model)
+	if config.Model == nil {
+		target, err = visible.dataTarget(string(config.Data), slices.Concat(run.Names, c.RootRun(run).GetNames()))
+	}
+	if err != nil {
+		return err
+	}
+	if owner := c.Owner(access.Object{Kind: target.Kind, Name: target.Name}, nil).Team; owner != team {
+		return fmt.Errorf("%s belongs to team %s, which shares it read-only; only that team can move its aliases", target.Name, owner)
+	}
+	previous := c.NameRecord(target.Kind, target.Name).GetAliases()[config.Alias]
+	c.moveAlias(target.Kind, target.Name, config.Alias, target.Version, run)
+	return workflow.SucceedStep(run, step.Name, map[string]string{
+		"name":     strconv.Quote(target.Name),
+		"version":  strconv.FormatUint(target.Version, 10),
+		"previous": strconv.FormatUint(previous, 10),
+	}, c.now)
 }
 
-// childApprovalReason returns the wait reason of the first pending approval in the child runs of a step, or "".
-func (m *Machine) childApprovalReason(step *weirv1.Step) string {
-	if !step.NeedsApproval || !isActive(step) {
-		return ""
+// modelTarget returns the registered version that the setting "model" holds.
+func (m *Machine) modelTarget(value json.RawMessage) (*weirv1.NameUse, error) {
+	var exported model.Exported
+	if json.Unmarshal(value, &exported) != nil || exported.Version == 0 {
+		return nil, errors.New("model: only a registered version can have an alias; reference the output of an export step")
 	}
-	for _, child := range step.Children.GetList() {
-		if child.State != weirv1.RunState_RUN_STATE_RUNNING {
+	if v := m.ModelVersion(exported.Name, exported.Version); v == nil || v.Prefix != exported.Prefix {
+		return nil, fmt.Errorf("model: %s@%d does not exist; list the versions with 'weir model ls'", exported.Name, exported.Version)
+	}
+	return &weirv1.NameUse{Kind: access.KindModel, Name: exported.Name, Version: exported.Version}, nil
+}
+
+// dataTarget returns the dataset version that the setting "data" holds. A name that was known at submission has been
+// replaced by its content, and is found among names. One that a step has output is resolved now.
+func (m *Machine) dataTarget(value string, names []*weirv1.NameUse) (*weirv1.NameUse, error) {
+	var found *weirv1.NameUse
+	for _, use := range names {
+		if use.Kind != access.KindData || !IsInput(use, map[string]string{"data": value}) || !m.hasVersion(access.KindData, use.Name, use.Version) {
 			continue
 		}
-		run := m.run(child.RunId)
-		for _, inner := range run.GetSteps() {
-			if workflow.AwaitsApproval(inner) {
-				return approvalReason(run, inner)
-			}
-			if reason := m.childApprovalReason(inner); reason != "" {
-				return reason
-			}
+		if found != nil && (found.Name != use.Name || found.Version != use.Version) {
+			return nil, fmt.Errorf("data: the run uses %s@%d and %s@%d, which have the same content; reference only one of them",
+				found.Name, found.Version, use.Name, use.Version)
 		}
+		found = use
 	}
-	return ""
+	if found != nil {
+		return found, nil
+	}
+	var text string
+	_ = json.Unmarshal([]byte(value), &text) // Any other value is not a name.
+	name, ok := workflow.ParseName(text)
+	if !ok || name.OrNone {
+		return nil, errors.New("data: only a registered version can have an alias; register the file with 'weir data add', and pass NAME@VERSION")
+	}
+	found, err := m.Find(access.KindData, name)
+	if err != nil {
+		return nil, errors.New("data: " + strings.TrimPrefix(err.Error(), rules.ErrNotFound.Error()+": "))
+	}
+	return found, nil
 }

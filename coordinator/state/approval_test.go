@@ -6,7 +6,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -24,22 +25,22 @@ func submitApproval(t *testing.T) *weirv1.Entry {
 func TestDecisionAfterTheTimeoutIsRefusedBeforeTheTick(t *testing.T) {
 	l := newLog()
 	l.mustApply(t, submitApproval(t))
-	pending, _ := l.PendingApprovals("", 10)
+	pending, _ := stateview.PendingApprovals(l.Machine, "", 10)
 	if len(pending) != 1 || !pending[0].ExpiresAt.AsTime().Equal(l.now.Add(time.Hour)) {
 		t.Fatalf("pending: %v", pending)
 	}
 	l.now = l.now.Add(time.Hour)
 	decision := &weirv1.ApprovalDecision{RunId: "a", Step: "review", Attempt: 1, Decision: weirv1.Decision_DECISION_APPROVE}
 	result := l.apply(&weirv1.Entry{Command: &weirv1.Entry_DecideApproval{DecideApproval: decision}})
-	if run := l.run(t, "a"); !errors.Is(result.Err, state.ErrInvalid) || run.State != weirv1.RunState_RUN_STATE_FAILED {
+	if run := l.run(t, "a"); !errors.Is(result.Err, rules.ErrInvalid) || run.State != weirv1.RunState_RUN_STATE_FAILED {
 		t.Errorf("got %v, and the run is %v", result.Err, run.State)
 	}
 }
 
 func TestApproveStepNeedsItsRule(t *testing.T) {
 	l := newLog()
-	l.format = uint32(state.RuleApprovals) - 1
-	if result := l.apply(submitApproval(t)); !errors.Is(result.Err, state.ErrInvalid) {
+	l.format = uint32(rules.Approvals) - 1
+	if result := l.apply(submitApproval(t)); !errors.Is(result.Err, rules.ErrInvalid) {
 		t.Errorf("got %v, want the rejection of an earlier release", result.Err)
 	}
 }

@@ -2,14 +2,19 @@ package state
 
 import (
 	"fmt"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/batchjob"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/protobuf/proto"
 )
 
 // Finished runs move from the state to the archive in batches. The leader first writes their records to the blob store.
@@ -64,7 +69,7 @@ func (m *Machine) ArchivableRuns(now time.Time) []*weirv1.RunRecord {
 
 // canArchive reports whether nothing in the state still depends on run.
 func (m *Machine) canArchive(run *weirv1.Run) bool {
-	if !IsDone(run) {
+	if !batchjob.IsDone(run) {
 		return false
 	}
 	if parent, _, _ := m.childSlot(run.Parent); parent != nil && !workflow.RunEnded(parent.State) {
@@ -72,25 +77,8 @@ func (m *Machine) canArchive(run *weirv1.Run) bool {
 	}
 	// PossiblyIdle needs the run that created a deployment with the legacy reservation.
 	return !slices.ContainsFunc(m.currentIndex().servers, func(o *owner) bool {
-		return o.deployment.RunId == run.Id && o.deployment.Resources.GetCpuMillis() == legacyCPUMillis
+		return o.deployment.RunId == run.Id && o.deployment.Resources.GetCpuMillis() == deploy.LegacyCPUMillis
 	})
-}
-
-// ChangedRuns returns up to limit runs, without specs and events, whose revision differs from the one in seen or that
-// are listed in forced. It also returns the ids in seen that no longer exist. Both maps are keyed by run id.
-func (m *Machine) ChangedRuns(seen map[string]uint64, forced map[string]bool, limit int) (changed []*weirv1.Run, revisions []uint64, removed []string) {
-	for _, run := range slices.Backward(m.visibleRuns()) {
-		if revision := m.Revision(run.Id); (seen[run.Id] != revision || forced[run.Id]) && len(changed) < limit {
-			changed, revisions = append(changed, summaryOf(run)), append(revisions, revision)
-		}
-	}
-	for id := range seen {
-		if m.Revision(id) == 0 {
-			removed = append(removed, id)
-		}
-	}
-	slices.Sort(removed)
-	return changed, revisions, removed
 }
 
 // LastRunNumber returns the highest run number assigned so far.
@@ -108,7 +96,7 @@ func (m *Machine) MatchRuns(name, user string) (ids []string, number uint64) {
 	if run := m.run(name); run != nil {
 		return []string{run.Id}, run.Number
 	}
-	for _, run := range slices.Backward(m.visibleRuns()) {
+	for _, run := range slices.Backward(m.VisibleRuns()) {
 		switch {
 		case name == "last":
 			if run.Parent != "" || user != "" && run.User != "" && run.User != user {
@@ -142,7 +130,7 @@ func (c change) archive() *weirv1.RunArchive {
 func (c change) archiveRuns(departure *weirv1.Departure) error {
 	archive := c.archive()
 	if departure.GetBatch() != archive.Batches+1 || departure.Digest == "" {
-		return fmt.Errorf("%w: batch %d of finished runs cannot follow batch %d", ErrStale, departure.GetBatch(), archive.Batches)
+		return fmt.Errorf("%w: batch %d of finished runs cannot follow batch %d", rules.ErrStale, departure.GetBatch(), archive.Batches)
 	}
 	archive.Batches, archive.Digest = departure.Batch, departure.Digest
 	archived := make(map[string]bool)
@@ -178,10 +166,10 @@ func (c change) unarchive(returning *weirv1.ReturningRun) error {
 		return nil
 	}
 	if returning.Batch != c.state.Archive.GetBatches() {
-		return fmt.Errorf("%w: the archived record of run %s may have changed", ErrStale, run.Id)
+		return fmt.Errorf("%w: the archived record of run %s may have changed", rules.ErrStale, run.Id)
 	}
 	if _, found := c.runIndex(run.Number); found || run.Id == "" || !workflow.RunEnded(run.State) {
-		return fmt.Errorf("%w: run %q cannot be restored from the archive", ErrInvalid, run.Id)
+		return fmt.Errorf("%w: run %q cannot be restored from the archive", rules.ErrInvalid, run.Id)
 	}
 	if c.addRun(run); c.isExpired(run) {
 		c.dropCheckpointsOf(run)
@@ -196,7 +184,96 @@ func (c change) unarchive(returning *weirv1.ReturningRun) error {
 func (c change) touch(run *weirv1.Run) {
 	c.revisions[run.Id] = c.index
 	c.markDirty(run)
-	if c.Has(RuleArchive) {
+	if c.Has(rules.Archive) {
 		run.ChangedIndex = c.index
 	}
+}
+
+// Run records are kept indefinitely, but their logs and checkpoints expire. To avoid a flag per run, the state stores a
+// time up to which files have been deleted, and a list of the exempt runs before it.
+
+// Expiry returns the time before which the files of finished runs have been deleted, and the ids of the exempt runs.
+func (m *Machine) Expiry() (until time.Time, spared []string) {
+	if sweptUntil := m.state.Archive.GetSweptUntil(); sweptUntil != nil {
+		until = sweptUntil.AsTime()
+	}
+	return until, slices.Clone(m.state.Archive.GetSpared())
+}
+
+// isExpired reports whether the files of a run have been deleted.
+func (m *Machine) isExpired(run *weirv1.Run) bool {
+	until, spared := m.Expiry()
+	return run.EndedAt != nil && run.EndedAt.AsTime().Before(until) && !slices.Contains(spared, run.Id)
+}
+
+// NeedsFiles reports whether the files of a run must be kept. That is the case if the run or its parent is unfinished,
+// if KeepsCheckpoint holds for a model that it produced, if a deployment follows one of its training jobs, or if an
+// unfinished run references its checkpoints.
+func (m *Machine) NeedsFiles(id string) bool {
+	if run := m.run(id); run != nil {
+		if !workflow.RunEnded(run.State) {
+			return true
+		}
+		if parent, _, _ := m.childSlot(run.Parent); parent != nil && !workflow.RunEnded(parent.State) {
+			return true
+		}
+	}
+	for _, version := range m.state.Models {
+		if version.RunId == id && m.KeepsCheckpoint(version) {
+			return true
+		}
+	}
+	for o := range m.currentIndex().followers {
+		if strings.HasPrefix(o.deployment.Settings.GetTraining(), id+"/") {
+			return true
+		}
+	}
+	dir := "checkpoints/" + id + "/"
+	for _, run := range m.state.Runs {
+		if !workflow.RunEnded(run.State) && slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool {
+			return strings.Contains(step.Config, dir) || slices.ContainsFunc(slices.Collect(maps.Values(step.Outputs)), func(value string) bool { return strings.Contains(value, dir) })
+		}) {
+			return true
+		}
+	}
+	return false
+}
+
+// KeepsCheckpoint reports whether a model version keeps its checkpoint from expiring: it is the newest, has an alias
+// or is in use.
+func (m *Machine) KeepsCheckpoint(version *weirv1.ModelVersion) bool {
+	return version.Version == m.newestModel(version.Model) || m.InUse(access.KindModel, version.Model, version.Version) != ""
+}
+
+// expire advances the expiry time, and drops the records of the deleted checkpoints.
+func (c change) expire(expiry *weirv1.Expiry) error {
+	archive := c.archive()
+	if until := expiry.GetUntil(); until.AsTime().After(archive.SweptUntil.AsTime()) {
+		archive.SweptUntil = timestamppb.New(until.AsTime())
+	}
+	archive.Spared = expiry.Spared
+	deleted := make(map[string]bool)
+	for _, run := range c.state.Runs {
+		if workflow.RunEnded(run.State) && c.isExpired(run) {
+			deleted[run.Id] = c.dropCheckpointsOf(run)
+		}
+	}
+	c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(checkpoint *weirv1.Checkpoint) bool {
+		id, _, _ := strings.Cut(checkpoint.Training, "/")
+		return deleted[id]
+	})
+	return nil
+}
+
+// dropCheckpointsOf clears the checkpoints from which the steps of a run would resume, and reports whether there were
+// any.
+func (c change) dropCheckpointsOf(run *weirv1.Run) (dropped bool) {
+	for _, step := range run.Steps {
+		dropped = dropped || step.Checkpoint != nil
+		step.Checkpoint = nil
+	}
+	if dropped {
+		c.touch(run)
+	}
+	return dropped
 }

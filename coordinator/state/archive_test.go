@@ -7,7 +7,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -59,7 +59,7 @@ func TestFinishedRunsAreArchivedInBatches(t *testing.T) {
 	if ids := l.RunIDs(); len(ids) != 102 || ids[0] != "R0000" || ids[1] != "R0050" || ids[2] != "R0101" {
 		t.Errorf("%d runs remain, starting with %v; want the active one, the changed one and the newest 100", len(ids), ids[:3])
 	}
-	if result := l.apply(archiveBatch(1, records)); !errors.Is(result.Err, state.ErrStale) {
+	if result := l.apply(archiveBatch(1, records)); !errors.Is(result.Err, rules.ErrStale) {
 		t.Errorf("repeated batch 1: got %v, want ErrStale", result.Err)
 	}
 }
@@ -76,11 +76,11 @@ func TestModifiedRunIsRestoredFromArchive(t *testing.T) {
 		entry.Returning = []*weirv1.ReturningRun{{Record: proto.CloneOf(records[2]), Batch: batch}}
 		return entry
 	}
-	if result := l.apply(labels("R0003", nil)); !errors.Is(result.Err, state.ErrNotFound) {
+	if result := l.apply(labels("R0003", nil)); !errors.Is(result.Err, rules.ErrNotFound) {
 		t.Errorf("modifying an archived run without its record: got %v, want ErrNotFound", result.Err)
 	}
 	l.mustApply(t, archiveBatch(2, nil))
-	if result := l.apply(unarchiveEntry(1, "ads")); !errors.Is(result.Err, state.ErrStale) {
+	if result := l.apply(unarchiveEntry(1, "ads")); !errors.Is(result.Err, rules.ErrStale) {
 		t.Errorf("restoring an outdated record: got %v, want ErrStale", result.Err)
 	}
 	l.mustApply(t, unarchiveEntry(2, "ads"))
@@ -111,7 +111,7 @@ func TestLabelsAreBounded(t *testing.T) {
 		many[fmt.Sprint("t", i)] = "x"
 	}
 	for _, tags := range []map[string]string{many, {"": "x"}, {"x": "\xff"}} {
-		if result := l.apply(labels("R1", tags)); !errors.Is(result.Err, state.ErrInvalid) {
+		if result := l.apply(labels("R1", tags)); !errors.Is(result.Err, rules.ErrInvalid) {
 			t.Errorf("%d invalid tags: got %v, want ErrInvalid", len(tags), result.Err)
 		}
 	}

@@ -1,17 +1,15 @@
 package state
 
 import (
-	"crypto/sha256"
-	"encoding/base32"
 	"errors"
 	"fmt"
-	"slices"
-
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/state/batchjob"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
+	"slices"
 )
 
 // A job array is a run without processes. It tracks its tasks in bitmaps and creates runs for only a few of them ahead
@@ -21,28 +19,12 @@ import (
 // and fills an idle cluster in a few rounds.
 const minLookahead, maxLookahead = 8, 256
 
-// ulidDigits is the base32 alphabet of run ids.
-var ulidDigits = base32.NewEncoding("0123456789ABCDEFGHJKMNPQRSTVWXYZ")
-
-// ArrayTaskID returns the deterministic run id of an array task. It shares the timestamp prefix of arrayID.
-func ArrayTaskID(arrayID string, index uint32) string {
-	const timeDigits, randomBytes = 10, 10
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s/%d", arrayID, index))
-	return arrayID[:min(len(arrayID), timeDigits)] + ulidDigits.EncodeToString(sum[:randomBytes])
-}
-
-// taskOf returns the run of an array task, read-only, or nil.
-func (m *Machine) taskOf(array *weirv1.Run, index uint32) *weirv1.Run {
-	if o := m.lookup.runs[ArrayTaskID(array.Id, index)]; o != nil {
+// ArrayTask returns the run of an array task, read-only, or nil.
+func (m *Machine) ArrayTask(array *weirv1.Run, index uint32) *weirv1.Run {
+	if o := m.lookup.runs[batchjob.ArrayTaskID(array.Id, index)]; o != nil {
 		return o.run
 	}
 	return nil
-}
-
-// isFolded reports whether an array task is listed as part of its array instead of on its own line: it has never had a
-// process and was not modified individually.
-func isFolded(run *weirv1.Run) bool {
-	return run.GetJob().GetTask() != nil && !run.Job.Task.Apart && len(run.Steps[0].Tasks) == 0
 }
 
 // reportToArray updates the bitmaps of the array that run is a task of.
@@ -51,10 +33,10 @@ func (c change) reportToArray(run *weirv1.Run) error {
 	if task == nil || c.peekRun(task.Job).GetJob().GetArray() == nil {
 		return nil
 	}
-	done := IsDone(run)
-	queued := !workflow.RunEnded(run.State) && !hasStartedStep(run)
-	parked := queued && !hasLiveTasks(run) && (task.Parked || workflow.Withheld(run))
-	dropped, succeeded := done && isFolded(run), run.State == weirv1.RunState_RUN_STATE_SUCCEEDED
+	done := batchjob.IsDone(run)
+	queued := !workflow.RunEnded(run.State) && !batchjob.HasStartedStep(run)
+	parked := queued && !proc.HasLiveTasks(run) && (task.Parked || workflow.Withheld(run))
+	dropped, succeeded := done && batchjob.IsFolded(run), run.State == weirv1.RunState_RUN_STATE_SUCCEEDED
 	parent := c.run(c.peekRun(task.Job).Id)
 	array, changed := parent.Job.Array, false
 	setMember := func(set *[]byte, member bool) {
@@ -73,7 +55,7 @@ func (c change) reportToArray(run *weirv1.Run) error {
 	setMember(&array.Succeeded, done && succeeded)
 	setMember(&array.Failed, done && !succeeded && !dropped)
 	if task.Parked = parked; done {
-		array.ExitCode = max(array.ExitCode, batch.ExitCode(jobOf(run, c.now, false)))
+		array.ExitCode = max(array.ExitCode, batch.ExitCode(batchjob.Of(run, c.now, false)))
 	}
 	if parked && !workflow.Withheld(run) {
 		c.markDirty(parent) // The array may be able to unpark it.
@@ -82,7 +64,7 @@ func (c change) reportToArray(run *weirv1.Run) error {
 		return nil
 	}
 	return c.update(parent, func() error {
-		if step := parent.Steps[0]; hasStartedStep(run) && step.State == weirv1.StepState_STEP_STATE_QUEUED {
+		if step := parent.Steps[0]; batchjob.HasStartedStep(run) && step.State == weirv1.StepState_STEP_STATE_QUEUED {
 			return workflow.StartStep(parent, step.Name, c.now)
 		}
 		return nil
@@ -137,7 +119,7 @@ func (c change) throttleArray(run *weirv1.Run) (capacity int) {
 		capacity = int(array.Throttle) - batch.Indices(array.Going).Len() + batch.Indices(array.Parked).Len()
 	}
 	park := func(index uint32, parked bool) {
-		task := c.run(ArrayTaskID(run.Id, index))
+		task := c.run(batchjob.ArrayTaskID(run.Id, index))
 		if task.Job.Task.Parked = parked; parked {
 			array.Parked, capacity = batch.Indices(array.Parked).With(index), capacity+1
 		} else {
@@ -148,13 +130,13 @@ func (c change) throttleArray(run *weirv1.Run) (capacity int) {
 	}
 	if capacity < 0 {
 		for _, index := range slices.Backward(slices.Collect(batch.Indices(array.Queued).All())) {
-			if task := c.taskOf(run, index); capacity < 0 && task != nil && !task.Job.Task.Parked && !hasLiveTasks(task) {
+			if task := c.ArrayTask(run, index); capacity < 0 && task != nil && !task.Job.Task.Parked && !proc.HasLiveTasks(task) {
 				park(index, true)
 			}
 		}
 	}
 	for _, index := range slices.Collect(batch.Indices(array.Parked).All()) {
-		if task := c.taskOf(run, index); capacity > 0 && task != nil && !workflow.Withheld(task) {
+		if task := c.ArrayTask(run, index); capacity > 0 && task != nil && !workflow.Withheld(task) {
 			park(index, false)
 		}
 	}
@@ -170,7 +152,7 @@ func (c change) spawnArrayTask(parent *weirv1.Run, index uint32) error {
 	array.Waiting = batch.Indices(array.Waiting).Without(index)
 	c.touch(parent)
 	task := &weirv1.Run{
-		Id: ArrayTaskID(parent.Id, index), Workflow: parent.Workflow, State: weirv1.RunState_RUN_STATE_PENDING, Edition: parent.Edition,
+		Id: batchjob.ArrayTaskID(parent.Id, index), Workflow: parent.Workflow, State: weirv1.RunState_RUN_STATE_PENDING, Edition: parent.Edition,
 		Parent: fmt.Sprintf("%s/%s/%d", parent.Id, parent.Steps[0].Name, index), User: parent.User, Priority: parent.Priority,
 		Steps: []*weirv1.Step{workflow.FreshJobStep(parent.Steps[0])},
 		Job: &weirv1.JobControl{
@@ -184,7 +166,7 @@ func (c change) spawnArrayTask(parent *weirv1.Run, index uint32) error {
 		return err
 	}
 	task.SubmittedAt = proto.CloneOf(parent.SubmittedAt)
-	c.setDependencies(task, dependenciesOf(parent), parent.Job.AnyDependency) // The array still has dependencies if a user modifies the task early.
+	c.setDependencies(task, batchjob.DependenciesOf(parent), parent.Job.AnyDependency) // The array still has dependencies if a user modifies the task early.
 	array.Going, array.Queued = batch.Indices(array.Going).With(index), batch.Indices(array.Queued).With(index)
 	return nil
 }
@@ -192,7 +174,7 @@ func (c change) spawnArrayTask(parent *weirv1.Run, index uint32) error {
 // markTasksDirty marks the queued tasks of an array for reconciliation.
 func (c change) markTasksDirty(run *weirv1.Run) {
 	for index := range batch.Indices(run.Job.Array.Queued).All() {
-		if task := c.taskOf(run, index); task != nil {
+		if task := c.ArrayTask(run, index); task != nil {
 			c.markDirty(task)
 		}
 	}
@@ -213,7 +195,7 @@ func (c change) dropTasks(run *weirv1.Run, indices []uint32) {
 func (c change) cancelTasks(run *weirv1.Run) (err error) {
 	c.dropTasks(run, slices.Collect(batch.Indices(run.Job.Array.Waiting).All()))
 	for index := range batch.Indices(run.Job.Array.Going).All() {
-		if task := c.taskOf(run, index); task != nil && !workflow.RunEnded(task.State) {
+		if task := c.ArrayTask(run, index); task != nil && !workflow.RunEnded(task.State) {
 			c.run(task.Id).Job.CancelledBy = run.Job.CancelledBy
 			err = errors.Join(err, c.cancel(task.Id))
 		}
@@ -226,7 +208,7 @@ func (c change) endArray(run *weirv1.Run) error {
 	array, step := run.Job.Array, run.Steps[0]
 	failed, dropped := batch.Indices(array.Failed).Len(), batch.Indices(array.Dropped).Len()
 	switch {
-	case !isActive(step) || failed == 0 && dropped > 0:
+	case !proc.IsActive(step) || failed == 0 && dropped > 0:
 		return workflow.Cancel(run, c.now)
 	case failed == 0:
 		return workflow.SucceedStep(run, step.Name, nil, c.now)

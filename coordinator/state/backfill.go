@@ -2,21 +2,18 @@ package state
 
 import (
 	"fmt"
-	"slices"
-
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/intervals"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
-
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
-	"github.com/weir-ml/weir/workflow"
+	"slices"
+	"time"
 )
 
 // A backfill is a cursor into the scheduled times of a schedule. The leader proposes a run for the next time, or to skip
 // some. Either moves the cursor, and an entry for a time at or before it is rejected, so no time runs twice (V11).
-
-// MaxBackfillConcurrency limits the active runs of a backfill.
-const MaxBackfillConcurrency = 100
 
 // BackfillCancelled is the value of Backfill.stopped after a user has canceled it.
 const BackfillCancelled = "it was cancelled"
@@ -24,20 +21,20 @@ const BackfillCancelled = "it was cancelled"
 func (c change) changeBackfill(request *weirv1.BackfillChange) error {
 	s := c.schedule(request.GetSchedule())
 	if s == nil {
-		return fmt.Errorf("%w: schedule %q", ErrNotFound, request.GetSchedule())
+		return fmt.Errorf("%w: schedule %q", rules.ErrNotFound, request.GetSchedule())
 	}
 	c.lookup.scheduleFired = true
 	switch {
 	case request.GetCancel():
 		return c.cancelBackfill(s)
 	case !proto.Equal(s.CreatedAt, request.CreatedAt):
-		return fmt.Errorf("%w: schedule %s: it was changed concurrently; try again", ErrStale, s.Name)
+		return fmt.Errorf("%w: schedule %s: it was changed concurrently; try again", rules.ErrStale, s.Name)
 	case request.GetStart() != nil:
 		return c.startBackfill(s, request.GetStart())
 	}
 	b, skip := s.Backfill, request.GetSkip()
-	if !accepts(b, skip.GetId(), skip.GetThrough()) || !proto.Equal(b.Cursor, skip.Cursor) {
-		return fmt.Errorf("%w: backfill of schedule %s", ErrStale, s.Name)
+	if !intervals.Accepts(b, skip.GetId(), skip.GetThrough()) || !proto.Equal(b.Cursor, skip.Cursor) {
+		return fmt.Errorf("%w: backfill of schedule %s", rules.ErrStale, s.Name)
 	}
 	b.Cursor, b.Skipped = skip.Through, b.Skipped+skip.Count
 	c.settleBackfill(b)
@@ -46,12 +43,12 @@ func (c change) changeBackfill(request *weirv1.BackfillChange) error {
 
 func (c change) startBackfill(s *weirv1.Schedule, b *weirv1.Backfill) error {
 	switch {
-	case b.First == nil || b.Last == nil || b.Concurrency < 1 || b.Concurrency > MaxBackfillConcurrency:
-		return fmt.Errorf("%w: a backfill needs a range, and a concurrency from 1 to %d", ErrInvalid, MaxBackfillConcurrency)
+	case b.First == nil || b.Last == nil || b.Concurrency < 1 || b.Concurrency > intervals.MaxBackfillConcurrency:
+		return fmt.Errorf("%w: a backfill needs a range, and a concurrency from 1 to %d", rules.ErrInvalid, intervals.MaxBackfillConcurrency)
 	case s.Suspended != "":
-		return fmt.Errorf("%w: schedule %s is suspended: %s", ErrInvalid, s.Name, Suspension(s))
-	case isBackfillActive(s.Backfill):
-		return fmt.Errorf("%w: schedule %s: a backfill is in progress; wait for it, or cancel it with 'weir schedule backfill %[2]s --cancel'", ErrInvalid, s.Name)
+		return fmt.Errorf("%w: schedule %s is suspended: %s", rules.ErrInvalid, s.Name, intervals.Suspension(s))
+	case intervals.IsBackfillActive(s.Backfill):
+		return fmt.Errorf("%w: schedule %s: a backfill is in progress; wait for it, or cancel it with 'weir schedule backfill %[2]s --cancel'", rules.ErrInvalid, s.Name)
 	}
 	s.Backfill = &weirv1.Backfill{
 		Id: c.index, First: b.First, Last: b.Last, Concurrency: b.Concurrency, Rerun: b.Rerun, Total: b.Total, User: b.User, StartedAt: c.timestamp(),
@@ -62,8 +59,8 @@ func (c change) startBackfill(s *weirv1.Schedule, b *weirv1.Backfill) error {
 }
 
 func (c change) cancelBackfill(s *weirv1.Schedule) error {
-	if !isBackfillActive(s.Backfill) {
-		return fmt.Errorf("%w: schedule %s has no backfill in progress", ErrInvalid, s.Name)
+	if !intervals.IsBackfillActive(s.Backfill) {
+		return fmt.Errorf("%w: schedule %s has no backfill in progress", rules.ErrInvalid, s.Name)
 	}
 	s.Backfill.Stopped = BackfillCancelled
 	for _, id := range slices.Clone(s.Backfill.Active) {
@@ -77,28 +74,14 @@ func (c change) cancelBackfill(s *weirv1.Schedule) error {
 
 // stopBackfill makes a backfill, which may be nil, start no further runs. Its active runs continue.
 func (c change) stopBackfill(b *weirv1.Backfill, reason string) {
-	if hasTimesLeft(b) {
+	if intervals.HasTimesLeft(b) {
 		b.Stopped = reason
 		c.settleBackfill(b)
 	}
 }
 
-func isBackfillActive(b *weirv1.Backfill) bool { return b != nil && b.EndedAt == nil }
-
-// hasTimesLeft reports whether a backfill, which may be nil, has yet to process some of its times.
-func hasTimesLeft(b *weirv1.Backfill) bool {
-	return b != nil && b.Stopped == "" && (b.Cursor == nil || b.Cursor.AsTime().Before(b.Last.AsTime()))
-}
-
-// accepts reports whether b has this id and may move its cursor to the given time.
-func accepts(b *weirv1.Backfill, id uint64, to *timestamppb.Timestamp) bool {
-	at := to.AsTime()
-	return hasTimesLeft(b) && b.Id == id && to != nil && !at.Before(b.First.AsTime()) && !at.After(b.Last.AsTime()) &&
-		(b.Cursor == nil || at.After(b.Cursor.AsTime()))
-}
-
 func (c change) settleBackfill(b *weirv1.Backfill) {
-	if isBackfillActive(b) && !hasTimesLeft(b) && len(b.Active) == 0 {
+	if intervals.IsBackfillActive(b) && !intervals.HasTimesLeft(b) && len(b.Active) == 0 {
 		b.EndedAt = c.timestamp()
 	}
 }
@@ -107,11 +90,11 @@ func (c change) settleBackfill(b *weirv1.Backfill) {
 func (c change) admitBackfillRun(run *weirv1.Run) error {
 	s := c.schedule(run.Schedule)
 	b := s.GetBackfill()
-	if !accepts(b, run.Backfill, run.FiredAt) || len(b.Active) >= int(b.Concurrency) {
-		return fmt.Errorf("%w: backfill of schedule %q at %v", ErrStale, run.Schedule, run.FiredAt.AsTime())
+	if !intervals.Accepts(b, run.Backfill, run.FiredAt) || len(b.Active) >= int(b.Concurrency) {
+		return fmt.Errorf("%w: backfill of schedule %q at %v", rules.ErrStale, run.Schedule, run.FiredAt.AsTime())
 	}
 	b.Cursor, b.Active = proto.CloneOf(run.FiredAt), append(b.Active, run.Id)
-	if c.Has(RuleStandingDecisions) {
+	if c.Has(rules.StandingDecisions) {
 		run.TriggeredBy = b.User
 	}
 	if run.StartError != "" { // All further runs would fail in the same way.
@@ -148,39 +131,96 @@ func (c change) reportToSchedule(run *weirv1.Run) {
 	c.settleBackfill(b)
 }
 
-// DueBackfills returns copies of the schedules whose backfills can start another run.
-func (m *Machine) DueBackfills() []*weirv1.Schedule {
-	return cloneMatching(m.state.Schedules, func(s *weirv1.Schedule) bool {
-		return hasTimesLeft(s.Backfill) && len(s.Backfill.Active) < int(s.Backfill.Concurrency) && !m.isUnmigrated(s) &&
-			m.isScheduleVisible(s) && m.fullDownstream(s) == nil
-	})
-}
-
-// fullDownstream returns a schedule in which so many triggers from a backfill of s wait that the backfill must pause, or
+// FullDownstream returns a schedule in which so many triggers from a backfill of s wait that the backfill must pause, or
 // nil (V14).
-func (m *Machine) fullDownstream(s *weirv1.Schedule) *weirv1.Schedule {
-	isOurs := func(f *weirv1.Firing) bool { return !m.isCurrent(f) && f.Chain[0] == s.Name }
+func (m *Machine) FullDownstream(s *weirv1.Schedule) *weirv1.Schedule {
+	isOurs := func(f *weirv1.Firing) bool { return !m.IsCurrentFiring(f) && f.Chain[0] == s.Name }
 	for _, other := range m.state.Schedules {
-		if len(other.Waiting) >= maxCatchingUp && slices.ContainsFunc(other.Waiting[maxCatchingUp-1:], isOurs) {
+		if len(other.Waiting) >= intervals.MaxCatchingUp && slices.ContainsFunc(other.Waiting[intervals.MaxCatchingUp-1:], isOurs) {
 			return other
 		}
 	}
 	return nil
 }
 
-// StoppedDownstream returns the paused and suspended schedules that the runs of a schedule would trigger, directly or not.
-func (m *Machine) StoppedDownstream(name string) (stopped []string) {
-	for reached, i := []string{name}, 0; i < len(reached); i++ {
-		for _, s := range m.state.Schedules {
-			switch {
-			case !slices.ContainsFunc(s.Starts, trigger{kind: kindRun, name: reached[i]}.matches):
-			case !m.isScheduleVisible(s) || slices.Contains(reached, s.Name) || slices.Contains(stopped, s.Name):
-			case intervals.IsStopped(s):
-				stopped = append(stopped, s.Name)
-			default:
-				reached = append(reached, s.Name)
+// This file holds what happens to scheduled times that are processed late: catch-up (V10) and deadlines (V12).
+
+// maxEarlierTriggers limits Schedule.earlier. The times of a forgotten period follow the next one's triggers.
+const maxEarlierTriggers = 100
+
+// clearFirings removes the pending firings of a schedule that is being paused or suspended. If the schedule catches up,
+// their scheduled times become undecided again, unless a later one has been dropped.
+func (c change) clearFirings(s *weirv1.Schedule) {
+	lastDropped := intervals.LastDropped(s)
+	isUndecided := func(f *weirv1.Firing) bool { return intervals.IsScheduled(f) && f.Time.AsTime().After(lastDropped) }
+	if i := slices.IndexFunc(s.Waiting, isUndecided); i >= 0 && intervals.CatchesUp(s) {
+		s.Decided = timestamppb.New(s.Waiting[i].Time.AsTime().Add(-time.Second))
+		s.Waiting = slices.DeleteFunc(s.Waiting, isUndecided)
+	}
+	c.dropFirings(s, intervals.DropReasonOfStop(s), intervals.AnyFiring)
+}
+
+// endStop is called when a pause or suspension ends. Before rules.Intervals, it skips the times that have passed, unless
+// the schedule catches up.
+func (c change) endStop(s *weirv1.Schedule) {
+	if !intervals.CatchesUp(s) && !c.Has(rules.Intervals) {
+		s.Decided = c.timestamp()
+	}
+	c.reportDrops(s)
+}
+
+// extendPeriod records that a scheduled time has been processed or backfilled.
+func (c change) extendPeriod(s *weirv1.Schedule, at *timestamppb.Timestamp) {
+	if c.Has(rules.Intervals) && (s.Since == nil || at.AsTime().Before(s.Since.AsTime())) {
+		s.Since = proto.CloneOf(at)
+	}
+}
+
+// inheritTimes makes the intervals of a schedule continue those of the one that it replaces (V13).
+func (c change) inheritTimes(s, old *weirv1.Schedule) {
+	isEvent := func(start *weirv1.Start) bool { return start.Cron == "" }
+	before, after := slices.DeleteFunc(slices.Clone(old.Starts), isEvent), slices.DeleteFunc(slices.Clone(s.Starts), isEvent)
+	if len(before) == 0 || len(after) == 0 {
+		return
+	}
+	if s.Since, s.Earlier = old.Since, old.Earlier; s.Since == nil && old.RunId != "" { // It ran before the rule.
+		s.Since = old.CreatedAt
+	}
+	switch {
+	case intervals.EqualStarts(before, after):
+	case s.Since == nil:
+		return // No interval exists yet.
+	default:
+		s.Earlier = rules.KeepLast(append(slices.Clone(s.Earlier), &weirv1.EarlierTriggers{Starts: before, Since: s.Since, Until: c.timestamp()}), maxEarlierTriggers)
+	}
+	s.Decided = old.Decided
+}
+
+// inheritProgress continues the times and the backfill of a replaced schedule.
+func (c change) inheritProgress(s, old *weirv1.Schedule) {
+	s.Backfill = old.Backfill
+	if !intervals.EqualStarts(s.Starts, old.Starts) {
+		c.stopBackfill(s.Backfill, "the triggers of the schedule have changed")
+	} else if intervals.CatchesUp(s) && intervals.CatchesUp(old) {
+		s.Decided = old.Decided
+	}
+	if c.Has(rules.Intervals) {
+		c.inheritTimes(s, old)
+	}
+	if s.DeadlineMs != old.DeadlineMs {
+		for _, firing := range s.Waiting {
+			if firing.DeadlineAt != nil {
+				firing.DeadlineAt = intervals.DeadlineAfter(firing.Time.AsTime(), s.DeadlineMs)
 			}
 		}
 	}
-	return stopped
+}
+
+// firingDeadline returns Firing.deadline_at. A missed time gets none: it would usually have expired already, and
+// catching up would only produce failed runs. Neither does a trigger of a backfill, which waits behind many others.
+func (c change) firingDeadline(s *weirv1.Schedule, firing *weirv1.Firing) *timestamppb.Timestamp {
+	if c.now.Sub(firing.Time.AsTime()) > intervals.MissedAfter || !c.IsCurrentFiring(firing) {
+		return nil
+	}
+	return intervals.DeadlineAfter(firing.Time.AsTime(), s.DeadlineMs)
 }

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"google.golang.org/protobuf/types/known/timestamppb"
 	"pgregory.net/rapid"
-
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
 // Leaders of any term may propose anything that was valid for them, in any order.
@@ -53,7 +53,7 @@ func TestCatchUpLosesNoTimeToItsBacklogOrToAPause(t *testing.T) {
 	entry.GetPutSchedule().CatchUp = "all"
 	l.mustApply(t, entry)
 	first := l.now.Add(time.Hour)
-	for at := first; len(l.ActiveSchedules()) > 0; at = at.Add(time.Hour) {
+	for at := first; len(stateview.ActiveSchedules(l.Machine)) > 0; at = at.Add(time.Hour) {
 		if l.mustApply(t, instantEntry("nightly", at, 0)); l.Schedule("nightly").Dropped > 0 {
 			t.Fatalf("a firing was dropped at %v", at)
 		}

@@ -3,17 +3,16 @@ package state
 import (
 	"errors"
 	"fmt"
-	"maps"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/workflow"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/loops"
-	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
 // A step that consists of child runs has one slot per run, and all slots are open when the step is queued. The leader
@@ -21,85 +20,8 @@ import (
 // still matches an open slot becomes an ordinary run that references its parent. The parent keeps a summary of each
 // child, and the step finishes when all children have.
 
-// OpenStep is a step that is waiting for child runs.
-type OpenStep struct {
-	// Parent is the step's run, and Origin is its top-level ancestor. Neither includes events.
-	Parent, Origin *weirv1.Run
-	Step           string
-	// Slots are the indexes of the open slots that may start now.
-	Slots []int
-	// Previous holds, by slot, the existing runs that must be resumed instead of created.
-	Previous map[int]*weirv1.Run
-}
-
-// OpenSteps returns the steps that are waiting for child runs, with at most limit slots in total.
-func (m *Machine) OpenSteps(limit int) []OpenStep {
-	var open []OpenStep
-	for _, id := range slices.Sorted(maps.Keys(m.awaitingChildren)) {
-		run := m.run(id)
-		for _, step := range run.GetSteps() {
-			slots := openSlots(step)
-			if slots = slots[:min(len(slots), limit)]; len(slots) == 0 {
-				continue
-			}
-			limit -= len(slots)
-			o := OpenStep{Parent: withoutEvents(run), Origin: withoutEvents(m.rootRun(run)), Step: step.Name, Slots: slots, Previous: make(map[int]*weirv1.Run)}
-			for _, i := range slots {
-				// The rows of a step that was reused from another run name the children of that run.
-				previous := m.run(loops.Row(step.Children, i).RunId)
-				if strings.HasPrefix(previous.GetParent(), id+"/") {
-					o.Previous[i] = withoutEvents(previous)
-				}
-			}
-			open = append(open, o)
-		}
-	}
-	return open
-}
-
-// withoutEvents returns a copy of a run without its events.
-func withoutEvents(run *weirv1.Run) *weirv1.Run {
-	if run == nil {
-		return nil
-	}
-	shallow := new(weirv1.Run)
-	run.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
-		if field.Name() != "events" {
-			shallow.ProtoReflect().Set(field, value)
-		}
-		return true
-	})
-	return proto.CloneOf(shallow)
-}
-
-// openSlots returns the slots of a step whose child runs may start now, within its concurrency limit.
-func openSlots(step *weirv1.Step) []int {
-	if step.Children == nil || !isActive(step) {
-		return nil
-	}
-	if loops.IsLarge(step.Children) {
-		return loops.Open(step.Children)
-	}
-	var open []int
-	running := 0
-	for i, child := range step.Children.List {
-		switch child.State {
-		case weirv1.RunState_RUN_STATE_PENDING:
-			if !workflow.AwaitsValues(step.Children, child) {
-				open = append(open, i)
-			}
-		case weirv1.RunState_RUN_STATE_RUNNING:
-			running++
-		}
-	}
-	if limit := int(step.Children.AtMost); limit > 0 {
-		open = open[:min(len(open), max(limit-running, 0))]
-	}
-	return open
-}
-
-// rootRun returns the top-level ancestor of a run, or nil if that is not in the state.
-func (m *Machine) rootRun(run *weirv1.Run) *weirv1.Run {
+// RootRun returns the top-level ancestor of a run, or nil if that is not in the state.
+func (m *Machine) RootRun(run *weirv1.Run) *weirv1.Run {
 	for run != nil && run.Parent != "" {
 		parent, _, _ := strings.Cut(run.Parent, "/")
 		run = m.run(parent)
@@ -114,7 +36,7 @@ func (m *Machine) childSlot(parent string) (*weirv1.Run, *weirv1.Step, *weirv1.C
 		return nil, nil, nil
 	}
 	run := m.run(names[0])
-	step := findStep(run, names[1])
+	step := proc.FindStep(run, names[1])
 	index, err := strconv.Atoi(names[2])
 	row := loops.Row(step.GetChildren(), index)
 	if err != nil || row == nil {
@@ -142,16 +64,16 @@ func (c change) startChildren(list []*weirv1.ChildRun) error {
 
 func (c change) startChild(child *weirv1.ChildRun) error {
 	parent, step, slot := c.childSlot(child.GetParent())
-	if slot == nil || slot.State != weirv1.RunState_RUN_STATE_PENDING || !mayStartChild(step) || workflow.AwaitsValues(step.Children, slot) {
-		return fmt.Errorf("%w: %s is not waiting for a child run", ErrStale, child.GetParent())
+	if slot == nil || slot.State != weirv1.RunState_RUN_STATE_PENDING || !proc.MayStartChild(step) || workflow.AwaitsValues(step.Children, slot) {
+		return fmt.Errorf("%w: %s is not waiting for a child run", rules.ErrStale, child.GetParent())
 	}
 	switch begin := child.Begin.(type) {
 	case *weirv1.ChildRun_Run:
 		if begin.Run.GetParent() != child.Parent {
-			return fmt.Errorf("%w: run %s does not belong to %s", ErrInvalid, begin.Run.GetId(), child.Parent)
+			return fmt.Errorf("%w: run %s does not belong to %s", rules.ErrInvalid, begin.Run.GetId(), child.Parent)
 		}
 		if begin.Run.Fraction != workflow.Fraction(step.Children, slot) {
-			return fmt.Errorf("%w: run %s belongs to a different round of %s", ErrStale, begin.Run.Id, child.Parent)
+			return fmt.Errorf("%w: run %s belongs to a different round of %s", rules.ErrStale, begin.Run.Id, child.Parent)
 		}
 		previousID := slot.RunId
 		slot.RunId, slot.Number = begin.Run.Id, c.state.LastRunNumber+1
@@ -161,7 +83,7 @@ func (c change) startChild(child *weirv1.ChildRun) error {
 		}
 	case *weirv1.ChildRun_Retry:
 		if begin.Retry.GetRunId() != slot.RunId {
-			return fmt.Errorf("%w: the child run of %s is not %s", ErrStale, child.Parent, begin.Retry.GetRunId())
+			return fmt.Errorf("%w: the child run of %s is not %s", rules.ErrStale, child.Parent, begin.Retry.GetRunId())
 		}
 		if err := c.resumeChild(begin.Retry, workflow.Fraction(step.Children, slot)); err != nil {
 			return err
@@ -170,7 +92,7 @@ func (c change) startChild(child *weirv1.ChildRun) error {
 		slot.State, slot.Reason = weirv1.RunState_RUN_STATE_FAILED, begin.Problem
 		return c.update(parent, func() error { return nil })
 	default:
-		return fmt.Errorf("%w: no child run specified for %s", ErrInvalid, child.Parent)
+		return fmt.Errorf("%w: no child run specified for %s", rules.ErrInvalid, child.Parent)
 	}
 	return nil
 }
@@ -179,7 +101,7 @@ func (c change) startChild(child *weirv1.ChildRun) error {
 func (c change) resumeChild(retry *weirv1.RunRetry, fraction uint32) error {
 	run := c.run(retry.RunId)
 	if run == nil {
-		return fmt.Errorf("%w: run %s", ErrNotFound, retry.RunId)
+		return fmt.Errorf("%w: run %s", rules.ErrNotFound, retry.RunId)
 	}
 	oldFraction := run.Fraction
 	run.Fraction = fraction
@@ -207,10 +129,10 @@ func (c change) reportToParent(run *weirv1.Run) error {
 		return nil // The decision is final, even if the run finishes first or is retried.
 	}
 	workflow.Report(step, slot, run)
-	if Rule(parent.LogFormat) >= RuleStandingDecisions && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && slices.ContainsFunc(run.Steps, workflow.SkippedApproval) {
+	if rules.Rule(parent.LogFormat) >= rules.StandingDecisions && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && slices.ContainsFunc(run.Steps, workflow.SkippedApproval) {
 		step.SkippedApproval = true
 	}
-	if !isActive(step) {
+	if !proc.IsActive(step) {
 		c.touch(parent)
 		return nil
 	}
@@ -218,7 +140,7 @@ func (c change) reportToParent(run *weirv1.Run) error {
 		if step.State == weirv1.StepState_STEP_STATE_QUEUED {
 			return workflow.StartStep(parent, step.Name, c.now)
 		}
-		if workflow.RunEnded(run.State) && isNotable(step.Children, slot) {
+		if workflow.RunEnded(run.State) && proc.IsNotable(step.Children, slot) {
 			c.emitStep(parent, step, c.phrase.Child(step, slot))
 		}
 		return nil
@@ -228,7 +150,7 @@ func (c change) reportToParent(run *weirv1.Run) error {
 // endChildren cancels the child runs of a step that has finished or is about to be retried.
 func (c change) endChildren(step *weirv1.Step) error {
 	var problems error
-	if step.Children == nil || isActive(step) {
+	if step.Children == nil || proc.IsActive(step) {
 		return nil
 	}
 	for _, child := range step.Children.List {
@@ -253,13 +175,15 @@ func (m *Machine) trackPending(run *weirv1.Run) {
 	if workflow.RunEnded(run.State) {
 		return
 	}
-	if slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return isSearching(s) || needsLoopChange(s) || len(openSlots(s)) > 0 }) {
+	if slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool {
+		return proc.IsSearching(s) || proc.NeedsLoopChange(s) || len(proc.OpenSlots(s)) > 0
+	}) {
 		m.awaitingChildren[run.Id] = true
 	}
-	if slices.ContainsFunc(run.Steps, isQueuedDeploy) || slices.ContainsFunc(run.Steps, isSwitching) {
+	if slices.ContainsFunc(run.Steps, deploy.IsQueued) || slices.ContainsFunc(run.Steps, deploy.IsSwitching) {
 		m.awaitingLeader[run.Id] = true
 	}
-	if deadline := deadlineOf(run); !deadline.IsZero() {
+	if deadline := proc.DeadlineOf(run); !deadline.IsZero() {
 		m.deadlines[run.Id] = deadline
 	}
 }
@@ -279,7 +203,68 @@ func (m *Machine) NextDeadline() (runID string, at time.Time) {
 func (c change) tick(id string) error {
 	run := c.run(id)
 	if run == nil || workflow.RunEnded(run.State) {
-		return fmt.Errorf("%w: run %s", ErrStale, id)
+		return fmt.Errorf("%w: run %s", rules.ErrStale, id)
 	}
 	return c.update(run, func() error { return nil })
+}
+
+// The state has only a window of the rows of a large loop (U6 in workflow/DESIGN.md). The leader moves the window: it
+// stores finished rows in the blob store, reads the next ones, and proposes a LoopChange.
+
+func (c change) changeLoop(change *weirv1.LoopChange) error {
+	run := c.run(change.GetRunId())
+	step := proc.FindStep(run, change.GetStep())
+	if !loops.IsLarge(step.GetChildren()) || !proc.IsActive(step) || step.Attempt != change.Attempt {
+		return fmt.Errorf("%w: step %s of run %s is not an active loop", rules.ErrStale, change.GetStep(), change.GetRunId())
+	}
+	return c.update(run, func() error {
+		if err := workflow.ChangeLoop(run, step, change, c.now); err != nil {
+			return fmt.Errorf("%w: step %s of run %s: %w", rules.ErrStale, step.Name, run.Id, err)
+		}
+		return nil
+	})
+}
+
+// trackQueued records in the row of a large loop whether its run is still waiting for its first step to start. The loop
+// creates further runs only as those start.
+func (c change) trackQueued(parent *weirv1.Run, step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
+	if row == nil || row.RunId != run.Id || !loops.IsLarge(step.Children) {
+		return
+	}
+	started := workflow.RunEnded(run.State) ||
+		slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return s.State == weirv1.StepState_STEP_STATE_RUNNING })
+	if queued := !started && (row.Queued || row.State == weirv1.RunState_RUN_STATE_PENDING); queued != row.Queued {
+		row.Queued = queued
+		c.touch(parent)
+		c.trackPending(parent)
+	}
+}
+
+// updateSearch appends events to the history of a search, and stops the trials that they prune.
+func (c change) updateSearch(update *weirv1.SearchUpdate) error {
+	run := c.run(update.GetRunId())
+	step := proc.FindStep(run, update.GetStep())
+	if step == nil || !proc.IsSearching(step) || step.Attempt != update.Attempt || len(step.Children.Search.History) != int(update.HistoryLength) {
+		return fmt.Errorf("%w: the search of step %s of run %s has changed", rules.ErrStale, update.GetStep(), update.GetRunId())
+	}
+	return c.update(run, func() (problems error) {
+		if update.Problem != "" {
+			return workflow.FailStep(run, step.Name, &weirv1.Failure{Step: step.Name, Attempt: step.Attempt, Message: update.Problem}, c.now)
+		}
+		for _, event := range update.Events {
+			if err := workflow.ApplySearchEvent(step.Children, event); err != nil {
+				return errors.Join(problems, fmt.Errorf("%w: step %s of run %s: %w", rules.ErrStale, step.Name, run.Id, err))
+			}
+			trial := step.Children.List[event.Trial]
+			if event.Reason != "" {
+				c.emitStep(run, step, c.phrase.Child(step, trial))
+			}
+			if child := c.run(trial.RunId); trial.Pruned && child != nil {
+				child.Pruned = trial.Reason
+				c.touch(child)
+				problems = errors.Join(problems, c.cancel(child.Id))
+			}
+		}
+		return problems
+	})
 }

@@ -7,8 +7,9 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
@@ -28,7 +29,7 @@ func sweepStep(count, limit int) *weirv1.Step {
 // startChildren starts child runs in all open slots, as the leader does, and returns their ids.
 func (l *log) startChildren(t testing.TB) (ids []string) {
 	t.Helper()
-	for _, open := range l.OpenSteps(100) {
+	for _, open := range stateview.OpenSteps(l.Machine, 100) {
 		childRuns := new(weirv1.ChildRuns)
 		for _, index := range open.Slots {
 			parent := fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)
@@ -57,7 +58,7 @@ func (l *log) startChildren(t testing.TB) (ids []string) {
 // endCommand makes the command of a run succeed or fail.
 func (l *log) endCommand(t testing.TB, runID string, succeeded bool) {
 	t.Helper()
-	for _, spec := range l.Desired() {
+	for _, spec := range stateview.Desired(l.Machine) {
 		if !strings.HasPrefix(spec.TaskId, runID+"/") {
 			continue
 		}
@@ -107,7 +108,7 @@ func TestCancelPropagatesToChildRuns(t *testing.T) {
 	}
 	// The leader compiled this child concurrently with the cancellation.
 	begin := &weirv1.ChildRuns{Runs: []*weirv1.ChildRun{{Parent: late.Parent, Begin: &weirv1.ChildRun_Run{Run: late}}}}
-	if result := l.apply(&weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: begin}}); !errors.Is(result.Err, state.ErrStale) {
+	if result := l.apply(&weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: begin}}); !errors.Is(result.Err, rules.ErrStale) {
 		t.Errorf("child run of a canceled step: got %v, want ErrStale", result.Err)
 	}
 }
@@ -182,7 +183,7 @@ func TestTimeoutFailsAttempt(t *testing.T) {
 	}
 	l.now = at
 	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: "A"}})
-	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_FAILED || !strings.Contains(run.Failure.Message, "5s") || len(l.Desired()) != 0 {
+	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_FAILED || !strings.Contains(run.Failure.Message, "5s") || len(stateview.Desired(l.Machine)) != 0 {
 		t.Errorf("after the timeout: %v", run)
 	}
 	if id, _ := l.NextDeadline(); id != "" {
@@ -195,7 +196,7 @@ func TestParentShowsWaitReasonOfChildRuns(t *testing.T) {
 	l.mustApply(t, submit("A", sweepStep(2, 0)))
 	l.startChildren(t)
 	run := l.run(t, "A")
-	l.Explain(run, state.WaitReasons{Capacity: func(work string) string { return map[string]string{"A-1/x": "no node is connected"}[work] }})
+	stateview.Explain(l.Machine, run, stateview.WaitReasons{Capacity: func(work string) string { return map[string]string{"A-1/x": "no node is connected"}[work] }})
 	if got := run.Steps[0].Reason; got != "run 3: no node is connected" {
 		t.Errorf("the reason is %q", got)
 	}

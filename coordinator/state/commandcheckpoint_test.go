@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // savedStatus returns a status of a command that includes a checkpoint with the given version.
@@ -36,7 +37,7 @@ func TestCommandResumesFromCheckpoint(t *testing.T) {
 		l.now = l.run(t, "A").Steps[0].GetNotBefore().AsTime()
 		l.place(t)
 	}
-	task, err := l.Task("A/count/1/command/0/5")
+	task, err := stateview.TaskOf(l.Machine, "A/count/1/command/0/5")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,14 +65,14 @@ func TestCanceledCommandResumesFromFinalCheckpoint(t *testing.T) {
 	const first = "A/count/1/command/0/1"
 	l.mustApply(t, savedStatus(first, weirv1.TaskState_TASK_STATE_RUNNING, nil, 1))
 	l.mustApply(t, cancel("A"))
-	l.mustApply(t, retry("A", "count", l.Runs(1))) // immediately, while the process is still saving
+	l.mustApply(t, retry("A", "count", stateview.Runs(l.Machine, 1))) // immediately, while the process is still saving
 	l.place(t)
 	if l.Observed(savedStatus(first, weirv1.TaskState_TASK_STATE_RUNNING, nil, 2).GetTaskStatus()) {
 		t.Error("a status with a new checkpoint counts as already observed")
 	}
 	l.mustApply(t, savedStatus(first, weirv1.TaskState_TASK_STATE_ENDED, &weirv1.Exit{}, 2))
 	l.place(t)
-	task, err := l.Task("A/count/2/command/0/1")
+	task, err := stateview.TaskOf(l.Machine, "A/count/2/command/0/1")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -36,7 +36,7 @@ func gpuNode(name string, gpus uint32) *weirv1.Entry {
 }
 
 func desiredIDs(l *log) (ids []string) {
-	for _, spec := range l.Desired() {
+	for _, spec := range stateview.Desired(l.Machine) {
 		ids = append(ids, spec.TaskId)
 	}
 	slices.Sort(ids)
@@ -57,7 +57,7 @@ func TestCommandGangIsPlacedTogether(t *testing.T) {
 	l.place(t)
 	wantIDs(t, desiredIDs(l), "A/gang/1/command/0/1", "A/gang/1/command/1/1", "A/gang/1/command/2/1")
 	for rank, want := range []string{"0 of 3, 0 of 2 on node 0 of 2", "1 of 3, 1 of 2 on node 0 of 2", "2 of 3, 0 of 1 on node 1 of 2"} {
-		task, err := l.Task(fmt.Sprintf("A/gang/1/command/%d/1", rank))
+		task, err := stateview.TaskOf(l.Machine, fmt.Sprintf("A/gang/1/command/%d/1", rank))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -86,7 +86,7 @@ func TestCommandGangRestartsTogether(t *testing.T) {
 	wantIDs(t, desiredIDs(l), first+"2", second+"2")
 	l.mustApply(t, savedStatus(first+"2", running, nil, 3))
 	for _, id := range []string{first + "2", second + "2"} {
-		task, err := l.Task(id)
+		task, err := stateview.TaskOf(l.Machine, id)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -181,9 +181,9 @@ func TestNoDeviceIsAllocatedTwice(t *testing.T) {
 		runs := 0
 		step := func(faultFree bool) {
 			l.now = l.now.Add(time.Duration(random.IntN(60)) * time.Second)
-			for _, run := range l.Runs(100) { // Agents stop undesired tasks, some with a delay.
+			for _, run := range stateview.Runs(l.Machine, 100) { // Agents stop undesired tasks, some with a delay.
 				for _, task := range run.Steps[0].Tasks {
-					if _, err := l.Task(task.Id); err != nil && task.State == running && (faultFree || random.IntN(3) == 0) {
+					if _, err := stateview.TaskOf(l.Machine, task.Id); err != nil && task.State == running && (faultFree || random.IntN(3) == 0) {
 						apply(taskStatus(task.Id, ended, nil, nil))
 					}
 				}
@@ -237,7 +237,7 @@ func TestNoDeviceIsAllocatedTwice(t *testing.T) {
 		for range 100 {
 			step(true)
 		}
-		for _, run := range l.Runs(100) {
+		for _, run := range stateview.Runs(l.Machine, 100) {
 			if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 				t.Errorf("seed %d: run %s is %v: %v", seed, run.Id, run.State, run.Steps)
 			}

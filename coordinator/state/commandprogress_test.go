@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/protobuf/proto"
 )
 
 // failingGang drives a gang of two processes with two restarts, whose rank 1 fails in every round.
@@ -33,7 +33,7 @@ func newFailingGang(t *testing.T) *failingGang {
 		step:  func() *weirv1.Step { return l.run(t, "A").Steps[0] },
 		place: func() { l.now = l.now.Add(time.Hour); l.place(t) },
 		spec: func(id string) *weirv1.TaskSpec {
-			task, err := l.Task(id)
+			task, err := stateview.TaskOf(l.Machine, id)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -6,7 +6,8 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 func putCoordinators(members ...*weirv1.Coordinator) *weirv1.Entry {
@@ -41,11 +42,11 @@ func TestCoordinatorMembership(t *testing.T) {
 	}{
 		{putCoordinators(member("c2", "b", true), member("c1", "a", true)), "c1@a:1+ c2@b:1+", nil},
 		{putCoordinators(member("c3", "c", false)), "c1@a:1+ c2@b:1+ c3@c:1", nil},
-		{putCoordinators(member("c2", "d", true), member("", "e", true)), "c1@a:1+ c2@b:1+ c3@c:1", state.ErrInvalid},
+		{putCoordinators(member("c2", "d", true), member("", "e", true)), "c1@a:1+ c2@b:1+ c3@c:1", rules.ErrInvalid},
 		{putCoordinators(member("c2", "d", true)), "c1@a:1+ c2@d:1+ c3@c:1", nil},
 		{removeCoordinator("c1"), "c2@d:1+ c3@c:1", nil},
-		{removeCoordinator("c1"), "c2@d:1+ c3@c:1", state.ErrNotFound},
-		{removeCoordinator("c2"), "c2@d:1+ c3@c:1", state.ErrInvalid}, // c3 is not a voter yet
+		{removeCoordinator("c1"), "c2@d:1+ c3@c:1", rules.ErrNotFound},
+		{removeCoordinator("c2"), "c2@d:1+ c3@c:1", rules.ErrInvalid}, // c3 is not a voter yet
 		{putCoordinators(member("c3", "c", true)), "c2@d:1+ c3@c:1+", nil},
 		{removeCoordinator("c2"), "c3@c:1+", nil},
 	} {
@@ -65,7 +66,7 @@ func TestRetriedTrainingResumesFromCheckpoint(t *testing.T) {
 	l.start(t)
 	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{Training: "A/train", Lineage: 1, Version: 50, Manifest: "m"}}})
 	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}})
-	l.mustApply(t, retry("A", "", l.Runs(1)))
+	l.mustApply(t, retry("A", "", stateview.Runs(l.Machine, 1)))
 	wantIDs(t, l.start(t)) // The processes of the first attempt are still alive.
 	for _, id := range []string{"A/train/1/worker/0/1", "A/train/1/worker/1/1", "A/train/1/ps/0/1", "A/train/1/ps/1/1"} {
 		l.mustApply(t, taskStatus(id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))

@@ -7,6 +7,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 func TestDecisionsListTheEndOfTheLastRollout(t *testing.T) {
@@ -14,7 +15,7 @@ func TestDecisionsListTheEndOfTheLastRollout(t *testing.T) {
 	want := func(want string) {
 		t.Helper()
 		got := ""
-		for _, d := range l.Decisions(time.Time{}) {
+		for _, d := range stateview.Decisions(l.Machine, time.Time{}) {
 			got += fmt.Sprintf("%s@%d %t %s", d.Deployment, d.Version, d.Promoted, d.Reason)
 		}
 		if got != want {
@@ -37,7 +38,7 @@ func TestDecisionsListTheEndOfTheLastRollout(t *testing.T) {
 	want("price@3 true better: by 2 %")
 	l.serve(t, 3)
 	want("price@3 true better: by 2 %")
-	if old, hidden := l.Decisions(l.now.Add(time.Hour)), l.For(rbac.Teams{"ads"}).Decisions(time.Time{}); len(old)+len(hidden) > 0 {
+	if old, hidden := stateview.Decisions(l.Machine, l.now.Add(time.Hour)), stateview.Decisions(l.For(rbac.Teams{"ads"}), time.Time{}); len(old)+len(hidden) > 0 {
 		t.Errorf("old decisions: %v; those of another team: %v", old, hidden)
 	}
 }

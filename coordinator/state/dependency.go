@@ -4,15 +4,17 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"maps"
-	"slices"
-	"time"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/batchjob"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
+	"maps"
+	"slices"
+	"time"
 )
 
 // A job stores only its unmet dependencies. A failed dependency is never removed, so the job waits until a user
@@ -41,22 +43,6 @@ func newJobIndex() *jobIndex {
 	}
 }
 
-// JobName returns the job name of a run, which defaults to its workflow name.
-func JobName(run *weirv1.Run) string { return cmp.Or(run.Job.GetName(), run.Workflow) }
-
-// dependenciesOf returns the unmet dependencies of a job.
-func dependenciesOf(run *weirv1.Run) []*weirv1.JobDependency {
-	if workflow.RunEnded(run.GetState()) {
-		return nil
-	}
-	return slices.Concat(run.GetJob().GetDependencies(), run.GetJob().GetArray().GetCorresponding())
-}
-
-// hasSingletonDependency reports whether a job waits for earlier jobs with the same name.
-func hasSingletonDependency(run *weirv1.Run) bool {
-	return slices.ContainsFunc(dependenciesOf(run), func(d *weirv1.JobDependency) bool { return d.Kind == batch.Singleton })
-}
-
 // add indexes a run that is already reconciled.
 func (x *jobIndex) add(run *weirv1.Run) {
 	if run.Job != nil {
@@ -68,7 +54,7 @@ func (x *jobIndex) add(run *weirv1.Run) {
 // indexDependencies indexes the unmet dependencies of a job. They must have been reevaluated first, because an index
 // entry for a finished run would never be removed.
 func (x *jobIndex) indexDependencies(run *weirv1.Run) {
-	for _, d := range dependenciesOf(run) {
+	for _, d := range batchjob.DependenciesOf(run) {
 		if d.Kind == batch.Singleton || d.Failed {
 			continue
 		}
@@ -82,7 +68,7 @@ func (x *jobIndex) indexDependencies(run *weirv1.Run) {
 // indexName keeps a job listed under its name until it is done. If the update makes another job the first of that name,
 // it returns that job's number, and otherwise 0.
 func (x *jobIndex) indexName(run *weirv1.Run) (first uint64) {
-	name, counts := jobName{run.Team, run.User, JobName(run)}, run.Job.Task == nil && !IsDone(run)
+	name, counts := jobName{run.Team, run.User, batchjob.Name(run)}, run.Job.Task == nil && !batchjob.IsDone(run)
 	oldName, counted := x.names[run.Number]
 	if counted && (!counts || oldName != name) {
 		i, _ := slices.BinarySearch(x.byName[oldName], run.Number)
@@ -103,7 +89,7 @@ func (x *jobIndex) indexName(run *weirv1.Run) (first uint64) {
 
 // wakeNextSingleton updates the name index, and marks the next job with the same name dirty if it waits for its turn.
 func (c change) wakeNextSingleton(run *weirv1.Run) {
-	if next := c.peekRun(c.jobs.indexName(run)); hasSingletonDependency(next) {
+	if next := c.peekRun(c.jobs.indexName(run)); batchjob.HasSingletonDependency(next) {
 		c.markDirty(next)
 	}
 }
@@ -121,15 +107,15 @@ func (m *Machine) peekRun(number uint64) *weirv1.Run {
 func (m *Machine) checkDependencies(list []*weirv1.JobDependency, team string, self uint64) error {
 	for _, d := range list {
 		if d == nil {
-			return fmt.Errorf("%w: empty dependency", ErrInvalid)
+			return fmt.Errorf("%w: empty dependency", rules.ErrInvalid)
 		}
 		target := m.peekRun(d.Job)
-		if d.Kind != batch.Singleton && !d.Met && !d.Failed && (target == nil || team != "" && teamName(target.Team) != team) {
-			return fmt.Errorf("%w: job %d", ErrNotFound, d.Job)
+		if d.Kind != batch.Singleton && !d.Met && !d.Failed && (target == nil || team != "" && access.TeamName(target.Team) != team) {
+			return fmt.Errorf("%w: job %d", rules.ErrNotFound, d.Job)
 		}
 	}
 	if self != 0 && m.WaitsFor(list, self) {
-		return fmt.Errorf("%w: job %d would depend on itself", ErrInvalid, self)
+		return fmt.Errorf("%w: job %d would depend on itself", rules.ErrInvalid, self)
 	}
 	return nil
 }
@@ -142,7 +128,7 @@ func (m *Machine) WaitsFor(list []*weirv1.JobDependency, job uint64) bool {
 			return true
 		} else if !seen[number] {
 			seen[number] = true
-			open = append(open, dependenciesOf(m.peekRun(number))...)
+			open = append(open, batchjob.DependenciesOf(m.peekRun(number))...)
 		}
 	}
 	return false
@@ -177,54 +163,22 @@ func (m *Machine) correspondingDependency(d *weirv1.JobDependency, index uint32)
 	return translated
 }
 
-// EvaluateDependency marks d as met or failed if the state of target decides it.
-func EvaluateDependency(d *weirv1.JobDependency, target *weirv1.Run) {
-	if target == nil || d.Met || d.Failed {
-		return
-	}
-	d.Met, d.Failed = dependencyResult(d, target)
-	if d.Kind == batch.AfterCorr {
-		d.Succeeded = slices.Clone(target.Job.GetArray().GetSucceeded())
-	}
-}
-
-// dependencyResult evaluates d against target. Both results are false while it is undecided.
-func dependencyResult(d *weirv1.JobDependency, target *weirv1.Run) (met, failed bool) {
-	done, succeeded := IsDone(target), target.State == weirv1.RunState_RUN_STATE_SUCCEEDED
-	started := hasStartedStep(target) || workflow.RunEnded(target.State)
-	if array := target.Job.GetArray(); array != nil && d.Index != nil {
-		contains := func(set batch.Indices) bool { return set.Has(*d.Index) }
-		done, succeeded, started = !contains(array.Waiting) && !contains(array.Going), contains(array.Succeeded), !contains(array.Waiting) && !contains(array.Queued)
-	} else if array != nil {
-		started = len(array.Waiting)+len(array.Queued) == 0
-	}
-	switch d.Kind {
-	case batch.After:
-		return started, false
-	case batch.AfterOK, batch.AfterCorr:
-		return done && succeeded, done && !succeeded
-	case batch.AfterNotOK:
-		return done && !succeeded, done && succeeded
-	}
-	return done, false
-}
-
 // wakeDependents marks the jobs dirty whose dependencies on run have a new result.
 func (c change) wakeDependents(run *weirv1.Run) {
 	waiting := c.jobs.dependents[run.Number]
 	for _, number := range slices.Sorted(maps.Keys(waiting)) {
 		dependent := c.peekRun(number)
-		if slices.ContainsFunc(dependenciesOf(dependent), func(d *weirv1.JobDependency) bool {
+		if slices.ContainsFunc(batchjob.DependenciesOf(dependent), func(d *weirv1.JobDependency) bool {
 			if d.Job != run.Number || d.Failed {
 				return false
 			}
-			met, failed := dependencyResult(d, run)
+			met, failed := batchjob.DependencyResult(d, run)
 			return met || failed || d.Kind == batch.AfterCorr && !bytes.Equal(d.Succeeded, run.Job.GetArray().GetSucceeded())
 		}) {
 			c.markDirty(dependent)
 		}
 	}
-	if IsDone(run) {
+	if batchjob.IsDone(run) {
 		delete(c.jobs.dependents, run.Number)
 	}
 }
@@ -233,19 +187,19 @@ func (c change) wakeDependents(run *weirv1.Run) {
 // that can never start if KillOnInvalidDependency is set.
 func (c change) reevaluateDependencies(run *weirv1.Run) error {
 	job := run.Job
-	if len(dependenciesOf(run)) == 0 {
+	if len(batchjob.DependenciesOf(run)) == 0 {
 		return nil
 	}
-	changed, anyMet, waited := false, false, hasSingletonDependency(run)
+	changed, anyMet, waited := false, false, batchjob.HasSingletonDependency(run)
 	isMet := func(d *weirv1.JobDependency) bool {
 		failed, succeeded := d.Failed, d.Succeeded
 		if d.Kind == batch.Singleton {
 			d.Met = c.isSingletonMet(run)
 		} else {
-			EvaluateDependency(d, c.peekRun(d.Job))
+			batchjob.EvaluateDependency(d, c.peekRun(d.Job))
 		}
 		if d.Met && d.Minutes > 0 {
-			job.Begin = laterOf(job.Begin, c.startOf(d).Add(time.Duration(d.Minutes)*time.Minute))
+			job.Begin = rules.Later(job.Begin, c.startOf(d).Add(time.Duration(d.Minutes)*time.Minute))
 		}
 		changed, anyMet = changed || d.Met || d.Failed != failed || !bytes.Equal(d.Succeeded, succeeded), anyMet || d.Met
 		return d.Met
@@ -255,11 +209,11 @@ func (c change) reevaluateDependencies(run *weirv1.Run) error {
 	}
 	if job.Array != nil {
 		job.Array.Corresponding = slices.DeleteFunc(job.Array.Corresponding, isMet)
-		if waited && !hasSingletonDependency(run) {
+		if waited && !batchjob.HasSingletonDependency(run) {
 			c.markTasksDirty(run)
 		}
 	}
-	if neverSatisfied(job) && job.KillOnInvalidDependency {
+	if batchjob.NeverSatisfied(job) && job.KillOnInvalidDependency {
 		return c.update(run, func() error {
 			c.emitRun(run, c.phrase(wording.NeverSatisfied))
 			return workflow.Cancel(run, c.now)
@@ -274,7 +228,7 @@ func (c change) reevaluateDependencies(run *weirv1.Run) error {
 // isSingletonMet reports whether a job is the oldest unfinished one with its name. An array task follows its array.
 func (m *Machine) isSingletonMet(run *weirv1.Run) bool {
 	if task := run.Job.Task; task != nil {
-		return !hasSingletonDependency(m.peekRun(task.Job))
+		return !batchjob.HasSingletonDependency(m.peekRun(task.Job))
 	}
 	return m.jobs.byName[m.jobs.names[run.Number]][0] == run.Number
 }
@@ -282,15 +236,9 @@ func (m *Machine) isSingletonMet(run *weirv1.Run) bool {
 // startOf returns the start time of the job that d refers to, or the entry's time if that is unknown.
 func (c change) startOf(d *weirv1.JobDependency) time.Time {
 	if target := c.peekRun(d.Job); target != nil && target.Job.GetArray() == nil {
-		if startTime := cmp.Or(startedAt(target), target.EndedAt); startTime != nil {
+		if startTime := cmp.Or(batchjob.StartedAt(target), target.EndedAt); startTime != nil {
 			return startTime.AsTime()
 		}
 	}
 	return c.now
-}
-
-// neverSatisfied reports whether the dependencies of a job can never be met.
-func neverSatisfied(job *weirv1.JobControl) bool {
-	failed := countFunc(job.GetDependencies(), (*weirv1.JobDependency).GetFailed)
-	return failed > 0 && (!job.AnyDependency || failed == len(job.Dependencies))
 }

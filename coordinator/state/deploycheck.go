@@ -5,36 +5,24 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/serve/traffic"
+	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
-
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/wording"
-	"github.com/weir-ml/weir/serve/traffic"
-	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/protobuf/proto"
 )
 
 // The state machine cannot read the blob store, so the leader checks whether a new model version takes the same inputs
 // as the current one. A deploy step that replaces a version or starts a rollout therefore waits for an entry from the
 // leader. A deploy request without a run gets the same check synchronously.
-
-// DeployCheck asks the leader to validate a version before it is deployed.
-type DeployCheck struct {
-	RunID, Step string
-	Attempt     uint32
-	Config      workflow.DeployConfig
-	// Current is the version that would be replaced, or nil if there is nothing to compare with.
-	Current *weirv1.ServedVersion
-	// Alias is set, instead of a run, for a deployment that follows an alias.
-	Alias string
-}
-
-func isQueuedDeploy(step *weirv1.Step) bool {
-	return isDeploy(step) && step.State == weirv1.StepState_STEP_STATE_QUEUED
-}
 
 // needsCheck reports whether a queued deploy step must wait for the leader to compare versions, validate the columns of
 // metrics, or generate the secret of a rollout.
@@ -51,7 +39,7 @@ func (m *Machine) ReplacedVersion(config *workflow.DeployConfig) *weirv1.ServedV
 	if o == nil {
 		return nil
 	}
-	current := CurrentVersion(o.deployment)
+	current := deploy.CurrentVersion(o.deployment)
 	if current.GetDigest() == config.Model.Digest && current.GetModel() == config.Model.Name && config.Test == nil {
 		return nil
 	}
@@ -60,50 +48,17 @@ func (m *Machine) ReplacedVersion(config *workflow.DeployConfig) *weirv1.ServedV
 
 // DeployChecks returns the deploy steps that wait for the leader. Every queued deploy step does, because the others
 // start immediately.
-func (m *Machine) DeployChecks() (checks []DeployCheck) {
+func (m *Machine) DeployChecks() (checks []deploy.DeployCheck) {
 	for _, id := range slices.Sorted(maps.Keys(m.awaitingLeader)) {
 		for _, step := range m.lookup.runs[id].run.Steps {
-			if !isQueuedDeploy(step) {
+			if !deploy.IsQueued(step) {
 				continue
 			}
 			config, _ := m.stepSettings(m.lookup.runs[id].run, step) // needsCheck has parsed the settings.
-			checks = append(checks, DeployCheck{RunID: id, Step: step.Name, Attempt: step.Attempt, Config: config, Current: m.ReplacedVersion(&config)})
+			checks = append(checks, deploy.DeployCheck{RunID: id, Step: step.Name, Attempt: step.Attempt, Config: config, Current: m.ReplacedVersion(&config)})
 		}
 	}
 	return checks
-}
-
-// FollowerUpdates returns a check for each deployment whose followed alias has moved, or whose followed training job
-// has a new checkpoint. Deployments in an A/B test are skipped until it ends; hasMore reports whether any were.
-func (m *Machine) FollowerUpdates() (checks []DeployCheck, hasMore bool) {
-	for _, d := range m.visibleDeployments() {
-		if d.Settings.GetTraining() != "" {
-			if check := m.checkpointUpdate(d); check != nil {
-				m.followerSettings(&check.Config)
-				checks = append(checks, *check)
-			}
-			continue
-		}
-		if d.Settings.GetFollow() == "" {
-			continue
-		}
-		check := DeployCheck{Alias: d.Settings.Follow}
-		if json.Unmarshal([]byte(d.Settings.Config), &check.Config) != nil {
-			continue
-		}
-		use, err := m.Find(KindModel, workflow.Name{Base: check.Config.Model.Name, Version: check.Alias})
-		if err != nil || use.Version == d.Settings.Followed || json.Unmarshal([]byte(use.Value), &check.Config.Model) != nil {
-			continue
-		}
-		if d.Trial.GetReady() && planOf(d.Trial).Test != nil {
-			hasMore = true
-			continue
-		}
-		m.followerSettings(&check.Config)
-		check.Current = m.ReplacedVersion(&check.Config)
-		checks = append(checks, check)
-	}
-	return checks, hasMore
 }
 
 // deployAll applies the deploys that the leader has checked.
@@ -152,13 +107,13 @@ func (c change) skipVersion(req deployRequest, problem string) {
 	}
 	d.Settings.Point = req.config.Model.Point
 	d.Settings.Followed = req.config.Model.Version
-	c.addNote(d, req.note(noteFailed, problem))
+	c.addNote(d, req.note(deploy.NoteFailed, problem))
 }
 
 // checkCompared returns ErrStale if the current version is no longer the one that the leader compared with.
 func (c change) checkCompared(config *workflow.DeployConfig, d *weirv1.Deploying) error {
 	if before := c.ReplacedVersion(config); before != nil && d.GetCompared() != before.Digest {
-		return fmt.Errorf("%w: version %d was deployed concurrently", ErrStale, before.Version)
+		return fmt.Errorf("%w: version %d was deployed concurrently", rules.ErrStale, before.Version)
 	}
 	return nil
 }
@@ -167,11 +122,11 @@ func (c change) checkCompared(config *workflow.DeployConfig, d *weirv1.Deploying
 // gateways.
 func (c change) deployStep(d *weirv1.Deploying, id string) error {
 	run := c.run(d.RunId)
-	step := findStep(run, d.Step)
-	if step != nil && step.Attempt == d.Attempt && c.Has(RuleGatewayWait) && isSwitching(step) {
+	step := proc.FindStep(run, d.Step)
+	if step != nil && step.Attempt == d.Attempt && c.Has(rules.GatewayWait) && deploy.IsSwitching(step) {
 		return c.finishSwitch(run, step, d.Problem)
 	}
-	if step == nil || step.Attempt != d.Attempt || !isQueuedDeploy(step) {
+	if step == nil || step.Attempt != d.Attempt || !deploy.IsQueued(step) {
 		return nil // The step has finished in the meantime.
 	}
 	req := stepRequest(run, step)
@@ -191,7 +146,7 @@ func (c change) deployStep(d *weirv1.Deploying, id string) error {
 
 // startDeploy starts a deploy step, and fails it if the deploy is rejected.
 func (c change) startDeploy(run *weirv1.Run, step *weirv1.Step, req deployRequest) {
-	if c.Has(RuleGatewayWait) {
+	if c.Has(rules.GatewayWait) {
 		step.Outputs = nil // Drop the outputs of an earlier attempt.
 	}
 	err := workflow.StartStep(run, step.Name, c.now)
@@ -199,13 +154,13 @@ func (c change) startDeploy(run *weirv1.Run, step *weirv1.Step, req deployReques
 		_, err = c.applyDeploy(req)
 	}
 	if err != nil {
-		c.failDeploy(run, step, strings.TrimPrefix(err.Error(), ErrInvalid.Error()+": "))
+		c.failDeploy(run, step, strings.TrimPrefix(err.Error(), rules.ErrInvalid.Error()+": "))
 	}
 }
 
 // settleRollout aborts the rollout that a deploy step was waiting for when the step ended.
 func (c change) settleRollout(run *weirv1.Run, step *weirv1.Step) {
-	config, err := deployConfig(step)
+	config, err := deploy.ConfigOf(step)
 	if err != nil {
 		return
 	}
@@ -213,23 +168,23 @@ func (c change) settleRollout(run *weirv1.Run, step *weirv1.Step) {
 		trial := d.Trial
 		d.Trial = nil
 		if trial.Ready {
-			c.addNote(d, &weirv1.DeploymentNote{What: noteRolledBack, Text: c.phrase.Step(step), Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
+			c.addNote(d, &weirv1.DeploymentNote{What: deploy.NoteRolledBack, Text: c.phrase.Step(step), Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
 			return
 		}
-		c.concludeDeploy(d, trial.Version, noteFailed, c.phrase.Step(step))
+		c.concludeDeploy(d, trial.Version, deploy.NoteFailed, c.phrase.Step(step))
 	}
 }
 
 // stepRequest returns the request of a deploy step, whose settings must be valid.
 func stepRequest(run *weirv1.Run, step *weirv1.Step) deployRequest {
 	req := deployRequest{run: run, step: step, user: run.User, selector: step.Where}
-	req.config, _ = deployConfig(step) // The caller has parsed the settings.
-	if len(step.Groups) > 0 && !proto.Equal(step.Groups[0].Resources, unstatedResources) {
+	req.config, _ = deploy.ConfigOf(step) // The caller has parsed the settings.
+	if len(step.Groups) > 0 && !proto.Equal(step.Groups[0].Resources, deploy.UnstatedResources) {
 		req.resources = step.Groups[0].Resources
 	}
 	for _, use := range run.Names {
 		name, _ := workflow.ParseName(use.Written)
-		if use.Kind == KindModel && use.Name == req.config.Model.Name && use.Version == req.config.Model.Version && name.Number() == 0 {
+		if use.Kind == access.KindModel && use.Name == req.config.Model.Name && use.Version == req.config.Model.Version && name.Number() == 0 {
 			req.alias = name.Version
 		}
 	}
@@ -249,31 +204,31 @@ func (c change) changeDeployments(changes *weirv1.DeploymentChanges) error {
 func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user string) error {
 	d := c.deployment(request.GetName())
 	if d == nil {
-		return fmt.Errorf("%w: deployment %q", ErrNotFound, request.GetName())
+		return fmt.Errorf("%w: deployment %q", rules.ErrNotFound, request.GetName())
 	}
 	trial := d.Trial
 	if request.Trial != "" && (trial.GetId() != request.Trial || trial.GetShare() != request.TrialShare) {
-		return fmt.Errorf("%w: the rollout of %s has changed", ErrStale, d.Name)
+		return fmt.Errorf("%w: the rollout of %s has changed", rules.ErrStale, d.Name)
 	}
 	if trial == nil && request.Action != weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK {
-		return fmt.Errorf("%w: deployment %s has no rollout in progress", ErrInvalid, d.Name)
+		return fmt.Errorf("%w: deployment %s has no rollout in progress", rules.ErrInvalid, d.Name)
 	}
 	note := &weirv1.DeploymentNote{Text: request.Reason, Model: trial.GetVersion().GetModel(), Version: trial.GetVersion().GetVersion(), User: user, Change: trial.GetChange()}
 	switch request.Action {
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC:
 		share := traffic.Share(request.Share)
 		if share == 0 || share > traffic.FullShare || share == traffic.FullShare && !trial.Shadow {
-			return fmt.Errorf("%w: traffic fraction %v must be greater than 0 and less than 1; to send all requests to the candidate, promote it; to send none, roll back", ErrInvalid, request.Share)
+			return fmt.Errorf("%w: traffic fraction %v must be greater than 0 and less than 1; to send all requests to the candidate, promote it; to send none, roll back", rules.ErrInvalid, request.Share)
 		}
 		trial.Share, trial.ShareAt = share, c.timestamp()
-		note.What, note.Text = noteShare, cmp.Or(request.Reason, c.sharePhrase(trial, wording.Share, wording.ShadowShare))
+		note.What, note.Text = deploy.NoteShare, cmp.Or(request.Reason, c.sharePhrase(trial, wording.Share, wording.ShadowShare))
 		c.addNote(d, note)
 		return nil
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_PROMOTE:
 		if !trial.Ready {
-			return fmt.Errorf("%w: version %d is still loading; wait until it is ready", ErrInvalid, trial.Version.Version)
+			return fmt.Errorf("%w: version %d is still loading; wait until it is ready", rules.ErrInvalid, trial.Version.Version)
 		}
-		note.What, note.Text, note.Change = noteDeploying, c.phrase(wording.Promoted, request.Reason), 0
+		note.What, note.Text, note.Change = deploy.NoteDeploying, c.phrase(wording.Promoted, request.Reason), 0
 		c.addNote(d, note)
 		c.notifyDecision(d, outcomePromoted, request.Reason, user)
 		c.concludeFollowedTest(d, true)
@@ -284,29 +239,22 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 			return c.abortRollout(d, request.Reason, nil)
 		}
 		if len(d.Earlier) == 0 {
-			return fmt.Errorf("%w: deployment %s has no previous version to roll back to", ErrInvalid, d.Name)
+			return fmt.Errorf("%w: deployment %s has no previous version to roll back to", rules.ErrInvalid, d.Name)
 		}
 		before := d.Earlier[len(d.Earlier)-1]
 		text := c.phrase(wording.Rollback, d.Version, request.Reason)
-		c.addNote(d, &weirv1.DeploymentNote{What: noteDeploying, Text: text, Model: before.Model, Version: before.Version, User: user})
+		c.addNote(d, &weirv1.DeploymentNote{What: deploy.NoteDeploying, Text: text, Model: before.Model, Version: before.Version, User: user})
 		return c.switchVersion(d, before, true)
 	}
-	return fmt.Errorf("%w: unknown deployment action %v", ErrInvalid, request.Action)
-}
-
-func reasonSuffix(reason string) string {
-	if reason == "" {
-		return ""
-	}
-	return ": " + reason
+	return fmt.Errorf("%w: unknown deployment action %v", rules.ErrInvalid, request.Action)
 }
 
 // switchVersion makes a deployment serve another version with its existing replicas. If the current version was
 // deployed through an alias, the alias moves too.
 func (c change) switchVersion(d *weirv1.Deployment, version *weirv1.ServedVersion, isRollback bool) error {
-	if alias := d.Settings.GetAlias(); alias != "" && d.Model == version.Model && c.hasVersion(KindModel, version.Model, version.Version) &&
-		c.nameRecord(KindModel, d.Model).GetAliases()[alias] == d.Version {
-		c.moveAlias(KindModel, d.Model, alias, version.Version, nil)
+	if alias := d.Settings.GetAlias(); alias != "" && d.Model == version.Model && c.hasVersion(access.KindModel, version.Model, version.Version) &&
+		c.NameRecord(access.KindModel, d.Model).GetAliases()[alias] == d.Version {
+		c.moveAlias(access.KindModel, d.Model, alias, version.Version, nil)
 	}
 	return c.startExchange(d, &weirv1.Exchange{
 		Version: version, Replicas: d.Replicas, LeastReplicas: d.LeastReplicas, MostReplicas: d.MostReplicas, Back: isRollback,

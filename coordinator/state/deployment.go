@@ -1,47 +1,47 @@
 package state
 
 import (
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
-	"strconv"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
+	"maps"
+	"slices"
+	"strconv"
 )
-
-// defaultReplicaResources is reserved for a serving replica whose step specifies no resources.
-var defaultReplicaResources = &weirv1.Resources{CpuMillis: 250, MemoryBytes: 256 << 20}
 
 // registerModel adds an exported model to the registry, and writes its version number into the step's outputs.
 func (c change) registerModel(run *weirv1.Run, step *weirv1.Step, outputs map[string]string) error {
 	var exported model.Exported
 	if err := json.Unmarshal([]byte(outputs["model"]), &exported); err != nil || exported.Name == "" {
-		return fmt.Errorf("%w: output model of step %s is no exported model: %w", ErrInvalid, step.Name, err)
+		return fmt.Errorf("%w: output model of step %s is no exported model: %w", rules.ErrInvalid, step.Name, err)
 	}
 	exported.Version = 1
 	if versions := c.lookup.models[exported.Name]; len(versions) > 0 {
 		exported.Version = versions[len(versions)-1].Version + 1
 	}
-	team, err := c.teamForNewObject(KindModel, exported.Name, run)
+	team, err := c.teamForNewObject(access.KindModel, exported.Name, run)
 	if err != nil {
 		return err
 	}
 	if version := c.reexportedVersion(step, exported); version != nil {
 		return c.aliasVersion(run, step, version, outputs)
 	}
-	if c.Has(RuleNames) {
-		if exported.Version, err = c.allocateVersion(KindModel, exported.Name, team, exported.Version-1); err != nil {
+	if c.Has(rules.Names) {
+		if exported.Version, err = c.allocateVersion(access.KindModel, exported.Name, team, exported.Version-1); err != nil {
 			return err
 		}
 	}
 	encoded, err := json.Marshal(exported)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalid, err)
+		return fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 	}
 	outputs["model"] = string(encoded)
 	version := &weirv1.ModelVersion{
@@ -49,20 +49,20 @@ func (c change) registerModel(run *weirv1.Run, step *weirv1.Step, outputs map[st
 		RunId: run.Id, Step: step.Name, CreatedAt: c.timestamp(), Runtime: exported.Runtime,
 	}
 	c.addModel(version)
-	if c.Has(RuleNames) {
+	if c.Has(rules.Names) {
 		c.publishModel(run, step, version)
 	}
 	return nil
 }
 
 // reexportedVersion returns the registered version to which an export step only adds an alias, or nil. See
-// RuleAliasExport.
+// rules.AliasExport.
 func (c change) reexportedVersion(step *weirv1.Step, exported model.Exported) *weirv1.ModelVersion {
 	aliased, ok := workflow.AliasedVersion(step.Config)
-	if !ok || !c.Has(RuleAliasExport) || aliased.Name != exported.Name || aliased.Digest != exported.Digest {
+	if !ok || !c.Has(rules.AliasExport) || aliased.Name != exported.Name || aliased.Digest != exported.Digest {
 		return nil
 	}
-	if version := c.modelVersion(aliased.Name, aliased.Version); version.GetPrefix() == aliased.Prefix {
+	if version := c.ModelVersion(aliased.Name, aliased.Version); version.GetPrefix() == aliased.Prefix {
 		return version
 	}
 	return nil // The version was removed in the meantime.
@@ -73,28 +73,12 @@ func (c change) aliasVersion(run *weirv1.Run, step *weirv1.Step, v *weirv1.Model
 	var config workflow.ExportConfig
 	encoded, err := json.Marshal(model.Exported{Name: v.Model, Version: v.Version, Prefix: v.Prefix, Digest: v.Digest, Runtime: v.Runtime})
 	if err = errors.Join(err, json.Unmarshal([]byte(step.Config), &config)); err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalid, err)
+		return fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 	}
 	outputs["model"] = string(encoded)
-	c.moveAlias(KindModel, v.Model, config.Alias, v.Version, run)
+	c.moveAlias(access.KindModel, v.Model, config.Alias, v.Version, run)
 	return nil
 }
-
-// deployConfig parses the settings of a deploy step.
-func deployConfig(step *weirv1.Step) (workflow.DeployConfig, error) {
-	config := workflow.DeployConfig{Replicas: workflow.Replicas{Least: 1, Most: 1}}
-	if err := json.Unmarshal([]byte(step.Config), &config); err != nil {
-		return config, err
-	}
-	config.Name = cmp.Or(config.Name, config.Model.Name)
-	if config.Name == "" || config.Model.Version == 0 {
-		return config, errors.New("it needs a registered model version and a number of replicas")
-	}
-	return config, nil
-}
-
-// unstatedResources is what the compiler gives a deploy step whose spec specifies no resources.
-var unstatedResources = &weirv1.Resources{MemoryBytes: 256 << 20}
 
 // startDeployments starts the queued deploy steps of a run that need no check. A deploy step has no processes; they
 // belong to the deployment, which outlives the run.
@@ -102,11 +86,11 @@ func (c change) startDeployments(run *weirv1.Run) {
 	for started := true; started; {
 		started = false
 		for _, step := range run.Steps {
-			if !isQueuedDeploy(step) || c.Has(RuleTrials) && c.needsCheck(run, step) {
+			if !deploy.IsQueued(step) || c.Has(rules.Rollouts) && c.needsCheck(run, step) {
 				continue
 			}
 			started = true
-			if c.Has(RuleTrials) {
+			if c.Has(rules.Rollouts) {
 				c.startDeploy(run, step, stepRequest(run, step))
 				continue
 			}
@@ -124,10 +108,10 @@ func (c change) startDeployments(run *weirv1.Run) {
 }
 
 // deploy creates or updates the deployment of a step, and saves its previous record for rollback. It is used only
-// before RuleTrials.
+// before rules.Rollouts.
 func (c change) deploy(run *weirv1.Run, step *weirv1.Step) (*weirv1.Deployment, error) {
-	config, err := deployConfig(step)
-	if err != nil && config.Model.Version == 0 && c.Has(RuleNewValues) {
+	config, err := deploy.ConfigOf(step)
+	if err != nil && config.Model.Version == 0 && c.Has(rules.NewValues) {
 		return nil, errors.New("the model has no version, which answers would name: let a step export it first")
 	}
 	if err != nil {
@@ -147,17 +131,17 @@ func (c change) deploy(run *weirv1.Run, step *weirv1.Step) (*weirv1.Deployment, 
 	}
 	superseded, supersededStep := c.run(deployment.RunId), c.deployingStep(deployment)
 	deployment.Model, deployment.Version, deployment.Prefix = config.Model.Name, config.Model.Version, config.Model.Prefix
-	if c.Has(RuleServedDigest) {
+	if c.Has(rules.ServedDigest) {
 		deployment.Digest = config.Model.Digest
 	}
 	deployment.Replicas = uint32(max(config.Replicas.Least, 1))
 	deployment.RunId = run.Id
-	deployment.Resources = proto.CloneOf(defaultReplicaResources)
+	deployment.Resources = proto.CloneOf(deploy.DefaultReplicaResources)
 	if len(step.Groups) > 0 && step.Groups[0].Resources != nil {
 		deployment.Resources = proto.CloneOf(step.Groups[0].Resources)
 	}
 	deployment.UpdatedAt = c.timestamp()
-	setReplicas(deployment, deployment.Tasks)
+	deploy.SetReplicas(deployment, deployment.Tasks)
 	if supersededStep == nil {
 		return deployment, nil
 	}
@@ -199,11 +183,11 @@ func (c change) finishDeploy(run *weirv1.Run, step *weirv1.Step, deployment *wei
 
 // settleDeployment cleans up after a deploy step has ended. If the step did not succeed, the deployment is reverted.
 func (c change) settleDeployment(run *weirv1.Run, step *weirv1.Step) {
-	if c.Has(RulePools) {
+	if c.Has(rules.Pools) {
 		c.settleExchange(run, step)
 		return
 	}
-	config, err := deployConfig(step)
+	config, err := deploy.ConfigOf(step)
 	if err != nil || step.StartedAt == nil {
 		return // The step never modified a deployment.
 	}
@@ -227,7 +211,7 @@ func (c change) settleDeployment(run *weirv1.Run, step *weirv1.Step) {
 		proto.Reset(deployment)
 		proto.Merge(deployment, previous)
 		deployment.Tasks, deployment.ReadyVersions = tasks, ready
-		setReplicas(deployment, tasks)
+		deploy.SetReplicas(deployment, tasks)
 	}
 }
 
@@ -243,10 +227,10 @@ func (m *Machine) previous(name string) *weirv1.Deployment {
 // deployingStep returns the deploy step that last modified a deployment, or nil if it is no longer running.
 func (m *Machine) deployingStep(deployment *weirv1.Deployment) *weirv1.Step {
 	for _, step := range m.run(deployment.RunId).GetSteps() {
-		if !isDeploy(step) || step.State != weirv1.StepState_STEP_STATE_RUNNING {
+		if !proc.IsDeploy(step) || step.State != weirv1.StepState_STEP_STATE_RUNNING {
 			continue
 		}
-		if config, err := deployConfig(step); err == nil && config.Name == deployment.Name {
+		if config, err := deploy.ConfigOf(step); err == nil && config.Name == deployment.Name {
 			return step
 		}
 	}
@@ -256,10 +240,10 @@ func (m *Machine) deployingStep(deployment *weirv1.Deployment) *weirv1.Step {
 func (c change) deleteDeployment(name string) error {
 	deployment := c.deployment(name)
 	if deployment == nil {
-		return fmt.Errorf("%w: deployment %q", ErrNotFound, name)
+		return fmt.Errorf("%w: deployment %q", rules.ErrNotFound, name)
 	}
 	run, step := c.waitingStep(deployment.Next)
-	if !c.Has(RulePools) {
+	if !c.Has(rules.Pools) {
 		run, step = c.run(deployment.RunId), c.deployingStep(deployment)
 	}
 	if step != nil {
@@ -269,4 +253,64 @@ func (c change) deleteDeployment(name string) error {
 	}
 	c.removeDeployment(name)
 	return nil
+}
+
+// reserve changes the resources reserved for the existing and future replicas of a deployment.
+func (c change) reserve(r *weirv1.Reservation) error {
+	deployment := c.deployment(r.GetDeployment())
+	switch {
+	case deployment == nil:
+		return fmt.Errorf("%w: deployment %q", rules.ErrNotFound, r.GetDeployment())
+	case deployment.RunId != r.RunId:
+		return fmt.Errorf("%w: another run deployed %s concurrently", rules.ErrStale, deployment.Name)
+	case r.Resources == nil:
+		return fmt.Errorf("%w: no resources for deployment %s", rules.ErrInvalid, deployment.Name)
+	}
+	if c.Has(rules.Pools) {
+		if err := c.checkResize(deployment, r.Resources); err != nil {
+			return err
+		}
+	}
+	deployment.Resources = r.Resources
+	for _, task := range deployment.Tasks {
+		task.Resources = proto.CloneOf(r.Resources)
+	}
+	return nil
+}
+
+// Switching returns the deploy steps that wait for the gateways. A Deploys entry with these elements finishes them; a
+// problem in an element becomes a note of its step.
+func (m *Machine) Switching() (steps []*weirv1.Deploying) {
+	for _, id := range slices.Sorted(maps.Keys(m.awaitingLeader)) {
+		for _, step := range m.lookup.runs[id].run.Steps {
+			if deploy.IsSwitching(step) {
+				steps = append(steps, &weirv1.Deploying{RunId: id, Step: step.Name, Attempt: step.Attempt})
+			}
+		}
+	}
+	return steps
+}
+
+// finishSwitch finishes a step that waited for the gateways.
+func (c change) finishSwitch(run *weirv1.Run, step *weirv1.Step, warning string) error {
+	return c.update(run, func() error {
+		outputs := maps.Clone(step.Outputs)
+		if warning != "" {
+			var notes []string
+			_ = json.Unmarshal([]byte(outputs["notes"]), &notes) // There may be none.
+			encoded, _ := json.Marshal(append(notes, warning))   // Strings always marshal.
+			outputs["notes"] = string(encoded)
+		}
+		return workflow.SucceedStep(run, step.Name, outputs, c.now)
+	})
+}
+
+// settleSwitch handles a deploy step that was canceled or timed out while it waited for the gateways. Its change stays
+// in effect.
+func (c change) settleSwitch(step *weirv1.Step) {
+	if !c.Has(rules.GatewayWait) || step.State == weirv1.StepState_STEP_STATE_SUCCEEDED || len(step.Outputs) == 0 {
+		return
+	}
+	step.Reason += fmt.Sprintf("; version %s was already deployed", step.Outputs["version"])
+	step.Outputs = nil
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -138,7 +139,7 @@ func TestExportUnderItsOwnNameOnlyMovesTheAlias(t *testing.T) {
 			ids := l.start(t)
 			l.mustApply(t, outputs(ids[len(ids)-1], map[string]string{"model": exported}))
 		}
-		m := l.ServedModel("price")
+		m := stateview.ServedModel(l.Machine, "price")
 		output := l.run(t, "R1").Steps[0].Outputs["model"]
 		if len(m.Versions) != int(c.want) || c.alias != "" && m.Aliases[c.alias] != c.want || !strings.Contains(output, fmt.Sprintf(`"version":%d`, c.want)) {
 			t.Errorf("%+v: model %v, output %s", c, m, output)

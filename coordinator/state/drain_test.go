@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 func nodeChanged(change *weirv1.NodeChange) *weirv1.Entry {
@@ -30,15 +30,15 @@ func TestTrainingLeavesADrainedNode(t *testing.T) {
 	l.mustApply(t, submit("A", trainStep(0)))
 	all := l.start(t)
 	l.mustApply(t, drainEntry("n1", time.Time{}))
-	if moved := l.replace(t, "/"); len(moved) != 0 || len(l.Desired()) != len(all) {
-		t.Fatalf("without another node, %v moved and %d of %d are desired", moved, len(l.Desired()), len(all))
+	if moved := l.replace(t, "/"); len(moved) != 0 || len(stateview.Desired(l.Machine)) != len(all) {
+		t.Fatalf("without another node, %v moved and %d of %d are desired", moved, len(stateview.Desired(l.Machine)), len(all))
 	}
 	l.mustApply(t, nodeJoined("n1")) // Its agent restarts.
 	l.mustApply(t, nodeJoined("n2"))
 	if moved := l.replace(t, "/"); len(moved) != len(all) {
 		t.Errorf("%d of %d processes moved, want all", len(moved), len(all))
 	}
-	for _, spec := range l.Desired() {
+	for _, spec := range stateview.Desired(l.Machine) {
 		if spec.Node != "n2" {
 			t.Errorf("%s is desired on the drained node", spec.TaskId)
 		}
@@ -59,7 +59,7 @@ func TestDrainWaitsForCommandsUntilDeadline(t *testing.T) {
 	repeatable.MaxRestarts = 1
 	l.mustApply(t, submit("A", repeatable))
 	l.place(t)
-	id := l.Desired()[0].TaskId
+	id := stateview.Desired(l.Machine)[0].TaskId
 	l.mustApply(t, taskStatus(id, weirv1.TaskState_TASK_STATE_RUNNING, nil, nil))
 	l.mustApply(t, nodeJoined("n2"))
 	l.mustApply(t, drainEntry("n1", time.Time{}))
@@ -83,12 +83,12 @@ func TestOnlyDisconnectedNodesCanBeRemoved(t *testing.T) {
 	l := newLog()
 	l.mustApply(t, nodeJoined("n1"))
 	removal := &weirv1.NodeChange{Node: "n1", Removed: true}
-	if err := l.apply(nodeChanged(removal)).Err; !errors.Is(err, state.ErrInvalid) {
+	if err := l.apply(nodeChanged(removal)).Err; !errors.Is(err, rules.ErrInvalid) {
 		t.Errorf("removing a connected node: got %v, want ErrInvalid", err)
 	}
 	l.mustApply(t, nodeStopped("n1"))
 	l.mustApply(t, nodeChanged(removal))
-	if err := l.apply(nodeChanged(removal)).Err; !errors.Is(err, state.ErrNotFound) || len(l.Nodes()) != 0 {
+	if err := l.apply(nodeChanged(removal)).Err; !errors.Is(err, rules.ErrNotFound) || len(l.Nodes()) != 0 {
 		t.Errorf("removing a removed node: %v, %d nodes", err, len(l.Nodes()))
 	}
 }

@@ -1,13 +1,12 @@
 package state
 
 import (
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/intervals"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"google.golang.org/protobuf/types/known/timestamppb"
 	"slices"
 	"time"
-
-	"google.golang.org/protobuf/types/known/timestamppb"
-
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
 )
 
 // Every trigger that starts no run is recorded and notified (V13). During one pause, or one run, the drops after the first
@@ -30,11 +29,9 @@ func (c change) dropFirst(s *weirv1.Schedule, reason weirv1.DropReason) {
 	c.dropFirings(s, reason, func(f *weirv1.Firing) bool { return f == first })
 }
 
-func anyFiring(*weirv1.Firing) bool { return true }
-
 // drop records triggers that start no run. The caller must call reportDrops afterward.
 func (c change) drop(s *weirv1.Schedule, drop *weirv1.Drop) {
-	if s.Dropped += drop.Count; !c.Has(RuleIntervals) {
+	if s.Dropped += drop.Count; !c.Has(rules.Intervals) {
 		return
 	}
 	intervals.RecordDrop(s, drop)
@@ -49,8 +46,8 @@ func (c change) drop(s *weirv1.Schedule, drop *weirv1.Drop) {
 
 // reportDrops notifies of the schedule's drops, unless further ones are expected for the same reason.
 func (c change) reportDrops(s *weirv1.Schedule) {
-	switch isRunning := c.hasActiveRun(s); {
-	case s.Unreported == nil, intervals.IsStopped(s), isRunning && s.ReportedDuring == s.RunId && isDueToRun(s.Unreported):
+	switch isRunning := c.HasActiveRun(s); {
+	case s.Unreported == nil, intervals.IsStopped(s), isRunning && s.ReportedDuring == s.RunId && intervals.IsDueToRun(s.Unreported):
 	case isRunning:
 		s.ReportedDuring = s.RunId
 		fallthrough
@@ -59,24 +56,11 @@ func (c change) reportDrops(s *weirv1.Schedule) {
 	}
 }
 
-// isDueToRun reports whether an active run caused a drop.
-func isDueToRun(drop *weirv1.Drop) bool {
-	return drop.Reason == weirv1.DropReason_DROP_REASON_OVERLAP || drop.Reason == weirv1.DropReason_DROP_REASON_BACKLOG
-}
-
 func (c change) flushDrops(s *weirv1.Schedule) {
 	if s.GetUnreported() != nil {
-		c.enqueue(s.Notify, intervals.Notification(s, s.Unreported))
+		c.editOutboxes().Enqueue(s.Notify, intervals.Notification(s, s.Unreported))
 		s.Unreported = nil
 	}
-}
-
-// dropReasonOfStop returns the reason for the drops of a paused or suspended schedule.
-func dropReasonOfStop(s *weirv1.Schedule) weirv1.DropReason {
-	if s.Suspended != "" {
-		return weirv1.DropReason_DROP_REASON_SUSPENDED
-	}
-	return weirv1.DropReason_DROP_REASON_PAUSED
 }
 
 // dropPassed drops the scheduled times of an entry that start no run.
@@ -86,7 +70,7 @@ func (c change) dropPassed(s *weirv1.Schedule, reached *weirv1.ScheduleInstant, 
 	case !reached.Instant.AsTime().After(s.RestoredAt.AsTime()):
 		drop.Reason = weirv1.DropReason_DROP_REASON_RESTORED
 	case intervals.IsStopped(s):
-		drop.Reason = dropReasonOfStop(s)
+		drop.Reason = intervals.DropReasonOfStop(s)
 	}
 	if skipped {
 		drop.Count++

@@ -8,14 +8,14 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/notify"
+	"github.com/weir-ml/weir/internal/state/intervals"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // scheduleHistory plays the leader and the users of a cron schedule "up", and of "down", which its runs trigger.
@@ -72,12 +72,12 @@ func (h *scheduleHistory) submit(run *weirv1.Run) {
 func (h *scheduleHistory) lead() {
 	for before := uint64(0); before != h.index; {
 		before = h.index
-		for _, s := range h.ActiveSchedules() {
+		for _, s := range stateview.ActiveSchedules(h.Machine) {
 			if reached := intervals.Next(s, h.table(s.Name), h.now); reached != nil {
 				h.mustApply(h.t, &weirv1.Entry{Command: &weirv1.Entry_ScheduleInstant{ScheduleInstant: reached}})
 			}
 		}
-		for _, due := range h.Due() {
+		for _, due := range stateview.DueFirings(h.Machine) {
 			if due.Replaces != "" {
 				h.mustApply(h.t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: due.Replaces}})
 				h.active = slices.DeleteFunc(h.active, func(run *weirv1.Run) bool { return run.Id == due.Replaces })
@@ -90,7 +90,7 @@ func (h *scheduleHistory) lead() {
 			h.submit(&weirv1.Run{Schedule: due.Schedule, Firing: due.Firing.Number, Chain: due.Firing.Chain, LogicalTime: logical})
 			h.runs[due.Schedule] = append(h.runs[due.Schedule], logical)
 		}
-		for _, s := range h.DueBackfills() {
+		for _, s := range stateview.DueBackfills(h.Machine) {
 			after := s.Backfill.First.AsTime().Add(-time.Second)
 			if s.Backfill.Cursor != nil {
 				after = s.Backfill.Cursor.AsTime()
@@ -197,7 +197,7 @@ func (h *scheduleHistory) checkAccounts(name string, times []time.Time) {
 	for _, logical := range h.runs[name] {
 		unaccounted[timetable.Instant(logical).Unix()]--
 	}
-	alerts, _ := h.Notifications("", "", 10_000)
+	alerts, _ := h.Outboxes().Notifications("", "", 10_000)
 	alerts = slices.DeleteFunc(alerts, func(n *weirv1.Notification) bool { return n.Schedule != name || n.Event != notify.StartFailure })
 	var dropped, alerted uint64
 	for _, alert := range alerts {
@@ -250,14 +250,14 @@ func TestBackfillWaitsForAFullDownstreamQueue(t *testing.T) {
 		h.active = slices.DeleteFunc(h.active, isDown)
 		h.finishRun()
 	}
-	if down, b := h.Schedule("down"), h.Schedules("up")[0].Backfill; len(down.Waiting) != 100 || down.Dropped > 0 || b.WaitsFor != "down" {
+	if down, b := h.Schedule("down"), stateview.Schedules(h.Machine, "up")[0].Backfill; len(down.Waiting) != 100 || down.Dropped > 0 || b.WaitsFor != "down" {
 		t.Errorf("%d triggers wait and %d were dropped; the backfill is %v", len(down.Waiting), down.Dropped, b)
 	}
 }
 
 func TestEarlierFormatsRecordNoDrops(t *testing.T) {
 	l := newLog()
-	l.format = uint32(state.RuleIntervals) - 1
+	l.format = uint32(rules.Intervals) - 1
 	l.mustApply(t, putSchedule("nightly", "skip", &weirv1.Start{Cron: "0 3 * * *"}))
 	l.mustApply(t, instantEntry("nightly", l.now.Add(time.Hour), 2))
 	l.mustApply(t, instantEntry("nightly", l.now.Add(2*time.Hour), 0))

@@ -1,12 +1,16 @@
 package state
 
 import (
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/gangplan"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"maps"
 	"slices"
 	"time"
-
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/schedule"
 )
 
 // A node is disconnected when its lease has expired or its agent was stopped. It gets no new tasks. Its processes may
@@ -52,21 +56,12 @@ func (c change) disconnectNode(node *weirv1.Node, lost *weirv1.NodeLost) error {
 	return nil
 }
 
-// disconnectedAt returns when a node disconnected. It falls back to the connection time for a node that disconnected
-// before that was recorded.
-func disconnectedAt(node *weirv1.Node) time.Time {
-	if node.AwaySince != nil {
-		return node.AwaySince.AsTime()
-	}
-	return node.ConnectedAt.AsTime()
-}
-
 // releaseDisconnected marks the undesired tasks of a step on disconnected nodes as ended, because no agent will report
 // their exit soon. If the node reconnects, its agent stops them.
 func (c change) releaseDisconnected(step *weirv1.Step) {
 	for _, task := range step.Tasks {
-		id, err := ParseTaskID(task.Id)
-		if err == nil && isLive(task) && !(taskRef{id: id, task: task, step: step}).isCurrent() && !c.node(task.Node).GetConnected() {
+		id, err := taskid.Parse(task.Id)
+		if err == nil && proc.IsLive(task) && !(proc.Ref{ID: id, Task: task, Step: step}).IsCurrent() && !c.Node(task.Node).GetConnected() {
 			task.State = weirv1.TaskState_TASK_STATE_ENDED
 			task.EndedAt = c.timestamp()
 		}
@@ -84,7 +79,7 @@ func (c change) expireNodes() {
 func (m *Machine) ExpiredNodes(now time.Time) (names []string) {
 	x := m.currentIndex()
 	for _, node := range m.state.Nodes {
-		if !node.Connected && x.nodes[node.Name] == nil && now.Sub(disconnectedAt(node)) >= nodeExpiry {
+		if !node.Connected && x.nodes[node.Name] == nil && now.Sub(proc.DisconnectedAt(node)) >= nodeExpiry {
 			names = append(names, node.Name)
 		}
 	}
@@ -92,7 +87,7 @@ func (m *Machine) ExpiredNodes(now time.Time) (names []string) {
 }
 
 // Evacuations returns the gangs that would replace processes on disconnected or drained nodes, followed by those that
-// would spread crowded servers (see spread.go). The slots that a step needs together form one gang, and each serving
+// would spread crowded servers. The slots that a step needs together form one gang, and each serving
 // replica is a gang of its own.
 //
 // hasSession reports whether a task is connected to the leader. Such a task is alive and keeps its slot, unless its
@@ -118,7 +113,7 @@ func (m *Machine) evacuatingOwners() []*owner {
 	owners := make(map[*owner]bool)
 	x := m.currentIndex()
 	for _, node := range m.state.Nodes { // A node stays listed while it has tasks.
-		if isEvacuating(node) && x.nodes[node.Name] != nil {
+		if proc.IsEvacuating(node) && x.nodes[node.Name] != nil {
 			maps.Copy(owners, x.nodes[node.Name].owners)
 		}
 	}
@@ -130,13 +125,13 @@ func (m *Machine) evacuatingOwners() []*owner {
 // change.
 func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID string) bool, recheckAt func(at time.Time)) (gangs []schedule.Gang) {
 	replacement := func(task *weirv1.Task) []schedule.Task {
-		node := m.node(task.Node)
-		id, err := ParseTaskID(task.Id)
-		if node == nil || !isEvacuating(node) || !isLive(task) || err != nil {
+		node := m.Node(task.Node)
+		id, err := taskid.Parse(task.Id)
+		if node == nil || !proc.IsEvacuating(node) || !proc.IsLive(task) || err != nil {
 			return nil
 		}
 		if node.Connected {
-			deadline, unbounded := drainDeadline(node, task)
+			deadline, unbounded := proc.DrainDeadline(node, task)
 			if unbounded {
 				return nil
 			}
@@ -144,16 +139,16 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 				recheckAt(deadline)
 				return nil
 			}
-		} else if deadline := disconnectedAt(node).Add(engineGracePeriod); m.Has(RuleEngines) && node.Engine != "" && deadline.After(now) {
+		} else if deadline := proc.DisconnectedAt(node).Add(engineGracePeriod); m.Has(rules.Engines) && node.Engine != "" && deadline.After(now) {
 			recheckAt(deadline)
 			return nil
 		} else if started := !node.Stopped || task.State == weirv1.TaskState_TASK_STATE_RUNNING; started && task.Role == weirv1.Role_ROLE_COMMAND {
-			if deadline := disconnectedAt(node).Add(commandGracePeriod); deadline.After(now) {
+			if deadline := proc.DisconnectedAt(node).Add(commandGracePeriod); deadline.After(now) {
 				recheckAt(deadline)
 				return nil
 			}
 		} else if hasSession(task.Id) {
-			adoptable := task.Role == weirv1.Role_ROLE_SERVE && disconnectedAt(node).Add(servingGracePeriod).After(now)
+			adoptable := task.Role == weirv1.Role_ROLE_SERVE && proc.DisconnectedAt(node).Add(servingGracePeriod).After(now)
 			if !node.Stopped || adoptable {
 				recheckAt(now.Add(recheckInterval))
 				return nil
@@ -163,11 +158,11 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 		return []schedule.Task{{TaskID: id.String(), Role: task.Role, Resources: schedule.FromProto(task.Resources)}}
 	}
 	if o.deployment != nil {
-		locations := liveLocations(o.deployment.Tasks)
+		locations := gangplan.LiveLocations(o.deployment.Tasks)
 		for _, task := range o.deployment.Tasks {
 			if slots := replacement(task); len(slots) > 0 {
-				if m.Has(RulePools) { // The replacement may have a different size.
-					slots[0].Resources = schedule.FromProto(processResources(o.deployment))
+				if m.Has(rules.Pools) { // The replacement may have a different size.
+					slots[0].Resources = schedule.FromProto(deploy.ProcessResources(o.deployment))
 				}
 				gangs = append(gangs, m.replicaGang(o.deployment, locations, slots[0], task.Index))
 			}
@@ -184,68 +179,114 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 		var slots []schedule.Task
 		departing := make(map[*weirv1.Task]bool)
 		for _, task := range step.Tasks {
-			if id, err := ParseTaskID(task.Id); err == nil && isActive(step) && holdsSlot(step, task, id) {
+			if id, err := taskid.Parse(task.Id); err == nil && proc.IsActive(step) && proc.HoldsSlot(step, task, id) {
 				successor := replacement(task)
 				slots, departing[task] = append(slots, successor...), len(successor) > 0
 			}
 		}
-		gangs = append(gangs, gangsFor(o.run, step, o.run.Id+"/"+step.Name+movesSuffix, m.moveDemands(step, slots, departing))...)
+		gangs = append(gangs, gangplan.GangsFor(o.run, step, o.run.Id+"/"+step.Name+movesSuffix, m.moveDemands(step, slots, departing))...)
 	}
 	return gangs
 }
 
 // moveDemands classifies the replacements for a step's evacuated processes by urgency. Processes on a drained node keep
 // working until they are replaced.
-func (m *Machine) moveDemands(step *weirv1.Step, slots []schedule.Task, departing map[*weirv1.Task]bool) []demand {
+func (m *Machine) moveDemands(step *weirv1.Step, slots []schedule.Task, departing map[*weirv1.Task]bool) []gangplan.Demand {
 	if len(slots) == 0 || step.Yield != nil {
 		return nil
 	}
 	isWorking := func(task *weirv1.Task) bool { return !departing[task] || m.isReachable(task) }
-	if !isTraining(step) || !toleratesEmptySlots(step) {
-		if isTraining(step) && !hasMinSize(step, isWorking) {
-			return []demand{{schedule.Stalled, slots}}
+	if !proc.IsTraining(step) || !gangplan.ToleratesEmptySlots(step) {
+		if proc.IsTraining(step) && !gangplan.HasMinSize(step, isWorking) {
+			return []gangplan.Demand{{Kind: schedule.Stalled, Slots: slots}}
 		}
-		return []demand{{schedule.Repair, slots}}
+		return []gangplan.Demand{{Kind: schedule.Repair, Slots: slots}}
 	}
-	if needed, _ := splitSlots(slots, minToProgress(step, isWorking)); len(needed) > 0 {
-		return []demand{{schedule.Stalled, needed}}
+	if needed, _ := gangplan.SplitSlots(slots, gangplan.MinToProgress(step, isWorking)); len(needed) > 0 {
+		return []gangplan.Demand{{Kind: schedule.Stalled, Slots: needed}}
 	}
-	return singleDemands(step, slots, func(task *weirv1.Task) bool { return !departing[task] })
+	return gangplan.SingleDemands(step, slots, func(task *weirv1.Task) bool { return !departing[task] })
 }
 
 // evictPredecessor evicts the process that successor replaces, whose node is disconnected, drained or crowded. The
 // process is either lost immediately, or stays until it has handed over its work.
 func (c change) evictPredecessor(successor string) error {
-	id, err := ParseTaskID(successor)
+	id, err := taskid.Parse(successor)
 	if err != nil {
 		return err
 	}
 	id.Incarnation--
-	o, err := c.findTask(id.String())
+	o, err := c.FindTask(id.String())
 	if err != nil {
 		return err
 	}
 	if c.isHandingOver(o) {
-		o.task.Leaving = true
+		o.Task.Leaving = true
 		return nil
 	}
-	exit := evictionExit(c.node(o.task.Node))
-	return c.observeEnd(o, &weirv1.TaskStatus{TaskId: o.task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: exit})
-}
-
-// evictionExit returns the exit status for a process that is evicted from a disconnected or drained node.
-func evictionExit(node *weirv1.Node) *weirv1.Exit {
-	message := "was given up: its node was silent"
-	switch {
-	case node.GetConnected():
-		message = "goes on elsewhere: its node is drained"
-	case node.GetStopped():
-		message = "was given up: the agent of its node was stopped"
-	}
-	return &weirv1.Exit{Message: message, WithNode: true}
+	exit := proc.EvictionExit(c.Node(o.Task.Node))
+	return c.observeEnd(o, &weirv1.TaskStatus{TaskId: o.Task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: exit})
 }
 
 // isBlameless reports whether a task's exit was caused by its node, so that it counts against no limit.
-func (c change) isBlameless(o taskRef) bool {
-	return c.neverStarted(o) || c.Has(RuleNodesReturn) && o.task.Exit.GetWithNode() && o.id.Incarnation <= o.step.GetSkippedIncarnations()+o.task.Preemptions+requeuesOf(o)+maxNodeLosses
+func (c change) isBlameless(o proc.Ref) bool {
+	return c.neverStarted(o) || c.Has(rules.NodesReturn) && o.Task.Exit.GetWithNode() && o.ID.Incarnation <= o.Step.GetSkippedIncarnations()+o.Task.Preemptions+proc.RequeuesOf(o)+maxNodeLosses
+}
+
+// While a node is drained or disconnected, the servers of a training job crowd onto the other nodes, and copies of a
+// partition can end up on the same node. When capacity is idle elsewhere, some servers move there as they would from a
+// drained node: each keeps running until its replacement has its partitions.
+
+const (
+	// settleTime is how long a node must have been connected before servers are spread to it.
+	settleTime = 10 * time.Second
+	// spreadSuffix is appended to a step's key to name the gangs that replace its crowded servers.
+	spreadSuffix = "/spread"
+)
+
+// crowdedRuns returns the runs with crowded servers, by number.
+func (m *Machine) crowdedRuns() []*owner {
+	runs, _ := sortOwners(maps.Keys(m.currentIndex().crowded))
+	return runs
+}
+
+// spreadGangs returns a gang for each server of a run that should move. The gangs are spares, so they use only idle
+// capacity and get no reservation. It calls recheckAt with each time at which the result may change.
+func (m *Machine) spreadGangs(o *owner, now time.Time, recheckAt func(at time.Time)) (gangs []schedule.Gang) {
+	for _, c := range o.crowdings {
+		step := proc.FindStep(o.run, c.Step)
+		if slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return proc.IsLive(t) && proc.IsEvacuating(m.Node(t.Node)) }) {
+			continue // Evacuations come first.
+		}
+		if slices.ContainsFunc(c.FullNodes, func(node string) bool { return m.Node(node).GetEngine() != "" }) {
+			continue // An engine node represents many machines.
+		}
+		excluded, open := slices.Clone(c.FullNodes), false
+		for _, node := range m.state.Nodes {
+			if proc.IsEvacuating(node) || slices.Contains(c.FullNodes, node.Name) {
+				continue
+			}
+			switch settledAt := node.ConnectedAt.AsTime().Add(settleTime); {
+			case node.Engine != "": // Its capacity may only be a position in the engine's queue.
+				excluded = append(excluded, node.Name)
+			case settledAt.After(now):
+				excluded = append(excluded, node.Name)
+				recheckAt(settledAt)
+			default:
+				open = true
+			}
+		}
+		if !open {
+			continue
+		}
+		demands := make([]gangplan.Demand, len(c.Surplus))
+		for i := range c.Surplus {
+			demands[i] = gangplan.Demand{Kind: schedule.Spare, Slots: c.Surplus[i : i+1]}
+		}
+		for _, gang := range gangplan.GangsFor(o.run, step, o.run.Id+"/"+step.Name+spreadSuffix, demands) {
+			gang.Where = append(slices.Clip(gang.Where), schedule.NotOn(excluded))
+			gangs = append(gangs, gang)
+		}
+	}
+	return gangs
 }

@@ -8,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 func nodeStopped(name string) *weirv1.Entry {
@@ -43,7 +44,7 @@ func TestTasksOnDisconnectedNodeKeepSlotsUntilReplaced(t *testing.T) {
 	all := l.start(t)
 	l.mustApply(t, nodeLost("n1"))
 	wantIDs(t, l.replace(t)) // there is no other node
-	if desired := l.Desired(); len(desired) != len(all) || len(l.SchedulableNodes()) != 0 {
+	if desired := stateview.Desired(l.Machine); len(desired) != len(all) || len(l.SchedulableNodes()) != 0 {
 		t.Fatalf("%d of %d processes are still desired, %d nodes are schedulable", len(desired), len(all), len(l.SchedulableNodes()))
 	}
 	l.mustApply(t, nodeJoined("n1"))
@@ -69,7 +70,7 @@ func TestTasksOnDisconnectedNodeKeepSlotsUntilReplaced(t *testing.T) {
 	wantIDs(t, l.replace(t), "A/train/1/ps/0/2", "A/train/1/worker/0/2", "A/train/1/worker/1/2")
 	// The replaced processes are not desired when their node reconnects.
 	l.mustApply(t, nodeJoined("n1"))
-	for _, spec := range l.Desired() {
+	for _, spec := range stateview.Desired(l.Machine) {
 		if spec.Node != "n2" {
 			t.Errorf("%s is desired on %s", spec.TaskId, spec.Node)
 		}
@@ -84,8 +85,8 @@ func TestCommandOnDisconnectedNodeHasGracePeriod(t *testing.T) {
 	l.mustApply(t, submit("A", repeatable))
 	l.mustApply(t, submit("B", commandStep("pay")))
 	l.place(t)
-	id := l.Desired()[0].TaskId
-	for _, spec := range l.Desired() {
+	id := stateview.Desired(l.Machine)[0].TaskId
+	for _, spec := range stateview.Desired(l.Machine) {
 		l.mustApply(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_RUNNING, nil, nil))
 	}
 	l.mustApply(t, nodeJoined("n2"))
@@ -97,7 +98,7 @@ func TestCommandOnDisconnectedNodeHasGracePeriod(t *testing.T) {
 	}
 	l.now = nextCheck
 	l.replace(t)
-	if specs := l.Desired(); len(specs) != 1 || specs[0].TaskId != strings.TrimSuffix(id, "1")+"2" {
+	if specs := stateview.Desired(l.Machine); len(specs) != 1 || specs[0].TaskId != strings.TrimSuffix(id, "1")+"2" {
 		t.Errorf("after the grace period: %v", specs)
 	}
 	if run := l.run(t, "A"); run.Steps[0].Attempt != 1 || run.State != weirv1.RunState_RUN_STATE_RUNNING {
@@ -153,7 +154,7 @@ func TestReplacementsRequireNodeWithTheirEdition(t *testing.T) {
 	l.mustApply(t, outputs("A/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/A", "digest": "d"}`}))
 	l.mustApply(t, taskStatus("A/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 	l.start(t)
-	all := l.Desired() // a training job and a replica
+	all := stateview.Desired(l.Machine) // a training job and a replica
 	l.mustApply(t, older)
 	l.mustApply(t, nodeLost("n1"))
 	wantIDs(t, l.replace(t)) // An agent of an older edition would train differently.
@@ -175,14 +176,14 @@ func TestDeployFailsAfterRepeatedNodeLosses(t *testing.T) {
 	l.mustApply(t, outputs("A/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/A", "digest": "d"}`}))
 	l.mustApply(t, taskStatus("A/export/1/worker/0/1", weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 	l.start(t)
-	for i := 1; len(l.Deployments("d")) > 0; i++ {
+	for i := 1; len(stateview.Deployments(l.Machine, "d")) > 0; i++ {
 		if i > 100 {
 			t.Fatal("the deployment survives unlimited node losses")
 		}
 		l.mustApply(t, nodeJoined(fmt.Sprint("n", i)))
 		l.mustApply(t, nodeLost(fmt.Sprint("n", i-1)))
 		for _, id := range l.replace(t) {
-			if len(l.Deployments("d")) > 0 {
+			if len(stateview.Deployments(l.Machine, "d")) > 0 {
 				l.mustApply(t, taskJoined(id, "host:"+id))
 			}
 		}

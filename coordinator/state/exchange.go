@@ -3,21 +3,20 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"net/netip"
-	"strconv"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
+	"net/netip"
+	"strconv"
 )
 
 // An exchange replaces the current version of a deployment in two entries. The first sets Deployment.Next, and
 // processes load the new version while the current one keeps serving. The second reports that enough processes have
 // loaded it, or why they cannot. Clients see no change before the second entry.
-
-// maxReplicas limits the processes of a deployment.
-const maxReplicas = maxGang
 
 // deploymentFor returns the named deployment, and creates it for team if needed. A new deployment serves nothing until
 // its first exchange completes.
@@ -34,32 +33,32 @@ func (c change) deploymentFor(name, team string) *weirv1.Deployment {
 // completes when enough processes have loaded the version. If next names a step, that step must be running, and the
 // caller must be inside update for its run.
 func (c change) startExchange(d *weirv1.Deployment, next *weirv1.Exchange) error {
-	if next.GetVersion().GetVersion() == 0 || max(next.Replicas, next.LeastReplicas, next.MostReplicas) > maxReplicas || next.LeastReplicas > next.MostReplicas {
-		return fmt.Errorf("%w: deployment %s needs a registered version and a number of replicas", ErrInvalid, d.Name)
+	if next.GetVersion().GetVersion() == 0 || max(next.Replicas, next.LeastReplicas, next.MostReplicas) > deploy.MaxReplicas || next.LeastReplicas > next.MostReplicas {
+		return fmt.Errorf("%w: deployment %s needs a registered version and a number of replicas", rules.ErrInvalid, d.Name)
 	}
 	if next.MostReplicas > 0 {
 		next.Replicas = min(max(d.Replicas, next.LeastReplicas), next.MostReplicas)
 	}
-	if err := settleShards(d, next); err != nil {
+	if err := deploy.SettleShards(d, next); err != nil {
 		return err
 	}
 	next.StartedAt = c.timestamp()
 	c.choosePool(d, next)
 	for i, version := range d.ReadyVersions { // The same number may refer to another model's version.
-		if version == next.Version.Version && !proto.Equal(servingVersion(d), next.Version) {
+		if version == next.Version.Version && !proto.Equal(deploy.ServingVersion(d), next.Version) {
 			d.ReadyVersions[i] = 0
 		}
 	}
 	superseded := d.Next
-	if superseded != nil && !sameVersion(superseded.Version, next.Version) {
-		c.concludeDeploy(d, superseded.Version, noteFailed, c.phrase(wording.Superseded, next.Version.Version))
+	if superseded != nil && !deploy.SameVersion(superseded.Version, next.Version) {
+		c.concludeDeploy(d, superseded.Version, deploy.NoteFailed, c.phrase(wording.Superseded, next.Version.Version))
 	}
 	d.Next, d.Problem, d.UpdatedAt = next, "", c.timestamp()
-	setReplicas(d, d.Tasks)
+	deploy.SetReplicas(d, d.Tasks)
 	if err := c.failSuperseded(d, superseded); err != nil {
 		return err
 	}
-	if !isReady(d) {
+	if !deploy.IsReady(d) {
 		return nil
 	}
 	run, step := c.waitingStep(next)
@@ -87,26 +86,13 @@ func (c change) failSuperseded(d *weirv1.Deployment, superseded *weirv1.Exchange
 	return c.update(run, func() error { c.failDeploy(run, step, message); return nil })
 }
 
-// requiredLoads returns how many processes must load a version before it is served. A deployment with zero replicas
-// needs none for its first version, but one for a replacement, so that a working version is never replaced by one that
-// fails to load.
-func requiredLoads(d *weirv1.Deployment, next *weirv1.Exchange) uint32 {
-	if next == nil {
-		return 0
-	}
-	if d.Version != 0 {
-		return processesFor(max(next.Replicas, 1), next.Shards)
-	}
-	return processesFor(next.Replicas, next.Shards)
-}
-
 // waitingStep returns the running step that waits for an exchange, or nil.
 func (m *Machine) waitingStep(next *weirv1.Exchange) (*weirv1.Run, *weirv1.Step) {
 	if next.GetStep() == "" {
 		return nil, nil
 	}
 	run := m.run(next.RunId)
-	if step := findStep(run, next.Step); step != nil && step.State == weirv1.StepState_STEP_STATE_RUNNING {
+	if step := proc.FindStep(run, next.Step); step != nil && step.State == weirv1.StepState_STEP_STATE_RUNNING {
 		return run, step
 	}
 	return nil, nil
@@ -114,17 +100,17 @@ func (m *Machine) waitingStep(next *weirv1.Exchange) (*weirv1.Run, *weirv1.Step)
 
 // swapVersion makes the pending version current. It returns the rollout that this concludes, or nil.
 func (c change) swapVersion(d *weirv1.Deployment) *weirv1.Trial {
-	next, previous, settings := d.Next, servingVersion(d), settingsOf(d)
+	next, previous, settings := d.Next, deploy.ServingVersion(d), deploy.SettingsOf(d)
 	d.Next = nil
 	d.Model, d.Version, d.Prefix, d.Digest = next.Version.Model, next.Version.Version, next.Version.Prefix, next.Version.Digest
 	d.Runtime, d.Point, d.RunId, d.UpdatedAt = next.Version.Runtime, next.Version.Point, next.RunId, c.timestamp()
 	d.Layout, d.Shards = proto.CloneOf(next.Version.Layout), next.Shards
 	d.Replicas, d.LeastReplicas, d.MostReplicas = next.Replicas, next.LeastReplicas, next.MostReplicas
 	if next.Isolated {
-		d.Pool, d.Resources, d.Where = "", ownResources(d, next), ownSelector(d, next)
+		d.Pool, d.Resources, d.Where = "", deploy.OwnResources(d, next), deploy.OwnSelector(d, next)
 	}
-	setReplicas(d, d.Tasks)
-	if previous != nil && c.Has(RuleKeptSettings) {
+	deploy.SetReplicas(d, d.Tasks)
+	if previous != nil && c.Has(rules.KeptSettings) {
 		c.recordSwap(d, settings)
 	}
 	return c.afterSwap(d, previous, next.Back)
@@ -137,23 +123,19 @@ func (c change) applyLoadResults(outcomes []*weirv1.Serving) error {
 		d := c.deployment(outcome.GetDeployment())
 		switch {
 		case d == nil:
-		case matchesOutcome(d.Next.GetVersion(), outcome):
+		case deploy.MatchesOutcome(d.Next.GetVersion(), outcome):
 			if err := c.endExchange(d, outcome.Error); err != nil {
 				return err
 			}
-		case matchesOutcome(d.Trial.GetNext(), outcome):
+		case deploy.MatchesOutcome(d.Trial.GetNext(), outcome):
 			c.nextCandidateLoaded(d, outcome.Error)
-		case matchesOutcome(d.Trial.GetVersion(), outcome):
+		case deploy.MatchesOutcome(d.Trial.GetVersion(), outcome):
 			if err := c.candidateLoaded(d, outcome.Error); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
-}
-
-func matchesOutcome(version *weirv1.ServedVersion, outcome *weirv1.Serving) bool {
-	return version != nil && version.Version == outcome.Version && version.Digest == outcome.Digest
 }
 
 // endExchange completes the pending exchange of a deployment, or aborts it if problem is not empty.
@@ -183,9 +165,9 @@ func (c change) endExchange(d *weirv1.Deployment, problem string) error {
 // served is removed.
 func (c change) abortExchange(d *weirv1.Deployment, problem string) {
 	byStep := d.Next.GetStep() != ""
-	c.concludeDeploy(d, d.Next.GetVersion(), noteFailed, problem)
+	c.concludeDeploy(d, d.Next.GetVersion(), deploy.NoteFailed, problem)
 	d.Next, d.Problem, d.UpdatedAt = nil, problem, c.timestamp()
-	setReplicas(d, d.Tasks)
+	deploy.SetReplicas(d, d.Tasks)
 	if byStep && d.Version == 0 {
 		c.removeDeployment(d.Name)
 	}
@@ -193,7 +175,7 @@ func (c change) abortExchange(d *weirv1.Deployment, problem string) {
 
 // settleExchange aborts the exchange that a deploy step was waiting for when the step ended.
 func (c change) settleExchange(run *weirv1.Run, step *weirv1.Step) {
-	config, err := deployConfig(step)
+	config, err := deploy.ConfigOf(step)
 	if err != nil {
 		return
 	}
@@ -210,8 +192,8 @@ func (c change) succeedDeploy(run *weirv1.Run, step *weirv1.Step, d *weirv1.Depl
 		"endpoint": strconv.Quote(c.schemeOf(c.endpoint(d)) + c.endpoint(d)),
 		"version":  strconv.FormatUint(version.Version, 10),
 	}
-	reportSettings(outputs, run, step, d)
-	if c.Has(RuleGatewayWait) {
+	deploy.ReportSettings(outputs, run, step, d)
+	if c.Has(rules.GatewayWait) {
 		step.Outputs, step.Reason = outputs, "the gateways have not switched yet"
 		return
 	}
@@ -225,10 +207,10 @@ func (c change) succeedDeploy(run *weirv1.Run, step *weirv1.Step, d *weirv1.Depl
 func (m *Machine) endpoint(d *weirv1.Deployment) string {
 	tasks := d.Tasks
 	if d.Pool != "" {
-		tasks = m.pool(d.Pool).GetTasks()
+		tasks = m.PoolByName(d.Pool).GetTasks()
 	}
 	for _, task := range tasks {
-		if gateway := m.node(task.Node).GetGateway(); gateway != "" && isLive(task) {
+		if gateway := m.Node(task.Node).GetGateway(); gateway != "" && proc.IsLive(task) {
 			return gateway
 		}
 	}
@@ -252,15 +234,7 @@ func (m *Machine) schemeOf(address string) string {
 	return "http://"
 }
 
-// servingVersion returns the current version of a deployment, or nil.
-func servingVersion(d *weirv1.Deployment) *weirv1.ServedVersion {
-	if d.GetVersion() == 0 {
-		return nil
-	}
-	return &weirv1.ServedVersion{Model: d.Model, Version: d.Version, Prefix: d.Prefix, Digest: d.Digest, Runtime: d.Runtime, Point: d.Point, Layout: proto.CloneOf(d.Layout)}
-}
-
-// adoptExchanges migrates the deploy steps that are in progress when RulePools takes effect. Each deployment reverts to
+// adoptExchanges migrates the deploy steps that are in progress when rules.Pools takes effect. Each deployment reverts to
 // its previous record, and the step's change becomes a pending exchange.
 func (c change) adoptExchanges() {
 	for _, deployment := range c.state.Deployments {
@@ -270,7 +244,7 @@ func (c change) adoptExchanges() {
 		}
 		d := c.deployment(deployment.Name)
 		next := &weirv1.Exchange{
-			Version: servingVersion(d), Replicas: d.Replicas, Resources: d.Resources, Isolated: true, RunId: d.RunId, Step: step.Name, StartedAt: step.StartedAt,
+			Version: deploy.ServingVersion(d), Replicas: d.Replicas, Resources: d.Resources, Isolated: true, RunId: d.RunId, Step: step.Name, StartedAt: step.StartedAt,
 		}
 		tasks, ready := d.Tasks, d.ReadyVersions
 		previous := c.previous(d.Name)

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"google.golang.org/protobuf/proto"
 )
 
 // CheckIndex compares the incrementally maintained index with one rebuilt from the state.
@@ -27,7 +27,7 @@ func (m *Machine) CheckIndex() error {
 		}
 		for _, step := range o.run.Steps {
 			sorted := slices.Clone(step.Tasks)
-			sortTasks(sorted)
+			proc.SortTasks(sorted)
 			attempt := func(task *weirv1.Task) string { return strings.Split(task.Id, "/")[2] }
 			if !slices.Equal(sorted, step.Tasks) || slices.ContainsFunc(sorted, func(t *weirv1.Task) bool { return attempt(t) != attempt(sorted[0]) }) {
 				return fmt.Errorf("the tasks of run %s are unsorted or of several attempts: %v", id, step.Tasks)
@@ -84,7 +84,7 @@ func (m *Machine) checkNodes() error {
 	want := make(map[string]load)
 	count := func(tasks []*weirv1.Task) {
 		for _, task := range tasks {
-			if isLive(task) {
+			if proc.IsLive(task) {
 				l := want[task.Node]
 				want[task.Node] = load{l.tasks + 1, l.cpu + uint64(task.Resources.GetCpuMillis()), l.memory + task.Resources.GetMemoryBytes()}
 			}

@@ -9,6 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/gangplan"
 )
 
 // plan returns the plan that a new leader would compute, and a function that returns the wait reason of a step or
@@ -33,7 +34,7 @@ func (l *log) plan(now time.Time) (*schedule.Plan, func(work string) string) {
 // state's free resources.
 func TestIncrementalFeedMatchesFullRead(t *testing.T) {
 	hasSession := func(string) bool { return false }
-	describe := func(nodes []schedule.Node, sources map[string]state.Source) (lines []string) {
+	describe := func(nodes []schedule.Node, sources map[string]gangplan.Source) (lines []string) {
 		for _, node := range nodes {
 			lines = append(lines, fmt.Sprint(node.Name, node.Capacity))
 		}
@@ -48,7 +49,7 @@ func TestIncrementalFeedMatchesFullRead(t *testing.T) {
 		return slices.Sorted(slices.Values(lines))
 	}
 	for seed := range uint64(8) {
-		l, incremental, known := newWorkload(seed), new(state.Feed), make(map[string]state.Source)
+		l, incremental, known := newWorkload(seed), new(state.Feed), make(map[string]gangplan.Source)
 		var nodes []schedule.Node
 		for i := range 400 {
 			l.apply(l.next())
@@ -62,7 +63,7 @@ func TestIncrementalFeedMatchesFullRead(t *testing.T) {
 			if demand.NewNodes {
 				nodes = demand.Nodes
 			}
-			full, all, free := new(state.Feed).Read(l.Machine, l.now, hasSession), make(map[string]state.Source), make(map[string]schedule.Resources)
+			full, all, free := new(state.Feed).Read(l.Machine, l.now, hasSession), make(map[string]gangplan.Source), make(map[string]schedule.Resources)
 			for _, s := range full.Sources {
 				all[s.Name] = s
 				for _, h := range s.Holders {

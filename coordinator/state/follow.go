@@ -2,28 +2,22 @@ package state
 
 import (
 	"encoding/json"
-	"math"
-	"strings"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
+	"strings"
 )
 
 // A deployment can follow a training job. Each new checkpoint then replaces the previous one through the same entries
 // as a new model version. When the job finishes, the deployment keeps the checkpoint that the job outputs: the last or
 // the best.
 
-// LatestCheckpoint returns, as a model with the given name, the checkpoint that a deployment following a training job
-// should serve. Its version is 0 if there is no checkpoint yet. ok is false if the job is no longer in the state.
-func (m *Machine) LatestCheckpoint(trainingID, name string) (found model.Exported, ok bool) {
-	return m.checkpointUpTo(trainingID, name, math.MaxUint64)
-}
-
-// checkpointUpTo is LatestCheckpoint for the checkpoints up to a version.
-func (m *Machine) checkpointUpTo(trainingID, name string, limit uint64) (found model.Exported, ok bool) {
+// CheckpointUpTo is LatestCheckpoint for the checkpoints up to a version.
+func (m *Machine) CheckpointUpTo(trainingID, name string, limit uint64) (found model.Exported, ok bool) {
 	found.Name = name
-	run, step, err := m.findTraining(trainingID)
+	run, step, err := m.FindTraining(trainingID)
 	if err != nil {
 		return found, false
 	}
@@ -63,67 +57,11 @@ func outputManifest(step *weirv1.Step) string {
 	return trained.Checkpoint
 }
 
-// checkpointUpdate returns the check for the next checkpoint that a following deployment should serve, or nil. Only one
-// checkpoint loads at a time, so some are skipped if the job produces them faster.
-func (m *Machine) checkpointUpdate(d *weirv1.Deployment) *DeployCheck {
-	isBusy := d.Trial != nil && !(m.candidateFollows(d) && d.Trial.Ready && d.Trial.Next == nil)
-	if d.Next != nil || isBusy {
-		return nil
-	}
-	config, ok := followedConfig(d)
-	if !ok {
-		return nil
-	}
-	check := DeployCheck{Config: config}
-	limit, _ := m.holdLimit(&config)
-	found, ok := m.checkpointUpTo(d.Settings.Training, config.Model.Name, limit)
-	if !ok || found.Version == 0 || found.Point == d.Settings.Point || m.keepsNewer(d, found) {
-		return nil
-	}
-	check.Config.Model = found
-	check.Current = m.ReplacedVersion(&check.Config)
-	return &check
-}
-
-// followedConfig returns the settings with which a deployment loads the next version of what it follows.
-func followedConfig(d *weirv1.Deployment) (config workflow.DeployConfig, ok bool) {
-	ok = json.Unmarshal([]byte(d.Settings.GetConfig()), &config) == nil
-	return config, ok
-}
-
-// keepsNewer reports whether a deployment should keep serving a checkpoint that its job has rolled back from. In sync
-// mode the job recomputes identical parameters, so the checkpoint stays until the job passes it.
-func (m *Machine) keepsNewer(d *weirv1.Deployment, found model.Exported) bool {
-	_, step, err := m.findTraining(d.Settings.Training)
-	var config struct{ Mode string }
-	if err != nil || workflow.StepEnded(step.State) || json.Unmarshal([]byte(step.Config), &config) != nil || config.Mode != "" && config.Mode != workflow.ModeSync {
-		return false
-	}
-	current, isPoint := model.ParsePoint(d.Point)
-	if m.candidateFollows(d) {
-		current, isPoint = model.ParsePoint(d.Trial.Version.Point)
-	}
-	now, _ := model.ParsePoint(found.Point)
-	return isPoint && current.Run == now.Run && current.Step == now.Step && found.Version <= current.Version &&
-		!mayHaveRemovedSegments(step, current)
-}
-
-// checkpointsOf returns the checkpoints that a deployment needs: current, pending, candidate and previous.
-func checkpointsOf(d *weirv1.Deployment) (found []*weirv1.ServedVersion) {
-	versions := []*weirv1.ServedVersion{servingVersion(d), d.Next.GetVersion(), d.Trial.GetVersion(), d.Trial.GetNext(), d.Trial.GetPrevious()}
-	for _, v := range append(versions, d.Earlier...) {
-		if v.GetPoint() != "" {
-			found = append(found, v)
-		}
-	}
-	return found
-}
-
 // servedCheckpoints returns the versions of a training job whose checkpoints are needed by deployments.
 func (m *Machine) servedCheckpoints(trainingID string) map[uint64]bool {
 	found := make(map[uint64]bool)
 	for o := range m.currentIndex().followers {
-		for _, v := range checkpointsOf(o.deployment) {
+		for _, v := range deploy.CheckpointsOf(o.deployment) {
 			for _, c := range m.state.Checkpoints {
 				if c.Training == trainingID && c.Version == v.Version && c.ModelDigest == v.Digest {
 					found[c.Version] = true
@@ -143,4 +81,51 @@ func (m *Machine) concernsFollowers(changes Changes) bool {
 		}
 	}
 	return false
+}
+
+// The candidate of an A/B test can follow a training job (rules.Labels). The test then compares continuous training with
+// the current version: it keeps its id, and therefore its arms and statistics, while checkpoints replace each other.
+
+// CandidateFollows reports whether a deployment is in an A/B test whose candidate follows a training job.
+func (m *Machine) CandidateFollows(d *weirv1.Deployment) bool {
+	return m.Has(rules.Labels) && d.Settings.GetTraining() != "" && d.Trial.GetVersion().GetPoint() != "" && deploy.PlanOf(d.Trial).Test != nil
+}
+
+// advanceCandidate starts loading the next checkpoint of a following candidate. It reports whether req is one.
+func (c change) advanceCandidate(d *weirv1.Deployment, req *deployRequest) bool {
+	if !c.CandidateFollows(d) || !d.Trial.Ready || req.config.Training != d.Settings.Training || req.config.Model.Point == d.Settings.Point {
+		return false
+	}
+	if desired, err := req.rollout(); err != nil || desired.Plan != d.Trial.Plan || desired.By != d.Trial.By {
+		return false
+	}
+	d.Trial.Next, d.Settings.Point = req.version(), req.config.Model.Point
+	return true
+}
+
+// nextCandidateLoaded switches the candidate to its next checkpoint, or skips that if problem is not empty.
+func (c change) nextCandidateLoaded(d *weirv1.Deployment, problem string) {
+	t := d.Trial
+	if problem == "" {
+		t.Previous, t.Version = t.Version, t.Next
+	} else {
+		c.concludeDeploy(d, t.Next, deploy.NoteFailed, problem)
+	}
+	t.Next, d.UpdatedAt = nil, c.timestamp()
+}
+
+// concludeFollowedTest prevents the next checkpoint from starting another test. A promoted candidate keeps following
+// its job, and one that is rolled back stops.
+func (c change) concludeFollowedTest(d *weirv1.Deployment, isPromoted bool) {
+	var config workflow.DeployConfig
+	if !c.CandidateFollows(d) || json.Unmarshal([]byte(d.Settings.Config), &config) != nil {
+		return
+	}
+	if !isPromoted {
+		d.Settings.Training, d.Settings.Point, d.Settings.Config = "", "", ""
+		return
+	}
+	config.Test, config.By = nil, ""
+	encoded, _ := json.Marshal(config) // It was decoded from JSON.
+	d.Settings.Config, d.Settings.Point, d.Trial.Next = string(encoded), d.Trial.Version.Point, nil
 }

@@ -7,12 +7,13 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // follow deploys the updates of following deployments, as the leader does, and returns their checkpoints.
 func (l *log) follow(t *testing.T) (points []string) {
 	t.Helper()
-	checks, _ := l.FollowerUpdates()
+	checks, _ := stateview.FollowerUpdates(l.Machine)
 	for _, check := range checks {
 		config, err := json.Marshal(check.Config)
 		if err != nil {

@@ -8,12 +8,13 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/proto"
 )
 
 func TestEntryRaisesFormat(t *testing.T) {
 	m := state.New()
-	newest := state.Rule(state.Format)
+	newest := rules.Rule(state.Format)
 	if m.Format() != 1 || m.Has(newest) || !m.Has(1) {
 		t.Fatalf("a new cluster starts with format %d, want 1", m.Format())
 	}

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
 )
 
 func TestOnlyANewClusterStartsWithRestrictedPreemption(t *testing.T) {
@@ -44,7 +44,7 @@ func TestOnlyANewClusterStartsWithRestrictedPreemption(t *testing.T) {
 				t.Error("the scheduler is not notified")
 			}
 			l.mustApply(t, members(0, first)) // An ordinary change of membership.
-			if got := l.QueueSettings(); got.CrossTeamPreemption != c.want || !got.NoBackfill || l.FoundedWith(state.RuleCrossTeamPreemption) != (c.want != 0) {
+			if got := l.QueueSettings(); got.CrossTeamPreemption != c.want || !got.NoBackfill || l.FoundedWith(rules.CrossTeamPreemption) != (c.want != 0) {
 				t.Fatalf("settings %v, founded with format %d", got, l.FoundedFormat())
 			}
 			for _, value := range []weirv1.CrossTeamPreemption{open, restricted} {

@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus/wal"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
 )
@@ -202,7 +203,7 @@ func TestFormatUpgradeWithWorkInProgress(t *testing.T) {
 			t.Fatalf("seed %d: the states differ", seed)
 		}
 		w.settle(t)
-		for _, run := range w.Runs(100) {
+		for _, run := range stateview.Runs(w.Machine, 100) {
 			if run.EndedAt == nil {
 				t.Errorf("seed %d: run %s never finishes: %v", seed, run.Id, run.Steps)
 			}

@@ -2,13 +2,15 @@ package state
 
 import (
 	"cmp"
-	"maps"
-	"slices"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/gangplan"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
+	"maps"
+	"slices"
 )
 
 // index holds lookup structures derived from the state, so that an entry costs the same with 100,000 runs as with ten
@@ -63,7 +65,7 @@ type index struct {
 // owner is the index record of a run, deployment or pool, which are the objects that own tasks.
 type owner struct {
 	run *weirv1.Run
-	// deployment is also set for a pool; see isPool.
+	// deployment is also set for a pool; see IsPool.
 	deployment *weirv1.Deployment
 	epoch      uint64 // when the record was created or last copied
 	removed    bool   // it has been removed from the state
@@ -77,9 +79,9 @@ type owner struct {
 type view struct {
 	unfinished  bool // the owner is an unfinished run
 	usageByNode map[string]nodeUsage
-	gangs       []waitingGang // runs only
+	gangs       []gangplan.WaitingGang // runs only
 	// crowdings is set only for runs.
-	crowdings []crowding
+	crowdings []gangplan.Crowding
 	trains    bool // see index.training
 
 	isServing        bool   // the owner has, or may get, serving processes
@@ -236,7 +238,7 @@ func viewOf(o *owner) view {
 	}
 	addTasks := func(tasks []*weirv1.Task) {
 		for _, task := range tasks {
-			if !isLive(task) {
+			if !proc.IsLive(task) {
 				continue
 			}
 			if v.usageByNode == nil {
@@ -251,12 +253,12 @@ func viewOf(o *owner) view {
 	}
 	if o.deployment != nil {
 		addTasks(o.deployment.Tasks)
-		v.isServing, v.loading, v.sharedPoolDemand = hasOwnProcesses(o.deployment), isLoading(o.deployment), neededOfPool(o.deployment)
-		v.versionRefs, v.isFollower = versionsOf(o.deployment), o.deployment.Settings.GetTraining() != "" || len(checkpointsOf(o.deployment)) > 0
+		v.isServing, v.loading, v.sharedPoolDemand = deploy.HasOwnProcesses(o.deployment), deploy.IsLoading(o.deployment), deploy.NeededOfPool(o.deployment)
+		v.versionRefs, v.isFollower = versionsOf(o.deployment), o.deployment.Settings.GetTraining() != "" || len(deploy.CheckpointsOf(o.deployment)) > 0
 	}
 	if o.run != nil && !workflow.RunEnded(o.run.State) {
-		v.unfinished, v.gangs, v.crowdings = true, waitingGangs(o.run), crowdingsOf(o.run)
-		v.trains = slices.ContainsFunc(o.run.Steps, isAssignedTraining)
+		v.unfinished, v.gangs, v.crowdings = true, gangplan.WaitingGangs(o.run), gangplan.CrowdingsOf(o.run)
+		v.trains = slices.ContainsFunc(o.run.Steps, proc.IsAssignedTraining)
 	}
 	return v
 }
@@ -380,7 +382,7 @@ func (x *index) finishEntry(entry *weirv1.Entry) Changes {
 			c.Runs[o.run.Id] = true
 			c.Schedules = c.Schedules || o.run.Schedule != "" || !o.unfinished && (oldView.unfinished || len(oldView.usageByNode) > len(o.usageByNode))
 		} else {
-			if isPool(o.deployment) {
+			if deploy.IsPool(o.deployment) {
 				c.Pools[o.deployment.Pool] = true
 			} else {
 				c.Deployments[o.deployment.Name] = true

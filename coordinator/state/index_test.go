@@ -2,6 +2,7 @@ package state_test
 
 import (
 	"bytes"
+	"io"
 	"testing"
 
 	"github.com/weir-ml/weir/coordinator/state"
@@ -13,7 +14,7 @@ func TestIndexAndSnapshotsStayConsistent(t *testing.T) {
 	for seed := range uint64(4) {
 		w := newWorkload(seed)
 		w.format = uint32(1 + seed%state.Format)
-		var frozen *state.Frozen
+		var frozen io.WriterTo
 		var frozenDigest [32]byte
 		for i := range 400 {
 			entry := w.next()

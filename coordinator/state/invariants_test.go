@@ -9,6 +9,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"google.golang.org/protobuf/proto"
@@ -42,7 +44,7 @@ func TestRandomHistoriesKeepInvariants(t *testing.T) {
 			}
 		}
 		work.settle(t)
-		for _, run := range work.Runs(100) {
+		for _, run := range stateview.Runs(work.Machine, 100) {
 			if run.EndedAt == nil {
 				t.Errorf("seed %d: run %s never finishes: %v", seed, run.Id, run.Steps)
 			}
@@ -58,14 +60,14 @@ func (w *invariantChecker) recordState(l *workload, runs []*weirv1.Run) {
 	for _, run := range runs {
 		w.runs[run.Id] = run
 	}
-	for _, spec := range l.Desired() {
+	for _, spec := range stateview.Desired(l.Machine) {
 		w.desired[spec.TaskId] = true
 	}
 }
 
 // check compares the state with the one before entry.
 func (w *invariantChecker) check(l *workload, entry *weirv1.Entry, applyErr error) error {
-	runs := l.Runs(1000)
+	runs := stateview.Runs(l.Machine, 1000)
 	defer w.recordState(l, runs)
 	if err := checkNodes(l, runs); err != nil {
 		return err
@@ -164,7 +166,7 @@ func (w *invariantChecker) checkSuccess(entry *weirv1.Entry, before *weirv1.Step
 	if status := entry.GetTaskStatus(); status != nil {
 		id = status.TaskId
 	}
-	task, err := state.ParseTaskID(id)
+	task, err := taskid.Parse(id)
 	if err != nil || !w.desired[id] || task.Step != before.Name || task.Attempt != before.Attempt {
 		return fmt.Errorf("succeeded in attempt %d on the report of task %q", before.Attempt, id)
 	}
@@ -177,7 +179,7 @@ func checkDemands(l *workload) error {
 	keys, kinds := make(map[string]bool), make(map[string]schedule.Kind)
 	for _, gang := range gangs {
 		kind, known := kinds[gang.SpreadGroup]
-		if keys[gang.Key] || known && !state.OfDeployment(gang.Key) && gang.SpreadGroup != "" && (kind != gang.Kind || kind == schedule.Start || kind == schedule.Stalled) {
+		if keys[gang.Key] || known && !stateview.OfDeployment(gang.Key) && gang.SpreadGroup != "" && (kind != gang.Kind || kind == schedule.Start || kind == schedule.Stalled) {
 			return fmt.Errorf("%s waits beside another gang of its step: %v", gang.Key, gangs)
 		}
 		keys[gang.Key], kinds[gang.SpreadGroup] = true, gang.Kind

@@ -7,6 +7,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/rules"
 )
 
 func TestTeamTokenIsConfinedToItsTeamAndRemovedWithIt(t *testing.T) {
@@ -28,7 +29,7 @@ func TestTeamTokenIsConfinedToItsTeamAndRemovedWithIt(t *testing.T) {
 func TestSameSubjectOfAnotherIssuerIsAnotherUser(t *testing.T) {
 	l := newLog()
 	l.mustApply(t, oidcSignIn("first", "https://idp.example.com"))
-	wantRejected(t, l, oidcSignIn("second", "https://other.example.com"), state.ErrInvalid, "lea")
+	wantRejected(t, l, oidcSignIn("second", "https://other.example.com"), rules.ErrInvalid, "lea")
 }
 
 func priorityChange(run string, priority weirv1.Priority) *weirv1.Entry {
@@ -38,7 +39,7 @@ func priorityChange(run string, priority weirv1.Priority) *weirv1.Entry {
 func TestOnlyItsTeamChangesThePriorityOfARun(t *testing.T) {
 	l := newLog()
 	l.mustApply(t, forTeam("vision", submit("A", commandStep("x"))))
-	wantRejected(t, l, forTeam("speech", priorityChange("A", weirv1.Priority_PRIORITY_LOW)), state.ErrNotFound, "run")
+	wantRejected(t, l, forTeam("speech", priorityChange("A", weirv1.Priority_PRIORITY_LOW)), rules.ErrNotFound, "run")
 	l.mustApply(t, forTeam("vision", priorityChange("A", weirv1.Priority_PRIORITY_LOW)))
 }
 
@@ -127,7 +128,7 @@ func TestLateCacheHitDoesNotEndAStartedStep(t *testing.T) {
 func TestVersionCannotBePromotedBeforeItIsLoaded(t *testing.T) {
 	l := priceCluster(t)
 	l.mustApply(t, isDeploy("", deployVersion(2, `,"traffic":0.1`)))
-	if err := l.apply(deploymentAction(promote, nil)).Err; !errors.Is(err, state.ErrInvalid) {
+	if err := l.apply(deploymentAction(promote, nil)).Err; !errors.Is(err, rules.ErrInvalid) {
 		t.Errorf("promotion while loading: %v", err)
 	}
 	l.serve(t, 2)

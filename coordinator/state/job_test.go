@@ -8,15 +8,15 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-	"pgregory.net/rapid"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/state/batchjob"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
+	"pgregory.net/rapid"
 )
 
 // testingT is what testing.T and rapid.T have in common.
@@ -110,7 +110,7 @@ func (c slurmCluster) lookup(name string) *weirv1.Run {
 	if len(id.Indices) == 0 {
 		return run
 	}
-	return c.RunByID(state.ArrayTaskID(run.Id, id.Indices[0]))
+	return c.RunByID(batchjob.ArrayTaskID(run.Id, id.Indices[0]))
 }
 
 // exit makes all processes of a job exit with the given code.
@@ -140,7 +140,7 @@ func (c slurmCluster) want(want string) {
 	c.t.Helper()
 	var lines []string
 	c.EachRun(0, func(run *weirv1.Run) bool {
-		for _, job := range c.JobsOf(run, c.now, false) {
+		for _, job := range stateview.JobsOf(c.Machine, run, c.now, false) {
 			line := fmt.Sprint(job.Id)
 			if job.ArrayId != 0 {
 				line = slurm.JobID{Number: job.ArrayId, Indices: job.ArrayIndices}.String()
@@ -182,7 +182,7 @@ func TestDependentJobWaitsForProcessesToExit(t *testing.T) {
 	c.advanceToDeadline()
 	c.start()
 	c.want("1 COMPLETING, 2 Dependency, 3 Dependency, 4 Dependency")
-	if orders := c.JobOrders(c.lookup("1").Steps[0].Tasks[0].Node); len(orders) != 1 || orders[0].Order.Ending != weirv1.JobState_JOB_STATE_TIMEOUT {
+	if orders := stateview.JobOrders(c.Machine, c.lookup("1").Steps[0].Tasks[0].Node); len(orders) != 1 || orders[0].Order.Ending != weirv1.JobState_JOB_STATE_TIMEOUT {
 		t.Errorf("job orders: %v", orders)
 	}
 	c.exit("1", 0)
@@ -250,7 +250,7 @@ func TestNodeLossRequeuesJobUnlessNoRequeue(t *testing.T) {
 	c.exit("2", 143)
 	c.exit("1", 143)
 	c.want("1 RUNNING, 2 NODE_FAIL")
-	task, err := c.Task(c.lookup("1").Steps[0].Tasks[0].Id)
+	task, err := stateview.TaskOf(c.Machine, c.lookup("1").Steps[0].Tasks[0].Id)
 	if info := task.Spec.GetJob(); err != nil || info.Restarts != 1 || !slices.Equal(info.Layout.Nodes, []string{"n1", "n2"}) {
 		t.Errorf("job info: %v, %v", info, err)
 	}
@@ -268,13 +268,13 @@ func TestArrayKeepsItsThrottle(t *testing.T) {
 	for _, name := range []string{"1_1", "1_2", "1_3", "1_5"} {
 		c.exit(name, 0)
 	}
-	if job := state.WholeJob(c.lookup("1"), c.now); job.State != weirv1.JobState_JOB_STATE_FAILED || job.ExitCode != 7 {
+	if job := batchjob.WholeJob(c.lookup("1"), c.now); job.State != weirv1.JobState_JOB_STATE_FAILED || job.ExitCode != 7 {
 		t.Fatalf("the array is %v", job)
 	}
 	c.scontrol(weirv1.JobChange_VERB_REQUEUE, "1_[0,4]")
 	c.exit("1_0", 0)
 	c.exit("1_4", 0)
-	if job := state.WholeJob(c.lookup("1"), c.now); job.State != weirv1.JobState_JOB_STATE_COMPLETED || job.ExitCode != 0 {
+	if job := batchjob.WholeJob(c.lookup("1"), c.now); job.State != weirv1.JobState_JOB_STATE_COMPLETED || job.ExitCode != 0 {
 		t.Errorf("after its requeued tasks succeeded, the array is %v", job)
 	}
 }
@@ -309,7 +309,7 @@ func TestTaskOfFinishedArrayCanBeRequeued(t *testing.T) {
 	c.scontrol(weirv1.JobChange_VERB_REQUEUE, "1_1")
 	c.want("1_0 COMPLETED, 1_1 RUNNING")
 	c.exit("1_1", 0)
-	if job := state.WholeJob(c.lookup("1"), c.now); job.State != weirv1.JobState_JOB_STATE_COMPLETED {
+	if job := batchjob.WholeJob(c.lookup("1"), c.now); job.State != weirv1.JobState_JOB_STATE_COMPLETED {
 		t.Errorf("the array is %v", job)
 	}
 }
@@ -365,7 +365,7 @@ func TestJobGetsNewEndpointAfterEarlyNodeLoss(t *testing.T) {
 	c.now = c.now.Add(time.Minute)
 	c.start()
 	report("n1:2")
-	if _, address := state.JobEndpoint(c.lookup("1")); address != "n1:2" {
+	if _, address := stateview.JobEndpoint(c.lookup("1")); address != "n1:2" {
 		t.Errorf("the job endpoint is %q", address)
 	}
 }
@@ -375,7 +375,7 @@ func TestBatchJobDoesNotTriggerSchedules(t *testing.T) {
 	c.commit(putSchedule("report", "queue", &weirv1.Start{Run: "nightly"}))
 	c.sbatch("-J nightly")
 	c.exit("1", 0)
-	if due := c.Due(); len(due) > 0 {
+	if due := stateview.DueFirings(c.Machine); len(due) > 0 {
 		t.Errorf("a batch job fired %v", due)
 	}
 }
@@ -391,7 +391,7 @@ func TestLargeArrayKeepsStateSmall(t *testing.T) {
 	for index := range 8 {
 		c.exit(fmt.Sprint("1_", index), 143)
 	}
-	if !state.IsDone(c.lookup("1")) {
+	if !batchjob.IsDone(c.lookup("1")) {
 		t.Errorf("the array is not done: %v", c.lookup("1").Job)
 	}
 }
@@ -432,12 +432,12 @@ func TestJobsUnderRandomCommands(t *testing.T) {
 			before = c.index
 			for number := uint64(1); number <= c.LastRunNumber(); number++ {
 				name := fmt.Sprint(number)
-				reason := state.WholeJob(c.lookup(name), c.now).Reason
-				for _, line := range c.JobsOf(c.lookup(name), c.now, false) {
+				reason := batchjob.WholeJob(c.lookup(name), c.now).Reason
+				for _, line := range stateview.JobsOf(c.Machine, c.lookup(name), c.now, false) {
 					reason += line.Reason
 				}
 				switch run := c.lookup(name); {
-				case c.Busy(run.Id):
+				case stateview.Busy(c.Machine, run.Id):
 					c.exit(name, 0)
 				case run.Job.Held:
 					c.scontrol(weirv1.JobChange_VERB_RELEASE, name)
@@ -448,7 +448,7 @@ func TestJobsUnderRandomCommands(t *testing.T) {
 			c.start()
 		}
 		c.EachRun(0, func(run *weirv1.Run) bool {
-			if !state.IsDone(run) {
+			if !batchjob.IsDone(run) {
 				t.Fatalf("run %d never finishes: %v", run.Number, run.Job)
 			}
 			return true
@@ -466,7 +466,7 @@ func checkArrays(c slurmCluster) {
 		}
 		busy := 0
 		for index := range batch.Indices(array.Going).All() {
-			if c.Busy(state.ArrayTaskID(run.Id, index)) {
+			if stateview.Busy(c.Machine, batchjob.ArrayTaskID(run.Id, index)) {
 				busy++
 			}
 		}

@@ -3,11 +3,12 @@ package state
 import (
 	"errors"
 	"fmt"
-	"slices"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/batchjob"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
@@ -15,62 +16,18 @@ import (
 // maxSignals is how many recent signals a job retains for nodes that have not received them yet.
 const maxSignals = 16
 
-// HasStarted reports whether a run has started or has been placed on nodes.
-func HasStarted(run *weirv1.Run) bool {
-	return hasStartedStep(run) || slices.ContainsFunc(run.Steps, holdsResources)
-}
-
-// CheckJobChange returns why a change does not apply to a job in its current state, or 0 if it does. A change to a
-// whole array affects only the tasks to which it applies.
-func CheckJobChange(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause {
-	verb, job := change.GetVerb(), run.Job
-	isRequeue := verb == weirv1.JobChange_VERB_REQUEUE || verb == weirv1.JobChange_VERB_REQUEUE_HOLD
-	needsProcess := verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND
-	started, changesLimit := HasStarted(run), change.TimeLimitMs != nil || change.MoreTimeMs != 0
-	switch {
-	case isRequeue && !mayRequeue(run):
-		return weirv1.JobRefusal_CAUSE_DISABLED
-	case workflow.RunEnded(run.State) && isRequeue, endsGrace(run, change):
-		return 0
-	case workflow.RunEnded(run.State):
-		return weirv1.JobRefusal_CAUSE_ENDED
-	case !workflow.IsJob(run) && (needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil), run.Logged.GetAlone() && verb != weirv1.JobChange_VERB_CANCEL:
-		return weirv1.JobRefusal_CAUSE_DISABLED
-	case changesLimit && !workflow.IsJob(run) && slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return s.TimeoutMs > 0 && !workflow.StepEnded(s.State) }):
-		return weirv1.JobRefusal_CAUSE_DISABLED // The step's own timeout would still apply.
-	case job.GetArray() != nil:
-		return 0
-	case !started && (needsProcess || isRequeue):
-		return weirv1.JobRefusal_CAUSE_PENDING
-	case started && (change.Dependency != nil || change.Begin != nil || verb == weirv1.JobChange_VERB_HOLD && !workflow.IsJob(run)):
-		return weirv1.JobRefusal_CAUSE_NOT_PENDING
-	case verb == weirv1.JobChange_VERB_SUSPEND && job.SuspendedAt != nil:
-		return weirv1.JobRefusal_CAUSE_SUSPENDED
-	case verb == weirv1.JobChange_VERB_RESUME && job.SuspendedAt == nil:
-		return weirv1.JobRefusal_CAUSE_NOT_SUSPENDED
-	}
-	return 0
-}
-
-// endsGrace reports whether a change cancels, with SIGKILL, a finished job whose processes are still in their grace
-// period.
-func endsGrace(run *weirv1.Run, change *weirv1.JobChange) bool {
-	return change.GetVerb() == weirv1.JobChange_VERB_CANCEL && change.Signal.GetName() == "SIGKILL" &&
-		workflow.IsJob(run) && workflow.RunEnded(run.State) && !IsDone(run)
-}
-
 // changeJobs applies a change to its targets, and skips those to which it no longer applies. The leader has already
 // reported refusals to the caller.
 func (c change) changeJobs(entry *weirv1.JobsChange) (err error) {
 	if entry.GetChange() == nil {
-		return fmt.Errorf("%w: no job change specified", ErrInvalid)
+		return fmt.Errorf("%w: no job change specified", rules.ErrInvalid)
 	}
 	for _, target := range entry.Targets {
 		run := c.run(target.GetRunId())
 		if run == nil {
-			return fmt.Errorf("%w: run %s", ErrNotFound, target.GetRunId())
+			return fmt.Errorf("%w: run %s", rules.ErrNotFound, target.GetRunId())
 		}
-		if err := c.checkDependencies(entry.Dependencies, teamName(run.Team), run.Number); err != nil {
+		if err := c.checkDependencies(entry.Dependencies, access.TeamName(run.Team), run.Number); err != nil {
 			return err
 		}
 	}
@@ -91,14 +48,14 @@ func (c change) changeJobs(entry *weirv1.JobsChange) (err error) {
 func (c change) changeArray(run *weirv1.Run, entry *weirv1.JobsChange) (err error) {
 	switch entry.Change.Verb {
 	case weirv1.JobChange_VERB_CANCEL:
-		if !endsGrace(run, entry.Change) {
+		if !batchjob.EndsGrace(run, entry.Change) {
 			return c.changeJob(run, entry, false)
 		}
 	case weirv1.JobChange_VERB_HOLD, weirv1.JobChange_VERB_RELEASE, weirv1.JobChange_VERB_UPDATE:
 		err = c.changeJob(run, entry, false)
 	}
 	for index := range batch.Indices(run.Job.Array.Going).All() {
-		if task := c.run(ArrayTaskID(run.Id, index)); task != nil {
+		if task := c.run(batchjob.ArrayTaskID(run.Id, index)); task != nil {
 			err = errors.Join(err, c.changeJob(task, entry, false))
 		}
 	}
@@ -109,7 +66,7 @@ func (c change) changeArray(run *weirv1.Run, entry *weirv1.JobsChange) (err erro
 func (c change) changeArrayTasks(run *weirv1.Run, indices []uint32, entry *weirv1.JobsChange) (err error) {
 	array, verb := run.Job.Array, entry.Change.Verb
 	for _, index := range indices {
-		switch isWaiting, task := batch.Indices(array.Waiting).Has(index), c.taskOf(run, index); {
+		switch isWaiting, task := batch.Indices(array.Waiting).Has(index), c.ArrayTask(run, index); {
 		case task != nil:
 			err = errors.Join(err, c.changeJob(c.run(task.Id), entry, true))
 		case isWaiting && verb == weirv1.JobChange_VERB_CANCEL:
@@ -119,8 +76,8 @@ func (c change) changeArrayTasks(run *weirv1.Run, indices []uint32, entry *weirv
 			if problem := c.spawnArrayTask(run, index); problem != nil {
 				return errors.Join(err, problem)
 			}
-			err = errors.Join(err, c.changeJob(c.run(ArrayTaskID(run.Id, index)), entry, true))
-		case verb == weirv1.JobChange_VERB_REQUEUE && batch.Indices(array.Dropped).Has(index) && mayRequeue(run):
+			err = errors.Join(err, c.changeJob(c.run(batchjob.ArrayTaskID(run.Id, index)), entry, true))
+		case verb == weirv1.JobChange_VERB_REQUEUE && batch.Indices(array.Dropped).Has(index) && batchjob.MayRequeue(run):
 			array.Dropped, array.Waiting = batch.Indices(array.Dropped).Without(index), batch.Indices(array.Waiting).With(index)
 			err = errors.Join(err, c.reopenJob(run))
 		}
@@ -131,7 +88,7 @@ func (c change) changeArrayTasks(run *weirv1.Run, indices []uint32, entry *weirv
 // changeJob changes one job if the change applies to it. alone is false if the job is changed as part of a whole array.
 func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool) error {
 	change := entry.Change
-	if CheckJobChange(run, change) != 0 {
+	if batchjob.CheckChange(run, change) != 0 {
 		return nil
 	}
 	if run.Job == nil {
@@ -142,7 +99,7 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 		job.Task.Apart = true
 	}
 	action, verb := "", change.Verb
-	if endsGrace(run, change) {
+	if batchjob.EndsGrace(run, change) {
 		verb = weirv1.JobChange_VERB_SIGNAL
 	}
 	switch verb {
@@ -163,18 +120,18 @@ func (c change) changeJob(run *weirv1.Run, entry *weirv1.JobsChange, alone bool)
 		job.SuspendedAt, action = nil, c.phrase(wording.JobResumed)
 	case weirv1.JobChange_VERB_SIGNAL:
 		if change.Signal == nil {
-			return fmt.Errorf("%w: no signal specified", ErrInvalid)
+			return fmt.Errorf("%w: no signal specified", rules.ErrInvalid)
 		}
 		signal := proto.CloneOf(change.Signal)
 		if signal.Number = 1; len(job.Signals) > 0 {
 			signal.Number += job.Signals[len(job.Signals)-1].Number
 		}
-		job.Signals, action = keepLast(append(job.Signals, signal), maxSignals), c.phrase(wording.JobSignaled, signal.Name)
+		job.Signals, action = rules.KeepLast(append(job.Signals, signal), maxSignals), c.phrase(wording.JobSignaled, signal.Name)
 	case weirv1.JobChange_VERB_UPDATE:
 		c.updateJob(run, entry)
 		action = c.phrase(wording.JobUpdated)
 	default:
-		return fmt.Errorf("%w: unknown job action %v", ErrInvalid, change.Verb)
+		return fmt.Errorf("%w: unknown job action %v", rules.ErrInvalid, change.Verb)
 	}
 	c.syncJobStep(run) // Update the timeout before update enforces it.
 	return c.update(run, func() error {
@@ -216,30 +173,10 @@ func (c change) reopenJob(run *weirv1.Run) error {
 	})
 }
 
-// TimeLimit returns the time limit of a job in milliseconds, or 0 if it has none.
-func TimeLimit(run *weirv1.Run) uint64 {
-	if workflow.IsJob(run) {
-		return run.Steps[0].Job.TimeLimitMs
-	}
-	return run.TimeoutMs
-}
-
-// LimitAfter returns the time limit that a job would have after a change.
-func LimitAfter(run *weirv1.Run, change *weirv1.JobChange) uint64 {
-	limit := TimeLimit(run)
-	if change.TimeLimitMs != nil {
-		limit = *change.TimeLimitMs
-	}
-	if limit == 0 {
-		return 0
-	}
-	return uint64(max(int64(limit)+change.MoreTimeMs, 1))
-}
-
 // updateJob applies the fields that are set in a change.
 func (c change) updateJob(run *weirv1.Run, entry *weirv1.JobsChange) {
 	job, change := run.Job, entry.Change
-	spec, limit := new(weirv1.JobSpec), LimitAfter(run, change)
+	spec, limit := new(weirv1.JobSpec), batchjob.LimitAfter(run, change)
 	if workflow.IsJob(run) {
 		spec = run.Steps[0].Job
 	} else {

@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 func joinToken(id, role string, uses uint32, expiry time.Time) *weirv1.Entry {
@@ -24,34 +24,34 @@ func machineJoined(token, role, name, key string) *weirv1.Entry {
 func TestJoinTokens(t *testing.T) {
 	l := newLog()
 	expiry := l.now.Add(time.Hour)
-	l.mustApply(t, joinToken("many", state.RoleNode, 0, expiry))
-	l.mustApply(t, joinToken("one", state.RoleCoordinator, 1, expiry))
+	l.mustApply(t, joinToken("many", access.RoleNode, 0, expiry))
+	l.mustApply(t, joinToken("one", access.RoleCoordinator, 1, expiry))
 	for _, step := range []struct {
 		name  string
 		entry *weirv1.Entry
 		in    bool
 	}{
-		{"a node", machineJoined("many", state.RoleNode, "n1", "k1"), true},
-		{"a second node with the same token", machineJoined("many", state.RoleNode, "n2", "k2"), true},
-		{"a node without a key", machineJoined("many", state.RoleNode, "n3", ""), false},
-		{"a node with an unknown token", machineJoined("none", state.RoleNode, "n3", "k3"), false},
-		{"a coordinator with a node token", machineJoined("many", state.RoleCoordinator, "", "k4"), false},
-		{"a coordinator", machineJoined("one", state.RoleCoordinator, "", "k4"), true},
-		{"a retry after a lost response", machineJoined("one", state.RoleCoordinator, "", "k4"), true},
-		{"a second machine with a single-use token", machineJoined("one", state.RoleCoordinator, "", "k5"), false},
+		{"a node", machineJoined("many", access.RoleNode, "n1", "k1"), true},
+		{"a second node with the same token", machineJoined("many", access.RoleNode, "n2", "k2"), true},
+		{"a node without a key", machineJoined("many", access.RoleNode, "n3", ""), false},
+		{"a node with an unknown token", machineJoined("none", access.RoleNode, "n3", "k3"), false},
+		{"a coordinator with a node token", machineJoined("many", access.RoleCoordinator, "", "k4"), false},
+		{"a coordinator", machineJoined("one", access.RoleCoordinator, "", "k4"), true},
+		{"a retry after a lost response", machineJoined("one", access.RoleCoordinator, "", "k4"), true},
+		{"a second machine with a single-use token", machineJoined("one", access.RoleCoordinator, "", "k5"), false},
 	} {
 		if err := l.apply(step.entry).Err; (err == nil) != step.in {
 			t.Errorf("%s: %v", step.name, err)
 		}
 	}
-	if first := l.JoinedWith("one"); first.GetName() != "c1" || first.GetKey() != "k4" {
+	if first := l.Directory().JoinedWith("one"); first.GetName() != "c1" || first.GetKey() != "k4" {
 		t.Errorf("the coordinator that joined is %v", first)
 	}
 	l.now = expiry
-	if err := l.apply(machineJoined("many", state.RoleNode, "n4", "k4")).Err; !errors.Is(err, state.ErrStale) {
+	if err := l.apply(machineJoined("many", access.RoleNode, "n4", "k4")).Err; !errors.Is(err, rules.ErrStale) {
 		t.Errorf("expired token: got %v, want ErrStale", err)
 	}
-	if l.JoinToken("many", expiry) != nil {
+	if l.Directory().JoinToken("many", expiry) != nil {
 		t.Error("JoinToken returned an expired token")
 	}
 }
@@ -60,12 +60,12 @@ func TestCoordinatorNamesAreNeverReused(t *testing.T) {
 	l := newLog()
 	members := []*weirv1.Coordinator{{Id: "c1", Address: "a:1", RaftAddress: "a:2", Voter: true}, {Id: "c2", Address: "b:1", RaftAddress: "b:2"}}
 	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{Coordinators: members}}})
-	l.mustApply(t, joinToken("t", state.RoleCoordinator, 0, l.now.Add(time.Hour)))
-	l.mustApply(t, machineJoined("t", state.RoleCoordinator, "", "k3"))
+	l.mustApply(t, joinToken("t", access.RoleCoordinator, 0, l.now.Add(time.Hour)))
+	l.mustApply(t, machineJoined("t", access.RoleCoordinator, "", "k3"))
 	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_RemoveCoordinator{RemoveCoordinator: "c2"}})
-	l.mustApply(t, machineJoined("t", state.RoleCoordinator, "", "k4"))
+	l.mustApply(t, machineJoined("t", access.RoleCoordinator, "", "k4"))
 	for name, key := range map[string]string{"c3": "k3", "c4": "k4"} {
-		if got := l.Member(state.RoleCoordinator, name).GetKey(); got != key {
+		if got := l.Directory().Member(access.RoleCoordinator, name).GetKey(); got != key {
 			t.Errorf("%s has the key %q, want %q", name, got, key)
 		}
 	}
@@ -73,15 +73,15 @@ func TestCoordinatorNamesAreNeverReused(t *testing.T) {
 
 func TestExpelledNodeLosesItsKey(t *testing.T) {
 	l := newLog()
-	l.mustApply(t, joinToken("t", state.RoleNode, 0, l.now.Add(time.Hour)))
-	l.mustApply(t, machineJoined("t", state.RoleNode, "n1", "k1"))
+	l.mustApply(t, joinToken("t", access.RoleNode, 0, l.now.Add(time.Hour)))
+	l.mustApply(t, machineJoined("t", access.RoleNode, "n1", "k1"))
 	l.mustApply(t, nodeJoined("n1"))
 	l.mustApply(t, nodeJoined("n2"))
 	if err := l.apply(nodeChanged(&weirv1.NodeChange{Node: "n1", Removed: true})).Err; err == nil {
 		t.Error("a connected node was removed")
 	}
 	l.mustApply(t, nodeChanged(&weirv1.NodeChange{Node: "n1", Expelled: true}))
-	if l.Member(state.RoleNode, "n1") != nil {
+	if l.Directory().Member(access.RoleNode, "n1") != nil {
 		t.Error("an expelled node keeps its key")
 	}
 	if err := l.apply(nodeChanged(&weirv1.NodeChange{Node: "n2", Expelled: true})).Err; err == nil {

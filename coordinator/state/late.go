@@ -2,12 +2,15 @@ package state
 
 import (
 	"fmt"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/internal/state/topology"
 	"slices"
 	"time"
-
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/wording"
-	"github.com/weir-ml/weir/workflow"
 )
 
 // A process of a training job is late while it is unresponsive, for example frozen, swapped out or partitioned. It
@@ -18,20 +21,17 @@ import (
 // timeout would only stall the other processes. The limit doubles with the timeout.
 const maxShortPause = time.Second
 
-// isLate reports whether a process is marked as unresponsive.
-func isLate(task *weirv1.Task) bool { return task.GetLateSince() != nil }
-
 // setLate marks a process of a training job as late, or as responsive if the entry has no reason, and reassigns the
 // work.
 func (c change) setLate(late *weirv1.TaskLate) error {
-	o, err := c.findTask(late.GetTaskId())
+	o, err := c.FindTask(late.GetTaskId())
 	if err != nil {
 		return err
 	}
-	if !o.isCurrent() || o.step == nil || !isTraining(o.step) || o.task.CpuClass == "" {
-		return fmt.Errorf("%w: task %s is not an active member of a training job", ErrStale, late.TaskId)
+	if !o.IsCurrent() || o.Step == nil || !proc.IsTraining(o.Step) || o.Task.CpuClass == "" {
+		return fmt.Errorf("%w: task %s is not an active member of a training job", rules.ErrStale, late.TaskId)
 	}
-	if isLate(o.task) == (late.Reason != "") {
+	if proc.IsLate(o.Task) == (late.Reason != "") {
 		return nil
 	}
 	message := c.processPhrase(o)
@@ -39,51 +39,22 @@ func (c change) setLate(late *weirv1.TaskLate) error {
 		if err := c.maySetAside(o, late); err != nil {
 			return err
 		}
-		o.task.LateSince = c.timestamp()
+		o.Task.LateSince = c.timestamp()
 		message += c.phrase(wording.Reported, late.Reason) + c.phrase(wording.Late)
 	} else {
-		pause := c.now.Sub(o.task.LateSince.AsTime())
-		if o.task.Lapses == 0 || pause < maxShortPause<<o.task.Lapses {
-			o.task.Lapses++
+		pause := c.now.Sub(o.Task.LateSince.AsTime())
+		if o.Task.Lapses == 0 || pause < maxShortPause<<o.Task.Lapses {
+			o.Task.Lapses++
 		}
 		message += c.phrase(wording.Responsive, pause.Round(100*time.Millisecond))
-		o.task.LateSince = nil
+		o.Task.LateSince = nil
 	}
-	return c.update(o.run, func() error {
-		c.emit(o.run, &weirv1.Event{
-			Kind: weirv1.EventKind_EVENT_KIND_TASK_LATE, Step: o.step.Name, TaskId: o.task.Id, Pid: o.task.Pid, Message: message,
+	return c.update(o.Run, func() error {
+		c.emit(o.Run, &weirv1.Event{
+			Kind: weirv1.EventKind_EVENT_KIND_TASK_LATE, Step: o.Step.Name, TaskId: o.Task.Id, Pid: o.Task.Pid, Message: message,
 		})
-		return c.assign(o.run, o.step)
+		return c.assign(o.Run, o.Step)
 	})
-}
-
-// TrainingStatus describes a running training job for the leader's failure detection.
-type TrainingStatus struct {
-	Training string
-	// Assigned is the log index of the current assignment.
-	Assigned uint64
-	// Saved is when the newest checkpoint was committed, or when the job started if it has none.
-	Saved time.Time
-	// Async is set if replicas do not wait for each other, so the job advances even while a worker is stalled.
-	Async bool
-	Tasks []TrainingTask
-	// Awaited lists the replacements that have not joined yet, while the job is blocked on some. They exit with their
-	// agents.
-	Awaited []TrainingTask
-}
-
-// TrainingTask is a process of a training job.
-type TrainingTask struct {
-	ID, Node string
-	Role     weirv1.Role
-	Joined   time.Time
-	// LateSince is zero if the process is responsive.
-	LateSince time.Time
-	Lapses    uint32
-	// Redundant is set if other processes can do its work while it is late.
-	Redundant bool
-	// LastCopy is set if losing the process rolls the job back to its newest checkpoint.
-	LastCopy bool
 }
 
 // Trainings maps the id of each running, assigned training job to whether it has late processes.
@@ -91,56 +62,66 @@ func (m *Machine) Trainings() map[string]bool {
 	ids := make(map[string]bool)
 	for o := range m.currentIndex().training {
 		for _, step := range o.run.Steps {
-			if isAssignedTraining(step) {
-				ids[o.run.Id+"/"+step.Name] = slices.ContainsFunc(step.Tasks, isLate)
+			if proc.IsAssignedTraining(step) {
+				ids[o.run.Id+"/"+step.Name] = slices.ContainsFunc(step.Tasks, proc.IsLate)
 			}
 		}
 	}
 	return ids
 }
 
-func isAssignedTraining(step *weirv1.Step) bool {
-	return step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Assignment != nil && isTraining(step)
+// The leader decides to set a process aside based on a state that may be stale when the entry is applied: another
+// server may have been set aside, or may have lost its copy. The checks in this file run when the entry is applied, so
+// no order of proposals can drop the last copy of a healthy server (rule L7).
+
+// maySetAside returns an error if an entry that sets a process aside is stale.
+func (c change) maySetAside(o proc.Ref, late *weirv1.TaskLate) error {
+	if !c.Has(rules.Links) {
+		return nil
+	}
+	if proc.LastCopies(o.Step)[o.Task.Id] && (!late.LastCopy || late.Peer != "") && !planted.Is(planted.EvictsLastCopy) {
+		return fmt.Errorf("%w: task %s holds the last copy of a partition", rules.ErrStale, o.Task.Id)
+	}
+	if late.Peer == "" {
+		return nil
+	}
+	procs := topology.RosterOf(o.Step)
+	others := slices.DeleteFunc(slices.Concat(procs.Workers, procs.Servers), func(t *weirv1.Task) bool { return t == o.Task })
+	if !slices.ContainsFunc(others, func(t *weirv1.Task) bool { return t.Id == late.Peer }) && !planted.Is(planted.BothEnds) {
+		return fmt.Errorf("%w: task %s, at the other end of the link, is not working", rules.ErrStale, late.Peer)
+	}
+	// Without a worker and a server there is no new assignment, and the process would stay in the current one.
+	for _, role := range []weirv1.Role{weirv1.Role_ROLE_WORKER, weirv1.Role_ROLE_PS} {
+		if !slices.ContainsFunc(others, func(t *weirv1.Task) bool { return t.Role == role }) {
+			return fmt.Errorf("%w: no other %s would be left if task %s were stopped", rules.ErrStale, taskid.RoleName(role), o.Task.Id)
+		}
+	}
+	return nil
 }
 
-// Watch returns the status of a training job. ok is false unless the job is running and has an assignment.
-func (m *Machine) Watch(trainingID string) (status TrainingStatus, ok bool) {
-	_, step, err := m.findTraining(trainingID)
-	if err != nil || step.State != weirv1.StepState_STEP_STATE_RUNNING || step.Assignment == nil {
-		return status, false
+// lostToLink reports whether a healthy process was replaced to route around a failed link.
+func (c change) lostToLink(o proc.Ref) bool {
+	return c.Has(rules.Links) && len(o.Task.Exit.GetFailedLink()) > 0
+}
+
+// changeStraggler marks a process as a straggler or clears the mark, and reassigns the replicas.
+func (c change) changeStraggler(change *weirv1.StragglerChange) error {
+	o, err := c.FindTask(change.GetTaskId())
+	if err != nil {
+		return err
 	}
-	status = TrainingStatus{Training: trainingID, Assigned: step.Assignment.Fence.GetIndex(), Saved: step.StartedAt.AsTime()}
-	if config, err := topologyOf(step); err == nil {
-		status.Async = config.Mode == workflow.ModeAsync || config.Mode == workflow.ModeSSP
+	if !o.IsCurrent() || o.Step == nil || !proc.IsAssignedTraining(o.Step) || !proc.IsMember(o.Step.Assignment, o.Task.Id) {
+		return fmt.Errorf("%w: task %s is not an active member of a training job", rules.ErrStale, change.TaskId)
 	}
-	if step.Checkpoint != nil {
-		status.Saved = step.Checkpoint.CommittedAt.AsTime()
+	message := c.phrase(wording.Reported, change.Reason)
+	if s := change.Straggler; s != nil && s.ReplicaLimit != nil {
+		message += c.phrase(wording.Relieved, *s.ReplicaLimit)
+	} else if s == nil && topology.HasReplicaLimit(o.Task) {
+		message += c.phrase(wording.Recovered)
 	}
-	soleCopies := lastCopies(step)
-	responsive := make(map[weirv1.Role]int)
-	isBlocked := len(step.Assignment.Copies) > 0 && !allMembersLive(step)
-	for _, task := range step.Tasks {
-		id, err := ParseTaskID(task.Id)
-		if err != nil || !isLive(task) || !isCurrentSlot(step, id) || task.Preempted {
-			continue
-		}
-		if task.CpuClass == "" {
-			if isBlocked && m.node(task.Node).GetEngine() == "" {
-				status.Awaited = append(status.Awaited, TrainingTask{ID: task.Id, Node: task.Node, Role: task.Role})
-			}
-			continue
-		}
-		t := TrainingTask{ID: task.Id, Node: task.Node, Role: task.Role, Joined: task.StartedAt.AsTime(), Lapses: task.Lapses, LastCopy: soleCopies[task.Id]}
-		if isLate(task) {
-			t.LateSince = task.LateSince.AsTime()
-		} else {
-			responsive[task.Role]++
-		}
-		status.Tasks = append(status.Tasks, t)
-	}
-	for i := range status.Tasks {
-		t := &status.Tasks[i]
-		t.Redundant = m.Has(RuleLate) && len(step.Assignment.Copies) > 0 && responsive[t.Role] > 1
-	}
-	return status, true
+	o.Task.Straggler = change.Straggler
+	return c.update(o.Run, func() error {
+		c.emit(o.Run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STRAGGLER, Step: o.Step.Name, TaskId: o.Task.Id, Pid: o.Task.Pid, Message: message})
+		return c.assign(o.Run, o.Step)
+	})
 }

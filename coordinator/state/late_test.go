@@ -6,7 +6,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 func lateEntry(task, reason string) *weirv1.Entry {
@@ -21,10 +21,10 @@ func TestLateProcessKeepsItsSlot(t *testing.T) {
 	l.mustApply(t, nodeJoined("n1"))
 	l.mustApply(t, submit("A", trainStep(5)))
 	l.start(t)
-	find := func() state.TrainingTask {
+	find := func() stateview.TrainingTask {
 		t.Helper()
-		status, _ := l.Watch("A/train")
-		i := slices.IndexFunc(status.Tasks, func(task state.TrainingTask) bool { return task.ID == worker })
+		status, _ := stateview.StatusOf(l.Machine, "A/train")
+		i := slices.IndexFunc(status.Tasks, func(task stateview.TrainingTask) bool { return task.ID == worker })
 		if i < 0 {
 			t.Fatalf("the task lost its slot: %v", status.Tasks)
 		}

@@ -4,13 +4,14 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 func TestLateParentNeedsItsFormat(t *testing.T) {
 	const parent = "P/nested/0"
-	for format, want := range map[uint32]string{uint32(RuleLateParent) - 1: "", uint32(RuleLateParent): parent} {
+	for format, want := range map[uint32]string{uint32(rules.LateParent) - 1: "", uint32(rules.LateParent): parent} {
 		l := &loggedRun{t, New()}
 		run := &weirv1.Run{Id: "R", Workflow: "study", State: weirv1.RunState_RUN_STATE_RUNNING, Logged: &weirv1.Logged{Alone: true}}
 		for _, entry := range []*weirv1.Entry{

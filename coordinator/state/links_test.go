@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
 )
 
 const (
@@ -55,7 +55,7 @@ func TestRacingVerdictsKeepTheLastCopy(t *testing.T) {
 			for _, entry := range test.before {
 				l.mustApply(t, entry)
 			}
-			if err := l.apply(test.refused).Err; !errors.Is(err, state.ErrStale) {
+			if err := l.apply(test.refused).Err; !errors.Is(err, rules.ErrStale) {
 				t.Errorf("got %v, want ErrStale", err)
 			}
 			if lineage := l.assignment(t).Lineage; lineage != 1 {

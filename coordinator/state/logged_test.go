@@ -6,6 +6,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/loggedrun"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
@@ -60,7 +62,7 @@ func TestLoggedRunStateIsSetByItsProgram(t *testing.T) {
 			t.Errorf("logged the state %v, got %v with end time %v", state, run.State, run.EndedAt)
 		}
 	}
-	if err := l.apply(&weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "R"}}}); !errors.Is(err, ErrInvalid) {
+	if err := l.apply(&weirv1.Entry{Command: &weirv1.Entry_Retry{Retry: &weirv1.RunRetry{RunId: "R"}}}); !errors.Is(err, rules.ErrInvalid) {
 		t.Errorf("retrying an externally logged run: got %v, want ErrInvalid", err)
 	}
 }
@@ -71,7 +73,7 @@ func TestLoggedParametersAreImmutable(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused := &weirv1.RunLog{Settings: map[string]string{"depth": "3", "rate": "0.2"}, Name: proto.String("other")}
-	if err := l.log(refused); !errors.Is(err, ErrInvalid) {
+	if err := l.log(refused); !errors.Is(err, rules.ErrInvalid) {
 		t.Fatalf("changing a parameter: got %v, want ErrInvalid", err)
 	}
 	run := l.run()
@@ -81,11 +83,11 @@ func TestLoggedParametersAreImmutable(t *testing.T) {
 	if _, ok := run.Tags["a"]; !ok {
 		t.Error("a tag with an empty value was dropped")
 	}
-	long := make([]byte, maxLoggedText+1)
+	long := make([]byte, loggedrun.MaxLoggedText+1)
 	for _, log := range []*weirv1.RunLog{
 		{Settings: map[string]string{"": "1"}}, {Tags: map[string]string{"a": string(long)}}, {Note: proto.String("\xff")}, {Tags: map[string]string{"a": "\xff"}},
 	} {
-		if err := l.log(log); !errors.Is(err, ErrInvalid) {
+		if err := l.log(log); !errors.Is(err, rules.ErrInvalid) {
 			t.Errorf("%.50v: got %v, want ErrInvalid", log, err)
 		}
 	}
@@ -125,7 +127,7 @@ func TestLostLoggedRunResumes(t *testing.T) {
 func TestLoggedRunsNeedTheirFormat(t *testing.T) {
 	m := New()
 	run := &weirv1.Run{Id: "R", State: weirv1.RunState_RUN_STATE_RUNNING, Logged: &weirv1.Logged{Alone: true}}
-	if err := m.Apply(1, &weirv1.Entry{Format: 2, Command: &weirv1.Entry_Submit{Submit: run}}).Err; !errors.Is(err, ErrInvalid) {
+	if err := m.Apply(1, &weirv1.Entry{Format: 2, Command: &weirv1.Entry_Submit{Submit: run}}).Err; !errors.Is(err, rules.ErrInvalid) {
 		t.Errorf("%v", err)
 	}
 }

@@ -13,26 +13,28 @@
 //     force.
 //   - An entry is applied under the rules in force at its position in the log, even if it was proposed before the
 //     format was raised.
-//   - To change the effect of an entry, or to add an entry type, add a Rule and guard the new behavior with Has. Keep
-//     the old behavior beside the new one. A released format is final, so the rule needs a newer one; see Format.
+//   - To change the effect of an entry, or to add an entry type, add a rules.Rule and guard the new behavior with Has.
+//     Keep the old behavior beside the new one. A released format is final, so the rule needs a newer one; see Format.
+//   - All of this also holds for the packages below internal/state that transitions call.
 //   - Values that steps pass to each other are validated during a transition, against the operator table of package
-//     workflow. Adding a setting there is safe, but changing the limits or choices of an existing one needs a Rule.
+//     workflow. Adding a setting there is safe, but changing the limits or choices of an existing one needs a rule.
 //
-// Start with Machine. Feed gives the scheduler the processes that need a node, and Machine.Desired lists the processes
-// that should be running. DESIGN.md defines the rules that comments cite, such as K2.
+// Start with Machine and the table in transitions.go. Feed gives the scheduler the processes that need a node, and package
+// stateview derives what other readers need. DESIGN.md defines the rules that comments cite, such as K2.
 package state
 
 import (
 	"errors"
 	"fmt"
-	"slices"
-	"time"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/outbox"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
+	"time"
 )
 
 // Retention limits. The oldest items are dropped first.
@@ -41,17 +43,6 @@ const (
 	maxEndedRuns   = 1000
 	maxEvents      = 1000 // per run
 	maxCheckpoints = 10000
-)
-
-// Reasons for rejecting an entry. Result.Err wraps one of them and adds details.
-var (
-	// ErrInvalid marks an entry that is malformed or not allowed.
-	ErrInvalid = errors.New("invalid entry")
-	// ErrNotFound marks an entry that refers to something that does not exist.
-	ErrNotFound = errors.New("not found")
-	// ErrStale marks an entry that was valid when it was proposed, but whose task, attempt or plan has since been
-	// replaced.
-	ErrStale = errors.New("out of date")
 )
 
 // Result is the outcome of applying an entry.
@@ -152,15 +143,15 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 		m.changes.DeployChecks = m.changes.DeployChecks || m.concernsFollowers(m.changes)
 	}()
 	if entry.GetFormat() == 0 {
-		return Result{Err: fmt.Errorf("%w: it has no format", ErrInvalid)}
+		return Result{Err: fmt.Errorf("%w: it has no format", rules.ErrInvalid)}
 	}
 	oldFormat := m.state.Format
 	m.state.Format = max(oldFormat, entry.Format)
 	c := change{Machine: m, index: index, now: entry.GetTime().AsTime(), progress: entry.GetReached(), team: entry.GetTeam(), phrase: wording.Plain}
-	if m.Has(RuleCodes) {
+	if m.Has(rules.Codes) {
 		c.phrase = wording.Coded
 	}
-	if oldFormat < uint32(RulePools) && m.Has(RulePools) {
+	if oldFormat < uint32(rules.Pools) && m.Has(rules.Pools) {
 		c.adoptExchanges()
 	}
 	// A client may retry a request that was committed before a leader change. The receipt makes that idempotent.
@@ -195,10 +186,46 @@ func (c change) keepReceipt(receipt *weirv1.Receipt) {
 
 func (c change) timestamp() *timestamppb.Timestamp { return timestamppb.New(c.now) }
 
-// keepLast drops elements from the front of list until at most limit remain.
-func keepLast[T any](list []T, limit int) []T {
-	if excess := len(list) - limit; excess > 0 {
-		return slices.Delete(list, 0, excess)
+// Format is the newest log and state format that this binary supports. docs/internals/compatibility.md lists the
+// release that introduced each format. Formats up to 6 are released and final: a new Rule has the value 7.
+const Format = 7
+
+// ErrNewer marks an entry or snapshot whose format this binary does not support. The coordinator must then exit,
+// because it cannot compute the cluster's state beyond that point (F3).
+var ErrNewer = errors.New("written by a newer release of Weir; install that release on this machine")
+
+// Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.
+func (m *Machine) Format() uint32 { return m.state.Format }
+
+// Has reports whether a rule is in force. Transitions call it to select their behavior. The leader calls it before it
+// proposes an entry type, or sets a field, that the rule introduced.
+func (m *Machine) Has(rule rules.Rule) bool { return m.state.Format >= uint32(rule) }
+
+// checkFormat returns an error that wraps ErrNewer if this binary does not support format.
+func checkFormat(subject string, format uint32) error {
+	if format > Format {
+		return fmt.Errorf("%s has format %d, but this release supports formats up to %d: %w", subject, format, Format, ErrNewer)
 	}
-	return list
+	return nil
+}
+
+// Access returns the access control state. The caller must not modify it.
+func (m *Machine) Access() *weirv1.Access { return m.state.Access }
+
+// Directory returns the users, teams, tokens, machines and secrets.
+func (m *Machine) Directory() access.Directory { return access.Of(m.state, m.teams) }
+
+// Outboxes returns the webhook destinations and their notifications.
+func (m *Machine) Outboxes() outbox.Outboxes { return outbox.Of(m.state, m.teams) }
+
+func (c change) editAccess() access.Change {
+	return access.Change{
+		Directory: c.Directory(), Entry: rules.Entry{Now: c.now, Format: c.state.Format}, Changed: &c.lookup.accessChanged,
+		TeamRemoved: func(team string) { c.editOutboxes().Withdraw(team) },
+	}
+}
+
+func (c change) editOutboxes() outbox.Change {
+	teams := c.editAccess()
+	return outbox.Change{Outboxes: c.Outboxes(), Entry: teams.Entry, Access: teams, Changed: &c.lookup.outboxesChanged}
 }

@@ -13,6 +13,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -60,7 +63,7 @@ func (l *log) apply(entry *weirv1.Entry) state.Result {
 }
 
 // approveChecks returns the entry with which the leader approves deploy checks.
-func approveChecks(checks []state.DeployCheck) *weirv1.Entry {
+func approveChecks(checks []deploy.DeployCheck) *weirv1.Entry {
 	deploys := new(weirv1.Deploys)
 	for _, check := range checks {
 		deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{
@@ -196,7 +199,7 @@ func random(t *rapid.T, l *log) *weirv1.Entry {
 	runID := rapid.SampledFrom([]string{"A", "B", "C", "deployment", ""}).Draw(t, "run")
 	nodeName := rapid.SampledFrom([]string{"n1", "n2", ""}).Draw(t, "node")
 	taskID := rapid.SampledFrom([]string{"", "A/train/1/ps/0/1", "x/y/1/worker/0/1", "deployment/d/1/serve/0/1"}).Draw(t, "task")
-	if specs := l.Desired(); len(specs) > 0 && rapid.IntRange(0, 9).Draw(t, "known") > 0 {
+	if specs := stateview.Desired(l.Machine); len(specs) > 0 && rapid.IntRange(0, 9).Draw(t, "known") > 0 {
 		taskID = rapid.SampledFrom(specs).Draw(t, "desired").TaskId
 	}
 	values := rapid.SampledFrom([]map[string]string{
@@ -215,7 +218,7 @@ func random(t *rapid.T, l *log) *weirv1.Entry {
 		},
 		func() *weirv1.Entry { return &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: runID}} },
 		func() *weirv1.Entry {
-			return retry(runID, rapid.SampledFrom([]string{"", "first", "export"}).Draw(t, "step"), l.Runs(100))
+			return retry(runID, rapid.SampledFrom([]string{"", "first", "export"}).Draw(t, "step"), stateview.Runs(l.Machine, 100))
 		},
 		func() *weirv1.Entry {
 			return scale(runID, uint32(number), uint32(rapid.IntRange(0, 7).Draw(t, "servers")))
@@ -253,7 +256,7 @@ func random(t *rapid.T, l *log) *weirv1.Entry {
 		func() *weirv1.Entry { return outputs(taskID, values) },
 		func() *weirv1.Entry {
 			report := &weirv1.CopyReport{Training: runID + "/train", Lineage: 1, Partition: uint32(number), TaskId: taskID, Full: number == 1}
-			for _, run := range l.Runs(100) {
+			for _, run := range stateview.Runs(l.Machine, 100) {
 				if a := run.Steps[0].Assignment; run.Id == runID && len(a.GetCopies()) > int(number) {
 					report.Lineage, report.Fence = a.Lineage, a.Copies[number].Fence
 				}
@@ -341,7 +344,7 @@ func checkFinalStates(t *rapid.T, l *log, ended map[string]string) {
 		}
 		ended[key] = state.String()
 	}
-	for _, run := range l.Runs(100) {
+	for _, run := range stateview.Runs(l.Machine, 100) {
 		if workflow.RunEnded(run.State) {
 			final(run.Id, run.State)
 		}
@@ -371,7 +374,7 @@ func checkCapacity(t *rapid.T, l *log) {
 func TestUnknownEntriesAreRefused(t *testing.T) {
 	m := state.New()
 	for i, entry := range []*weirv1.Entry{nil, {}, {Format: 1}, {Format: state.Format}} {
-		if result := m.Apply(uint64(i+1), entry); !errors.Is(result.Err, state.ErrInvalid) {
+		if result := m.Apply(uint64(i+1), entry); !errors.Is(result.Err, rules.ErrInvalid) {
 			t.Errorf("%v: %v", entry, result.Err)
 		}
 	}

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strconv"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/intervals"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -16,21 +18,11 @@ import (
 // Models, datasets and workflows have named versions that outlive runs, and aliases that users move between versions.
 // Version numbers are never reused, so clicks@3 always means the same thing (V1).
 
-// Kinds of named objects. Each kind has its own namespace.
-const (
-	KindModel    = "model"
-	KindData     = "data"
-	KindWorkflow = "workflow"
-)
-
-// kindNouns holds the word for each kind in messages.
-var kindNouns = map[string]string{KindModel: "model", KindData: "data set", KindWorkflow: "workflow"}
-
 // lineageRuns is how many of the most recent runs that used a version its lineage lists.
 const lineageRuns = 20
 
-// nameRecord returns the record of a name, or nil if it does not exist or is not visible.
-func (m *Machine) nameRecord(kind, name string) *weirv1.Base {
+// NameRecord returns the record of a name, or nil if it does not exist or is not visible.
+func (m *Machine) NameRecord(kind, name string) *weirv1.Base {
 	if i, found := m.baseIndex(kind, name); found && m.isNameVisible(kind, name) {
 		return m.state.Bases[i]
 	}
@@ -71,14 +63,14 @@ func (c change) allocateVersion(kind, name, team string, newest uint64) (uint64,
 }
 
 func (c change) addVersion(version *weirv1.NamedVersion) error {
-	if version.GetKind() == KindModel {
+	if version.GetKind() == access.KindModel {
 		return c.addImported(version)
 	}
-	if version.GetKind() != KindData && version.GetKind() != KindWorkflow || version.GetValue() == "" {
-		return fmt.Errorf("%w: the new %q version has no value", ErrInvalid, version.GetKind())
+	if version.GetKind() != access.KindData && version.GetKind() != access.KindWorkflow || version.GetValue() == "" {
+		return fmt.Errorf("%w: the new %q version has no value", rules.ErrInvalid, version.GetKind())
 	}
 	if problem := workflow.CheckBase(version.Name); problem != "" {
-		return fmt.Errorf("%w: %q: %s", ErrInvalid, version.Name, problem)
+		return fmt.Errorf("%w: %q: %s", rules.ErrInvalid, version.Name, problem)
 	}
 	if newest := c.newestVersion(version.Kind, version.Name); newest != nil && newest.Digest == version.Digest {
 		return nil // The newest version already has this content.
@@ -93,7 +85,7 @@ func (c change) addVersion(version *weirv1.NamedVersion) error {
 	version.CreatedAt = c.timestamp()
 	version.Lineage, version.Aliases = nil, nil
 	c.state.Versions = append(c.state.Versions, version)
-	c.fire(trigger{kind: version.Kind, name: version.Name, version: version.Version}, nil)
+	c.fire(intervals.Trigger{Kind: version.Kind, Name: version.Name, Version: version.Version}, nil)
 	return nil
 }
 
@@ -101,37 +93,37 @@ func (c change) addVersion(version *weirv1.NamedVersion) error {
 func (c change) addImported(version *weirv1.NamedVersion) error {
 	var added model.Exported
 	if json.Unmarshal([]byte(version.Value), &added) != nil || added.Prefix == "" || added.Digest == "" || added.Runtime == "" {
-		return fmt.Errorf("%w: a model version needs files, a digest and a runtime", ErrInvalid)
+		return fmt.Errorf("%w: a model version needs files, a digest and a runtime", rules.ErrInvalid)
 	}
 	if problem := workflow.CheckBase(version.Name); problem != "" {
-		return fmt.Errorf("%w: %q: %s", ErrInvalid, version.Name, problem)
+		return fmt.Errorf("%w: %q: %s", rules.ErrInvalid, version.Name, problem)
 	}
 	newest := c.newestModel(version.Name)
-	if existing := c.modelVersion(version.Name, newest); existing.GetDigest() == added.Digest {
+	if existing := c.ModelVersion(version.Name, newest); existing.GetDigest() == added.Digest {
 		return nil // The newest version already has this content.
 	}
-	team, err := c.teamForNewObject(KindModel, version.Name, nil)
+	team, err := c.teamForNewObject(access.KindModel, version.Name, nil)
 	if err != nil {
 		return err
 	}
-	number, err := c.allocateVersion(KindModel, version.Name, team, newest)
+	number, err := c.allocateVersion(access.KindModel, version.Name, team, newest)
 	if err != nil {
 		return err
 	}
 	c.addModel(&weirv1.ModelVersion{
 		Model: version.Name, Version: number, Prefix: added.Prefix, Digest: added.Digest, Runtime: added.Runtime, CreatedAt: c.timestamp(),
 	})
-	c.fire(trigger{kind: KindModel, name: version.Name, version: number}, nil)
+	c.fire(intervals.Trigger{Kind: access.KindModel, Name: version.Name, Version: number}, nil)
 	return nil
 }
 
 // publishModel sets the lineage and the alias of a new model version, and fires the schedules that wait for it.
 func (c change) publishModel(run *weirv1.Run, step *weirv1.Step, version *weirv1.ModelVersion) {
 	version.Lineage = ancestry(run)
-	c.fire(trigger{kind: KindModel, name: version.Model, version: version.Version}, run)
+	c.fire(intervals.Trigger{Kind: access.KindModel, Name: version.Model, Version: version.Version}, run)
 	var config workflow.ExportConfig
 	if json.Unmarshal([]byte(step.Config), &config) == nil && workflow.CheckAlias(config.Alias) == "" {
-		c.moveAlias(KindModel, version.Model, config.Alias, version.Version, run)
+		c.moveAlias(access.KindModel, version.Model, config.Alias, version.Version, run)
 	}
 }
 
@@ -158,9 +150,9 @@ func (m *Machine) version(kind, name string, number uint64) *weirv1.NamedVersion
 	return nil
 }
 
-// modelVersion returns a version of a model, or nil.
-func (m *Machine) modelVersion(name string, number uint64) *weirv1.ModelVersion {
-	for _, version := range m.modelVersions(name) {
+// ModelVersion returns a version of a model, or nil.
+func (m *Machine) ModelVersion(name string, number uint64) *weirv1.ModelVersion {
+	for _, version := range m.ModelVersions(name) {
 		if version.Version == number {
 			return version
 		}
@@ -169,8 +161,8 @@ func (m *Machine) modelVersion(name string, number uint64) *weirv1.ModelVersion 
 }
 
 func (m *Machine) hasVersion(kind, name string, number uint64) bool {
-	if kind == KindModel {
-		return m.modelVersion(name, number) != nil
+	if kind == access.KindModel {
+		return m.ModelVersion(name, number) != nil
 	}
 	return m.version(kind, name, number) != nil
 }
@@ -178,17 +170,17 @@ func (m *Machine) hasVersion(kind, name string, number uint64) bool {
 func (c change) setAlias(request *weirv1.SetAliasRequest) error {
 	kind, name, alias, version := request.GetKind(), request.GetName(), request.GetAlias(), request.GetVersion()
 	if problem := workflow.CheckAlias(alias); problem != "" {
-		return fmt.Errorf("%w: %q: %s", ErrInvalid, alias, problem)
+		return fmt.Errorf("%w: %q: %s", rules.ErrInvalid, alias, problem)
 	}
 	if version == 0 {
-		if base := c.nameRecord(kind, name); base != nil {
+		if base := c.NameRecord(kind, name); base != nil {
 			delete(base.Aliases, alias)
 			c.lookup.markNameChanged(kind, name)
 		}
 		return nil
 	}
 	if !c.hasVersion(kind, name, version) {
-		return fmt.Errorf("%w: %s %s@%d", ErrNotFound, kindNouns[kind], name, version)
+		return fmt.Errorf("%w: %s %s@%d", rules.ErrNotFound, access.KindNouns[kind], name, version)
 	}
 	c.moveAlias(kind, name, alias, version, nil)
 	return nil
@@ -206,18 +198,18 @@ func (c change) moveAlias(kind, name, alias string, version uint64, run *weirv1.
 	}
 	base.Aliases[alias] = version
 	c.lookup.markNameChanged(kind, name)
-	c.fire(trigger{kind: kind, name: name, alias: alias, version: version}, run)
+	c.fire(intervals.Trigger{Kind: kind, Name: name, Alias: alias, Version: version}, run)
 }
 
 func (c change) removeVersion(request *weirv1.RemoveVersionRequest) error {
 	kind, name, number := request.GetKind(), request.GetName(), request.GetVersion()
 	if !c.hasVersion(kind, name, number) {
-		return fmt.Errorf("%w: %s %s@%d", ErrNotFound, kindNouns[kind], name, number)
+		return fmt.Errorf("%w: %s %s@%d", rules.ErrNotFound, access.KindNouns[kind], name, number)
 	}
 	if reason := c.InUse(kind, name, number); reason != "" {
-		return fmt.Errorf("%w: %s", ErrInvalid, reason)
+		return fmt.Errorf("%w: %s", rules.ErrInvalid, reason)
 	}
-	if kind == KindModel {
+	if kind == access.KindModel {
 		base := c.ensureBase(kind, name)
 		base.LastVersion = max(base.LastVersion, c.newestModel(name)) // Never reuse a number.
 		c.removeModel(name, number)
@@ -231,7 +223,7 @@ func (c change) removeVersion(request *weirv1.RemoveVersionRequest) error {
 
 // newestModel returns the highest version of a model, or 0.
 func (m *Machine) newestModel(name string) (newest uint64) {
-	for _, version := range m.modelVersions(name) {
+	for _, version := range m.ModelVersions(name) {
 		newest = max(newest, version.Version)
 	}
 	return newest
@@ -252,7 +244,7 @@ func (m *Machine) NeededBy(kind, name string, number uint64) string {
 		return ""
 	}
 	written := fmt.Sprintf("%s@%d", name, number)
-	if kind == KindModel && (m.currentIndex().versionRefs[modelNumber{name, number}] > 0 || len(m.state.PreviousDeployments) > 0) {
+	if kind == access.KindModel && (m.currentIndex().versionRefs[modelNumber{name, number}] > 0 || len(m.state.PreviousDeployments) > 0) {
 		for _, deployment := range slices.Concat(m.state.Deployments, m.state.PreviousDeployments) {
 			if slices.Contains(versionsOf(deployment), modelNumber{name, number}) {
 				if !m.isDeploymentVisible(deployment) {
@@ -264,7 +256,7 @@ func (m *Machine) NeededBy(kind, name string, number uint64) string {
 	}
 	for _, o := range m.currentIndex().unfinished {
 		run := o.run
-		isProducer := kind == KindModel && m.modelVersion(name, number).GetRunId() == run.Id
+		isProducer := kind == access.KindModel && m.ModelVersion(name, number).GetRunId() == run.Id
 		if isProducer || slices.ContainsFunc(run.Names, func(u *weirv1.NameUse) bool { return u.Kind == kind && u.Name == name && u.Version == number }) {
 			if !m.isRunVisible(run) {
 				return written + " is used by another team"
@@ -277,7 +269,7 @@ func (m *Machine) NeededBy(kind, name string, number uint64) string {
 
 // aliases returns the sorted aliases of a version.
 func (m *Machine) aliases(kind, name string, number uint64) (aliases []string) {
-	for alias, version := range m.nameRecord(kind, name).GetAliases() {
+	for alias, version := range m.NameRecord(kind, name).GetAliases() {
 		if version == number {
 			aliases = append(aliases, alias)
 		}
@@ -290,7 +282,7 @@ func (m *Machine) aliases(kind, name string, number uint64) (aliases []string) {
 func (c change) checkNames(run *weirv1.Run) error {
 	for _, use := range run.Names {
 		if use.GetVersion() > 0 && !c.hasVersion(use.Kind, use.Name, use.Version) {
-			return fmt.Errorf("%w: %s %s@%d was removed", ErrStale, kindNouns[use.Kind], use.Name, use.Version)
+			return fmt.Errorf("%w: %s %s@%d was removed", rules.ErrStale, access.KindNouns[use.Kind], use.Name, use.Version)
 		}
 	}
 	return nil
@@ -310,14 +302,14 @@ func (c change) recordUses(run *weirv1.Run) {
 		}
 		seen[lineage] = true
 		lineage.Uses++
-		lineage.UsedBy = keepLast(append(lineage.UsedBy, run.Number), lineageRuns)
+		lineage.UsedBy = rules.KeepLast(append(lineage.UsedBy, run.Number), lineageRuns)
 	}
 }
 
 // lineage returns the lineage of a version for modification, or nil if the version does not exist.
 func (c change) lineage(kind, name string, number uint64) *weirv1.Lineage {
 	var field **weirv1.Lineage
-	if version := c.modelVersion(name, number); kind == KindModel && version != nil {
+	if version := c.ModelVersion(name, number); kind == access.KindModel && version != nil {
 		field = &version.Lineage
 	} else if version := c.version(kind, name, number); version != nil {
 		field = &version.Lineage
@@ -347,44 +339,16 @@ func ancestry(run *weirv1.Run) *weirv1.Lineage {
 // A run reads what another team shares only through Run.names; see Scope. Inputs, specs and code that are copied from
 // another run or from a registered workflow are already resolved, so compiling them does not find their names again.
 
-// InheritNames returns the names of a new run: used, which its spec resolved, plus the elements of inherited that are
-// workflows or that supplied one of its inputs. Each is looked up again by number among the names visible to m, so a
-// revoked share grants no access.
-func (m *Machine) InheritNames(used, inherited []*weirv1.NameUse, inputs map[string]string) []*weirv1.NameUse {
-	names := slices.Clone(used)
-	for _, old := range inherited {
-		if old.Version == 0 || hasVersionOf(names, old) || old.Kind != KindWorkflow && !isInput(old, inputs) {
-			continue
-		}
-		if use, err := m.Find(old.Kind, workflow.Name{Base: old.Name, Version: strconv.FormatUint(old.Version, 10)}); err == nil {
-			names = append(names, use)
-		}
-	}
-	return names
-}
-
-// NamesAfterRetry returns the names of a run that is retried with other inputs or settings: used, which its spec
-// resolves now, and its earlier ones except for those of replaced inputs.
-func NamesAfterRetry(run *weirv1.Run, used []*weirv1.NameUse, inputs map[string]string) []*weirv1.NameUse {
-	names := slices.Clone(used)
-	for _, old := range run.Names {
-		listed := slices.ContainsFunc(names, func(use *weirv1.NameUse) bool { return use.Kind == old.Kind && use.Written == old.Written })
-		if replaced := isInput(old, run.Inputs) && !isInput(old, inputs); !listed && !replaced {
-			names = append(names, old)
-		}
-	}
-	return names
-}
-
-func hasVersionOf(names []*weirv1.NameUse, use *weirv1.NameUse) bool {
+// HasVersionOf reports whether names contains the version that use names.
+func HasVersionOf(names []*weirv1.NameUse, use *weirv1.NameUse) bool {
 	return slices.ContainsFunc(names, func(u *weirv1.NameUse) bool {
 		return u.Kind == use.GetKind() && u.Name == use.GetName() && u.Version == use.GetVersion()
 	})
 }
 
-// isInput reports whether one of inputs equals the value of use. It compares decoded values, because the compiler
+// IsInput reports whether one of inputs equals the value of use. It compares decoded values, because the compiler
 // reencodes them.
-func isInput(use *weirv1.NameUse, inputs map[string]string) bool {
+func IsInput(use *weirv1.NameUse, inputs map[string]string) bool {
 	var want any
 	if json.Unmarshal([]byte(use.Value), &want) != nil {
 		return false

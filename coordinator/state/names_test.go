@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -165,13 +165,13 @@ func TestModelVersionsRecordLineage(t *testing.T) {
 	}
 }
 
-// Version numbers must stay consistent across the upgrade to RuleNames.
+// Version numbers must stay consistent across the upgrade to rules.Names.
 func TestEarlierFormatsHaveNoNames(t *testing.T) {
 	l := newLog()
-	l.format = uint32(state.RuleNames) - 1
+	l.format = uint32(rules.Names) - 1
 	l.mustApply(t, nodeJoined("n1"))
 	if result := l.apply(addVersion("data", "clicks", "monday")); result.Err == nil {
-		t.Error("a dataset was registered before RuleNames")
+		t.Error("a dataset was registered before rules.Names")
 	}
 	l.exportAs(t, "A", "champion")
 	l.format = 0

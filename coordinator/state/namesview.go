@@ -4,14 +4,14 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"slices"
-	"strings"
-
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
+	"slices"
+	"strings"
 )
 
 // Find resolves a name to a version. If there is no match, the error suggests alternatives.
@@ -24,7 +24,7 @@ func (m *Machine) Find(kind string, name workflow.Name) (*weirv1.NameUse, error)
 	case name.Version == workflow.Latest:
 		version = slices.Max(numbers)
 	case version == 0:
-		version = m.nameRecord(kind, name.Base).GetAliases()[name.Version]
+		version = m.NameRecord(kind, name.Base).GetAliases()[name.Version]
 	}
 	if !slices.Contains(numbers, version) {
 		if name.OrNone {
@@ -33,11 +33,11 @@ func (m *Machine) Find(kind string, name workflow.Name) (*weirv1.NameUse, error)
 		return nil, m.notFoundError(kind, name, numbers)
 	}
 	use.Version = version
-	if kind != KindModel {
+	if kind != access.KindModel {
 		use.Value = m.version(kind, name.Base, version).Value
 		return use, nil
 	}
-	found := m.modelVersion(name.Base, version)
+	found := m.ModelVersion(name.Base, version)
 	value, err := json.Marshal(model.Exported{Name: found.Model, Version: found.Version, Prefix: found.Prefix, Digest: found.Digest, Runtime: found.Runtime})
 	use.Value = string(value)
 	return use, err
@@ -45,8 +45,8 @@ func (m *Machine) Find(kind string, name workflow.Name) (*weirv1.NameUse, error)
 
 // versionNumbers returns the version numbers of a name, oldest first.
 func (m *Machine) versionNumbers(kind, name string) (numbers []uint64) {
-	if kind == KindModel {
-		for _, version := range m.modelVersions(name) {
+	if kind == access.KindModel {
+		for _, version := range m.ModelVersions(name) {
 			numbers = append(numbers, version.Version)
 		}
 		return numbers
@@ -62,37 +62,21 @@ func (m *Machine) versionNumbers(kind, name string) (numbers []uint64) {
 // notFoundError returns the error for a name that does not resolve, with suggestions.
 func (m *Machine) notFoundError(kind string, name workflow.Name, numbers []uint64) error {
 	if len(numbers) == 0 {
-		return fmt.Errorf("%w: there is no %s %q%s", ErrNotFound, kindNouns[kind], name.Base, suggest(name.Base, m.names(kind)))
+		return fmt.Errorf("%w: there is no %s %q%s", rules.ErrNotFound, access.KindNouns[kind], name.Base, rules.Suggest(name.Base, m.names(kind)))
 	}
 	if name.Number() > 0 {
-		return fmt.Errorf("%w: %s %s has no version %s: the newest is %d", ErrNotFound, kindNouns[kind], name.Base, name.Version, slices.Max(numbers))
+		return fmt.Errorf("%w: %s %s has no version %s: the newest is %d", rules.ErrNotFound, access.KindNouns[kind], name.Base, name.Version, slices.Max(numbers))
 	}
 	aliases := []string{workflow.Latest}
-	for alias := range m.nameRecord(kind, name.Base).GetAliases() {
+	for alias := range m.NameRecord(kind, name.Base).GetAliases() {
 		aliases = append(aliases, alias)
 	}
-	return fmt.Errorf("%w: %s %s has no alias %q%s", ErrNotFound, kindNouns[kind], name.Base, name.Version, suggest(name.Version, aliases))
-}
-
-// suggest returns the suffix of a not-found message: the closest known name, or a list of known names.
-func suggest(name string, known []string) string {
-	const limit = 12
-	slices.Sort(known)
-	known = slices.Compact(known)
-	switch best := workflow.FirstClosest(name, known); {
-	case best != "":
-		return fmt.Sprintf(" (did you mean %q?)", best)
-	case len(known) == 0:
-		return ": none is registered yet"
-	case len(known) > limit:
-		return fmt.Sprintf(" (available: %s, …)", strings.Join(known[:limit], ", "))
-	}
-	return fmt.Sprintf(" (available: %s)", strings.Join(known, ", "))
+	return fmt.Errorf("%w: %s %s has no alias %q%s", rules.ErrNotFound, access.KindNouns[kind], name.Base, name.Version, rules.Suggest(name.Version, aliases))
 }
 
 // names returns the names of a kind that have versions, unordered and possibly repeated.
 func (m *Machine) names(kind string) (names []string) {
-	if kind == KindModel {
+	if kind == access.KindModel {
 		for name := range m.lookup.models {
 			if m.isNameVisible(kind, name) {
 				names = append(names, name)
@@ -110,16 +94,16 @@ func (m *Machine) names(kind string) (names []string) {
 
 // Models returns the registered versions of a model, or of all if the name is empty.
 func (m *Machine) Models(name string) []*weirv1.ModelVersion {
-	registered := m.modelVersions(name)
+	registered := m.ModelVersions(name)
 	if name == "" {
-		registered = filterVisible(m, m.state.Models, func(v *weirv1.ModelVersion) bool { return m.isNameVisible(KindModel, v.Model) })
+		registered = filterVisible(m, m.state.Models, func(v *weirv1.ModelVersion) bool { return m.isNameVisible(access.KindModel, v.Model) })
 	}
-	versions := cloneMatching(registered, func(*weirv1.ModelVersion) bool { return true })
+	versions := rules.CloneMatching(registered, func(*weirv1.ModelVersion) bool { return true })
 	deployments := m.deploymentsByVersion()
 	for _, version := range versions {
-		version.Aliases = m.aliases(KindModel, version.Model, version.Version)
+		version.Aliases = m.aliases(access.KindModel, version.Model, version.Version)
 		version.Deployments = deployments[modelNumber{version.Model, version.Version}]
-		version.Team = teamName(m.nameRecord(KindModel, version.Model).GetTeam())
+		version.Team = access.TeamName(m.NameRecord(access.KindModel, version.Model).GetTeam())
 		m.hideOrigin(version)
 	}
 	return versions
@@ -127,30 +111,30 @@ func (m *Machine) Models(name string) []*weirv1.ModelVersion {
 
 // Versions returns the versions of a dataset or workflow. An empty kind or name matches all.
 func (m *Machine) Versions(kind, name string) []*weirv1.NamedVersion {
-	versions := cloneMatching(m.visibleVersions(), func(v *weirv1.NamedVersion) bool {
+	versions := rules.CloneMatching(m.visibleVersions(), func(v *weirv1.NamedVersion) bool {
 		return (kind == "" || v.Kind == kind) && (name == "" || v.Name == name)
 	})
 	for _, version := range versions {
 		version.Aliases = m.aliases(version.Kind, version.Name, version.Version)
-		version.Team = teamName(m.nameRecord(version.Kind, version.Name).GetTeam())
+		version.Team = access.TeamName(m.NameRecord(version.Kind, version.Name).GetTeam())
 	}
 	return versions
 }
 
 // Alias returns the version that an alias points to, or 0.
 func (m *Machine) Alias(kind, name, alias string) uint64 {
-	return m.nameRecord(kind, name).GetAliases()[alias]
+	return m.NameRecord(kind, name).GetAliases()[alias]
 }
 
 // SharedWith returns the teams other than the owner that may use a name.
 func (m *Machine) SharedWith(kind, name string) []string {
-	return slices.Clone(m.nameRecord(kind, name).GetSharedWith())
+	return slices.Clone(m.NameRecord(kind, name).GetSharedWith())
 }
 
 // hideOrigin removes from a copy of a shared model's version what belongs to the owner alone: the run that exported it,
 // and those of its sources that are not shared too.
 func (m *Machine) hideOrigin(version *weirv1.ModelVersion) {
-	if m.teams.Has(m.nameRecord(KindModel, version.GetModel()).GetTeam()) {
+	if m.teams.Has(m.NameRecord(access.KindModel, version.GetModel()).GetTeam()) {
 		return
 	}
 	version.RunId, version.Step = "", ""
@@ -183,15 +167,15 @@ func (m *Machine) SummarizeModels(request *weirv1.ListModelsRequest) (found []*w
 		if total++; name <= request.GetAfter() || len(found) == limit {
 			continue
 		}
-		versions, base := m.modelVersions(name), m.nameRecord(KindModel, name)
+		versions, base := m.ModelVersions(name), m.NameRecord(access.KindModel, name)
 		s := &weirv1.ModelSummary{
-			Model: name, Versions: uint32(len(versions)), Team: teamName(base.GetTeam()), SharedWith: slices.Clone(base.GetSharedWith()),
+			Model: name, Versions: uint32(len(versions)), Team: access.TeamName(base.GetTeam()), SharedWith: slices.Clone(base.GetSharedWith()),
 		}
 		for _, v := range versions {
 			if v.Version > s.Newest.GetVersion() {
 				s.Newest = v
 			}
-			for _, alias := range m.aliases(KindModel, name, v.Version) {
+			for _, alias := range m.aliases(access.KindModel, name, v.Version) {
 				s.Aliases = append(s.Aliases, fmt.Sprintf("%s %d", alias, v.Version))
 			}
 			s.Deployments = append(s.Deployments, deployments[modelNumber{name, v.Version}]...)
@@ -208,7 +192,7 @@ func (m *Machine) SummarizeModels(request *weirv1.ListModelsRequest) (found []*w
 // deploymentsByVersion maps each model version to the deployments in which it is current, pending or the candidate.
 func (m *Machine) deploymentsByVersion() map[modelNumber][]string {
 	deployments := make(map[modelNumber][]string)
-	for _, d := range m.visibleDeployments() {
+	for _, d := range m.VisibleDeployments() {
 		for _, version := range versionsOf(d) {
 			deployments[version] = append(deployments[version], d.Name)
 		}

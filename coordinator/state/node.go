@@ -3,18 +3,22 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"slices"
-	"strconv"
-	"strings"
-
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"google.golang.org/protobuf/proto"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
 )
 
-func (m *Machine) node(name string) *weirv1.Node {
+// Node returns the node with the given name, or nil. Outside an entry it is read-only.
+func (m *Machine) Node(name string) *weirv1.Node {
 	i, found := slices.BinarySearchFunc(m.state.Nodes, name, func(node *weirv1.Node, name string) int { return cmp.Compare(node.Name, name) })
 	if !found {
 		return nil
@@ -26,10 +30,10 @@ func (m *Machine) node(name string) *weirv1.Node {
 // users have set carry over from the previous record.
 func (c change) joinNode(node *weirv1.Node) error {
 	if node.GetName() == "" {
-		return fmt.Errorf("%w: the node has no name", ErrInvalid)
+		return fmt.Errorf("%w: the node has no name", rules.ErrInvalid)
 	}
 	node.Connected, node.ConnectedAt = true, c.timestamp()
-	if c.Has(RuleNodesReturn) {
+	if c.Has(rules.NodesReturn) {
 		node.AwaySince = nil
 		if node.Stopped { // An agent that is shutting down may reconnect to a new leader.
 			node.Connected, node.AwaySince = false, c.timestamp()
@@ -38,11 +42,11 @@ func (c change) joinNode(node *weirv1.Node) error {
 	node.Used, node.Tasks = nil, 0 // Nodes computes these.
 	node.DrainedAt, node.DrainedUntil, node.GivenLabels = nil, nil, nil
 	node.DrainReason, node.DrainedBy = "", ""
-	if c.Has(RuleNodeHealth) {
+	if c.Has(rules.NodeHealth) {
 		node.Quarantined = false // Nodes computes this.
-		c.setFault(node, node.Fault, c.node(node.Name).GetFault())
+		c.setFault(node, node.Fault, c.Node(node.Name).GetFault())
 	}
-	if existing := c.node(node.Name); existing != nil {
+	if existing := c.Node(node.Name); existing != nil {
 		node.DrainedAt, node.DrainedUntil, node.GivenLabels = existing.DrainedAt, existing.DrainedUntil, existing.GivenLabels
 		node.DrainReason, node.DrainedBy = existing.DrainReason, existing.DrainedBy
 	}
@@ -55,14 +59,14 @@ func (c change) joinNode(node *weirv1.Node) error {
 	return nil
 }
 
-// markNodeLost marks a node as disconnected. Before RuleNodesReturn it also marks all of the node's processes as lost;
+// markNodeLost marks a node as disconnected. Before rules.NodesReturn it also marks all of the node's processes as lost;
 // any that survive are fenced off.
 func (c change) markNodeLost(lost *weirv1.NodeLost) error {
-	node := c.node(lost.GetName())
+	node := c.Node(lost.GetName())
 	if node == nil {
-		return fmt.Errorf("%w: node %q", ErrNotFound, lost.GetName())
+		return fmt.Errorf("%w: node %q", rules.ErrNotFound, lost.GetName())
 	}
-	if c.Has(RuleNodesReturn) {
+	if c.Has(rules.NodesReturn) {
 		return c.disconnectNode(node, lost)
 	}
 	if !node.Connected {
@@ -77,7 +81,7 @@ func (c change) markNodeLost(lost *weirv1.NodeLost) error {
 		}
 	}
 	for _, id := range ids {
-		o, err := c.findTask(id)
+		o, err := c.FindTask(id)
 		if err != nil {
 			continue // The loss of an earlier task has removed this one.
 		}
@@ -125,7 +129,7 @@ func (m *Machine) schedulerNodes(all bool) []schedule.Node {
 	nodes := make([]schedule.Node, 0, len(m.state.Nodes))
 	isQuarantined := m.quarantineChecker()
 	for _, node := range m.state.Nodes {
-		if all || !isEvacuating(node) && !isQuarantined(node) {
+		if all || !proc.IsEvacuating(node) && !isQuarantined(node) {
 			nodes = append(nodes, m.schedulerNode(node))
 		}
 	}
@@ -156,7 +160,7 @@ func (m *Machine) freeResources(node *weirv1.Node) schedule.Resources {
 func (m *Machine) Edition() edition.Edition {
 	e := edition.Newest
 	for _, node := range m.state.Nodes {
-		if !isEvacuating(node) {
+		if !proc.IsEvacuating(node) {
 			e = min(e, max(edition.Edition(node.Edition), edition.First))
 		}
 	}
@@ -165,10 +169,10 @@ func (m *Machine) Edition() edition.Edition {
 
 // CheckFeature returns an error that names what must be upgraded before a feature can be used, which needs a rule of the
 // coordinators and an edition of the nodes (F4).
-func (m *Machine) CheckFeature(feature string, rule Rule, e edition.Edition) error {
+func (m *Machine) CheckFeature(feature string, rule rules.Rule, e edition.Edition) error {
 	var outdated []string
 	for _, node := range m.state.Nodes {
-		if !isEvacuating(node) && !edition.Edition(node.Edition).Has(e) {
+		if !proc.IsEvacuating(node) && !edition.Edition(node.Edition).Has(e) {
 			outdated = append(outdated, node.Name)
 		}
 	}
@@ -201,4 +205,147 @@ func (m *Machine) LegacyPorts(node string) map[string]uint32 {
 		}
 	}
 	return ports
+}
+
+// A node is drained before maintenance. It gets no new tasks. Its tasks move to other nodes immediately, except running
+// commands, which may finish first.
+
+// changeNode drains, undrains, labels or removes a node, or records its health.
+func (c change) changeNode(request *weirv1.NodeChange) error {
+	node := c.Node(request.GetNode())
+	if c.Has(rules.Access) && (request.Expelled || request.Removed && node == nil) && c.editAccess().RemoveMember(access.RoleNode, request.GetNode()) {
+		return nil
+	}
+	if node == nil {
+		return fmt.Errorf("%w: node %q", rules.ErrNotFound, request.GetNode())
+	}
+	switch {
+	case request.Health != nil && c.Has(rules.NodeHealth):
+		c.setFault(node, request.Health.Fault, node.Fault)
+	case len(request.Labels) > 0 && c.Has(rules.Placing):
+		c.labelNode(node, request.Labels)
+	case request.Removed && (node.Connected || c.currentIndex().nodes[node.Name] != nil):
+		return fmt.Errorf("%w: node %s is connected or has tasks; drain it and stop its agent first", rules.ErrInvalid, node.Name)
+	case request.Expelled:
+		return fmt.Errorf("%w: node %s joined with the cluster secret, so it would rejoin; stop its agent first", rules.ErrInvalid, node.Name)
+	case request.Removed:
+		c.editAccess().RemoveMember(access.RoleNode, node.Name)
+		c.state.Nodes = slices.DeleteFunc(c.state.Nodes, func(other *weirv1.Node) bool { return other == node })
+	case !request.Drained:
+		node.DrainedAt, node.DrainedUntil, node.DrainReason, node.DrainedBy = nil, nil, "", ""
+	default:
+		if node.DrainedAt == nil {
+			node.DrainedAt = c.timestamp()
+		}
+		node.DrainedUntil = request.Until
+		if c.Has(rules.DrainReasons) && (request.Reason != "" || node.DrainReason == "") {
+			node.DrainReason, node.DrainedBy = request.Reason, request.User
+		}
+	}
+	return nil
+}
+
+// labelNode updates the labels that users have set on a node. It replaces the map, because readers may hold the old
+// one.
+func (c change) labelNode(node *weirv1.Node, labels map[string]string) {
+	newLabels := maps.Clone(node.GivenLabels)
+	if newLabels == nil {
+		newLabels = make(map[string]string)
+	}
+	for name, value := range labels {
+		if newLabels[name] = value; value == "" && node.Labels[name] == "" {
+			delete(newLabels, name)
+		}
+	}
+	node.GivenLabels = newLabels
+}
+
+// A quarantined node gets no new tasks. Unlike a drained node it keeps its existing tasks, because they may not need
+// the broken component. Its agent probes it, and reports both the fault and the repair.
+
+// setFault records a node's fault, or its repair if fault is nil. previous is the earlier fault, whose start time is
+// kept.
+func (c change) setFault(node *weirv1.Node, fault, previous *weirv1.NodeFault) {
+	if node.Fault = fault; fault == nil {
+		return
+	}
+	if fault.Since = previous.GetSince(); fault.Since == nil {
+		fault.Since = c.timestamp()
+	}
+}
+
+// HasFault reports whether the state already records this fault for a node. A nil fault matches a healthy node.
+func (m *Machine) HasFault(node string, fault *weirv1.NodeFault) bool {
+	current := m.Node(node).GetFault()
+	return current.GetProbe() == fault.GetProbe() && current.GetReason() == fault.GetReason() && current.GetPartial() == fault.GetPartial()
+}
+
+// quarantineChecker returns a function that reports whether a node is quarantined. It is valid until the nodes change.
+//
+// A partial fault quarantines a node only while another node is healthy. If Python is broken on all nodes, for example,
+// work that does not need it continues, and the rest fails with the reason.
+func (m *Machine) quarantineChecker() func(*weirv1.Node) bool {
+	anyHealthy := sync.OnceValue(func() bool {
+		return slices.ContainsFunc(m.state.Nodes, func(node *weirv1.Node) bool {
+			return node.Fault == nil && !proc.IsEvacuating(node) && schedule.RunsSteps(node)
+		})
+	})
+	return func(node *weirv1.Node) bool {
+		return node.GetFault() != nil && m.Has(rules.NodeHealth) && (!node.Fault.Partial || anyHealthy())
+	}
+}
+
+// RequiresHealth reports whether the agent of a node must refuse tasks while a probe fails. It must not if the node is
+// in use despite its fault, or if the refusal would count against the task.
+func (m *Machine) RequiresHealth(name string) bool {
+	node := m.Node(name)
+	return m.Has(rules.NodeHealth) && (node.GetFault() == nil || m.quarantineChecker()(node))
+}
+
+// quarantinedNodes returns the nodes that would be schedulable if they were not quarantined.
+func (m *Machine) quarantinedNodes() (nodes []schedule.Node) {
+	isQuarantined := m.quarantineChecker()
+	for _, node := range m.state.Nodes {
+		if !proc.IsEvacuating(node) && isQuarantined(node) {
+			nodes = append(nodes, m.schedulerNode(node))
+		}
+	}
+	return nodes
+}
+
+// Census holds counts of a cluster's runs, steps and nodes.
+type Census struct {
+	// Runs and Steps count the unfinished runs and their steps by state.
+	Runs  map[weirv1.RunState]int
+	Steps map[weirv1.StepState]int
+	// Connected and Lost count nodes.
+	Connected, Lost int
+	// Unhealthy lists the connected nodes with a fault. Only Name, Fault and Quarantined are set.
+	Unhealthy []*weirv1.Node
+}
+
+// Census returns the counts for the current state.
+func (m *Machine) Census() Census {
+	census := Census{Runs: make(map[weirv1.RunState]int), Steps: make(map[weirv1.StepState]int)}
+	for _, o := range m.currentIndex().unfinished {
+		if !o.visibleTo(m) {
+			continue
+		}
+		census.Runs[o.run.State]++
+		for _, step := range o.run.Steps {
+			census.Steps[step.State]++
+		}
+	}
+	isQuarantined := m.quarantineChecker()
+	for _, node := range m.state.Nodes {
+		if node.Connected && node.Fault != nil { // Faults are immutable, so they can be shared.
+			census.Unhealthy = append(census.Unhealthy, &weirv1.Node{Name: node.Name, Fault: node.Fault, Quarantined: isQuarantined(node)})
+		}
+		if node.Connected {
+			census.Connected++
+		} else {
+			census.Lost++
+		}
+	}
+	return census
 }

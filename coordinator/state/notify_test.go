@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/notify"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/rules"
 )
 
 func notifyEntry(change *weirv1.NotifyChange) *weirv1.Entry {
@@ -47,7 +48,7 @@ func (l *log) failRun(t *testing.T, team string, destinations ...string) {
 // attempt returns the entry for the next delivery, ignoring the backoff. result has its outcome.
 func (l *log) attempt(t *testing.T, result *weirv1.NotificationAttempt) *weirv1.Entry {
 	t.Helper()
-	due, _ := l.DueDeliveries(l.now.Add(time.Hour), nil)
+	due, _ := l.Outboxes().DueDeliveries(l.now.Add(time.Hour), nil)
 	if len(due) == 0 {
 		t.Fatal("nothing is pending")
 	}
@@ -59,7 +60,7 @@ func (l *log) attempt(t *testing.T, result *weirv1.NotificationAttempt) *weirv1.
 // wantNotifications checks all notifications, oldest first. describe selects what is compared.
 func wantNotifications(t *testing.T, m *state.Machine, describe func(*weirv1.Notification) string, want ...string) {
 	t.Helper()
-	all, _ := m.Notifications("", "", 1000)
+	all, _ := m.Outboxes().Notifications("", "", 1000)
 	var got []string
 	for _, n := range slices.Backward(all) {
 		got = append(got, describe(n))
@@ -84,10 +85,10 @@ func TestFailingNotificationBacksOffYieldsAndExpires(t *testing.T) {
 	if err := restored.Restore(bytes.NewReader(snapshot)); err != nil {
 		t.Fatal(err)
 	}
-	if due, next := restored.DueDeliveries(l.now, nil); len(due) > 0 || !next.Equal(l.now.Add(time.Minute)) {
+	if due, next := restored.Outboxes().DueDeliveries(l.now, nil); len(due) > 0 || !next.Equal(l.now.Add(time.Minute)) {
 		t.Fatalf("after Retry-After and a snapshot, %v is due, and the next at %v", due, next)
 	}
-	if err := l.apply(first).Err; !errors.Is(err, state.ErrStale) {
+	if err := l.apply(first).Err; !errors.Is(err, rules.ErrStale) {
 		t.Errorf("a repeated result: %v", err)
 	}
 	for range 4 {
@@ -109,7 +110,7 @@ func TestReplacedDestinationKeepsItsOutbox(t *testing.T) {
 	inFlight := l.attempt(t, &weirv1.NotificationAttempt{Error: "HTTP 400", Rejected: true})
 	l.mustApply(t, putDestination("pager"))
 	l.apply(inFlight)
-	if due, _ := l.DueDeliveries(l.now, nil); len(due) != 1 {
+	if due, _ := l.Outboxes().DueDeliveries(l.now, nil); len(due) != 1 {
 		t.Fatalf("due at the new URL: %v", due)
 	}
 	if err := l.apply(removeDestination("pager", false)).Err; err == nil || !strings.Contains(err.Error(), "1 notification is pending") {
@@ -118,8 +119,8 @@ func TestReplacedDestinationKeepsItsOutbox(t *testing.T) {
 	l.mustApply(t, removeDestination("pager", true))
 	l.failRun(t, "", "pager")
 	wantNotifications(t, l.Machine, deliveryState, "1 dropped", "2 dropped")
-	if len(l.Secrets("")) > 0 || l.NumUnroutable() != 2 {
-		t.Errorf("secrets %v, %d unroutable", l.Secrets(""), l.NumUnroutable())
+	if len(l.Directory().Secrets("")) > 0 || l.Outboxes().NumUnroutable() != 2 {
+		t.Errorf("secrets %v, %d unroutable", l.Directory().Secrets(""), l.Outboxes().NumUnroutable())
 	}
 }
 
@@ -136,7 +137,7 @@ func TestFullOutboxDisplacesOnlyItself(t *testing.T) {
 		l.failRun(t, "", down...)
 	}
 	var pending, dropped uint64
-	for _, d := range l.Destinations() {
+	for _, d := range l.Outboxes().Destinations() {
 		pending, dropped = pending+uint64(d.Pending), dropped+d.Dropped
 		if d.Name == "quiet" && d.Pending != 1 {
 			t.Errorf("the quiet destination: %v", d)
@@ -156,18 +157,18 @@ func TestTeamsSeeOnlyTheirDestinationsAndNotifications(t *testing.T) {
 	l.failRun(t, "", "private")
 	other := l.For(rbac.Teams{rbac.DefaultTeam})
 	wantNotifications(t, other, deliveryState, "3 dropped")
-	if got := other.Destinations(); len(got) != 1 || got[0].Name != "shared" || got[0].Pending > 0 || got[0].Origin != "" {
+	if got := other.Outboxes().Destinations(); len(got) != 1 || got[0].Name != "shared" || got[0].Pending > 0 || got[0].Origin != "" {
 		t.Errorf("another team sees %v", got)
 	}
-	if got := other.OutboxStatuses(); len(got) != 1 || got[0].Lost.GetRun() != 3 {
+	if got := other.Outboxes().Statuses(); len(got) != 1 || got[0].Lost.GetRun() != 3 {
 		t.Errorf("another team's health: %v", got)
 	}
-	if len(l.Secrets(rbac.Cluster)) > 0 {
+	if len(l.Directory().Secrets(rbac.Cluster)) > 0 {
 		t.Error("URLs are listed as secrets")
 	}
 	l.mustApply(t, memberRemoved("vision", ""))
 	l.mustApply(t, teamChanged("vision", "", 0))
-	if l.CheckDestination("vision", "private") == nil || l.CheckDestination("", "private") == nil {
+	if l.Outboxes().CheckDestination("vision", "private") == nil || l.Outboxes().CheckDestination("", "private") == nil {
 		t.Error("a destination is usable after its only team was removed")
 	}
 }
@@ -214,7 +215,7 @@ func TestDeploymentAlertsAreNotRepeated(t *testing.T) {
 func TestDestinationsNeedFormat6(t *testing.T) {
 	l := newLog()
 	l.format = 5
-	if err := l.apply(putDestination("pager")).Err; !errors.Is(err, state.ErrInvalid) {
+	if err := l.apply(putDestination("pager")).Err; !errors.Is(err, rules.ErrInvalid) {
 		t.Errorf("under format 5: %v", err)
 	}
 }

@@ -6,7 +6,8 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
 )
 
 func reserveNumbers(runs, versions uint64) *weirv1.Entry {
@@ -16,7 +17,7 @@ func reserveNumbers(runs, versions uint64) *weirv1.Entry {
 
 func TestOnlyReservedNumbersAreAssigned(t *testing.T) {
 	version := func(n int) *weirv1.Entry {
-		v := &weirv1.NamedVersion{Kind: state.KindData, Name: "d", Value: "v", Digest: fmt.Sprint(n)}
+		v := &weirv1.NamedVersion{Kind: access.KindData, Name: "d", Value: "v", Digest: fmt.Sprint(n)}
 		return &weirv1.Entry{Command: &weirv1.Entry_AddVersion{AddVersion: v}}
 	}
 	l := newLog()
@@ -25,7 +26,7 @@ func TestOnlyReservedNumbersAreAssigned(t *testing.T) {
 	l.mustApply(t, version(1))
 	unreserved := []*weirv1.Entry{submit("B", commandStep("a")), version(2)}
 	for _, entry := range unreserved {
-		if err := l.apply(entry).Err; !errors.Is(err, state.ErrStale) {
+		if err := l.apply(entry).Err; !errors.Is(err, rules.ErrStale) {
 			t.Errorf("%v: %v", entry, err)
 		}
 	}

@@ -3,83 +3,20 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"slices"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/proto"
+	"slices"
 )
 
 // A pool is a set of identical serving processes. An isolated deployment has dedicated processes and is its own pool;
 // all other deployments share one. A shared pool is stored as a Deployment without a name, so the same code places and
 // replaces the processes of both.
-
-// minServingMemory is the minimum memory reserved for a serving process. The leader measures actual usage and resizes
-// the reservation.
-const minServingMemory = 256 << 20
-
-// runtimeMemory is the default memory reservation of a process that serves imported models, by runtime.
-var runtimeMemory = map[string]uint64{"torch": 1 << 30}
-
-func isPool(d *weirv1.Deployment) bool { return d.Name == "" }
-
-// hasOwnProcesses reports whether a pool or deployment has, or may get, processes of its own.
-func hasOwnProcesses(d *weirv1.Deployment) bool {
-	return isPool(d) || d.Pool == "" || d.Next.GetIsolated() || len(d.Tasks) > 0
-}
-
-// neededOfPool returns how many processes of the shared pool a deployment needs, or 0 if it has dedicated ones.
-func neededOfPool(d *weirv1.Deployment) uint32 {
-	if isPool(d) || d.Pool == "" {
-		return 0
-	}
-	return max(d.Replicas, requiredLoads(d, d.Next), 1)
-}
-
-// desiredProcesses returns how many processes of its own a pool or deployment should have.
-func desiredProcesses(d *weirv1.Deployment) uint32 {
-	desired := uint32(0)
-	if isPool(d) || d.Pool == "" {
-		desired = processesFor(d.Replicas, d.Shards)
-	}
-	if d.Next.GetIsolated() {
-		desired = max(desired, requiredLoads(d, d.Next))
-	}
-	return desired
-}
-
-// processResources returns the resources to reserve for a new process of a pool or deployment.
-func processResources(d *weirv1.Deployment) *weirv1.Resources {
-	if d.Next.GetIsolated() {
-		return ownResources(d, d.Next)
-	}
-	return d.Resources
-}
-
-// ownResources returns the resources to reserve for each dedicated process of a deployment after the exchange next.
-func ownResources(d *weirv1.Deployment, next *weirv1.Exchange) *weirv1.Resources {
-	if next.Resources != nil {
-		return proto.CloneOf(next.Resources)
-	}
-	if d.Pool == "" && d.Resources != nil {
-		return d.Resources
-	}
-	memory := uint64(minServingMemory)
-	if next.Version.GetRuntime() != "" {
-		memory = cmp.Or(runtimeMemory[next.Version.Runtime], 2*minServingMemory)
-	}
-	return &weirv1.Resources{MemoryBytes: memory}
-}
-
-// ownSelector returns the node selector for the dedicated processes of a deployment.
-func ownSelector(d *weirv1.Deployment, next *weirv1.Exchange) []*weirv1.Where {
-	if len(next.GetWhere()) > 0 {
-		return next.Where
-	}
-	return d.Where
-}
 
 // choosePool decides whether a deployment uses the shared pool after an exchange. A deployment with dedicated processes
 // keeps them, because clients may know their addresses. Any other shares, unless it requests isolation, resources or
@@ -100,23 +37,23 @@ func (m *Machine) hasGateway() bool {
 // resize changes the number or the size of a pool's processes without restarting them. It rejects a size that does not
 // fit their nodes. For a deployment in the shared pool, it gives the pending version dedicated processes instead.
 func (c change) resize(size *weirv1.PoolSize) error {
-	d := c.poolNamed(size.GetPool())
+	d := c.PoolNamed(size.GetPool())
 	if d == nil && size.GetPool() == route.Shared {
-		d = &weirv1.Deployment{Pool: route.Shared, CreatedAt: c.timestamp(), Resources: &weirv1.Resources{MemoryBytes: minServingMemory}}
+		d = &weirv1.Deployment{Pool: route.Shared, CreatedAt: c.timestamp(), Resources: &weirv1.Resources{MemoryBytes: deploy.MinServingMemory}}
 		c.addPool(d)
 	}
 	if d == nil {
-		return fmt.Errorf("%w: pool %q", ErrNotFound, size.GetPool())
+		return fmt.Errorf("%w: pool %q", rules.ErrNotFound, size.GetPool())
 	}
-	if size.Processes > maxReplicas {
-		return fmt.Errorf("%w: invalid size for pool %s: %d processes", ErrInvalid, size.Pool, size.Processes)
+	if size.Processes > deploy.MaxReplicas {
+		return fmt.Errorf("%w: invalid size for pool %s: %d processes", rules.ErrInvalid, size.Pool, size.Processes)
 	}
-	if size.Shards > 0 && c.Has(RuleShards) {
+	if size.Shards > 0 && c.Has(rules.Shards) {
 		return c.reshard(d, size.Shards, size.Resources)
 	}
-	if next := d.Next; !isPool(d) && d.Pool != "" {
+	if next := d.Next; !deploy.IsPool(d) && d.Pool != "" {
 		if next == nil {
-			return fmt.Errorf("%w: deployment %s has no pending version that needs dedicated processes", ErrStale, d.Name)
+			return fmt.Errorf("%w: deployment %s has no pending version that needs dedicated processes", rules.ErrStale, d.Name)
 		}
 		next.Isolated, next.Resources = true, size.Resources
 		return nil
@@ -130,9 +67,9 @@ func (c change) resize(size *weirv1.PoolSize) error {
 			task.Resources = proto.CloneOf(size.Resources)
 		}
 	}
-	if isPool(d) {
+	if deploy.IsPool(d) {
 		d.Replicas = size.Processes
-		setReplicas(d, d.Tasks)
+		deploy.SetReplicas(d, d.Tasks)
 	}
 	d.UpdatedAt = c.timestamp()
 	return nil
@@ -146,45 +83,32 @@ func (c change) checkResize(d *weirv1.Deployment, size *weirv1.Resources) error 
 	}
 	for _, task := range d.Tasks {
 		remaining, connected := free[task.Node]
-		if !isLive(task) || !connected {
+		if !proc.IsLive(task) || !connected {
 			continue
 		}
 		growth := schedule.FromProto(size).Minus(schedule.FromProto(task.Resources))
 		if free[task.Node] = remaining.Minus(growth); growth.MemoryBytes > 0 && free[task.Node].MemoryBytes < 0 || growth.CPUMillis > 0 && free[task.Node].CPUMillis < 0 {
-			return fmt.Errorf("%w: node %s has no capacity for processes of %d MiB", ErrStale, task.Node, size.MemoryBytes>>20)
+			return fmt.Errorf("%w: node %s has no capacity for processes of %d MiB", rules.ErrStale, task.Node, size.MemoryBytes>>20)
 		}
 	}
 	return nil
 }
 
-// poolNamed returns the shared pool or isolated deployment that a pool name refers to, or nil. See package route.
-func (m *Machine) poolNamed(name string) *weirv1.Deployment {
+// PoolNamed returns the shared pool or isolated deployment that a pool name refers to, or nil. See package route.
+func (m *Machine) PoolNamed(name string) *weirv1.Deployment {
 	if deployment, isDedicated := route.OwnerOf(name); isDedicated {
 		return m.deployment(deployment)
 	}
-	return m.pool(name)
-}
-
-// SupportsLayout reports whether the version that replaces current may have a layout. Any node may be running the
-// deployment's processes, unless current has a layout too; see editionOf.
-// outdated are the serving processes that do not announce support. An upgraded agent has yet to replace those on its
-// node, which may be of any earlier release.
-func (m *Machine) SupportsLayout(current *weirv1.ServedVersion, outdated ...string) bool {
-	awaitsReplacement := func(taskID string) bool {
-		o, err := m.findTask(taskID)
-		return err == nil && edition.Edition(m.node(o.task.Node).GetEdition()) > edition.Third
-	}
-	return m.Has(RuleLayouts) &&
-		(current.GetLayout() != nil || m.Edition().Has(edition.ImportedModels) && !slices.ContainsFunc(outdated, awaitsReplacement))
+	return m.PoolByName(name)
 }
 
 // editionOf returns the edition that a node must support to run a process of a pool or deployment.
 func (m *Machine) editionOf(d *weirv1.Deployment) edition.Edition {
-	if isPool(d) {
+	if deploy.IsPool(d) {
 		return edition.SharedServing
 	}
 	e := edition.Edition(m.run(cmp.Or(d.Next.GetRunId(), d.RunId)).GetEdition())
-	if isSharded(d) {
+	if deploy.IsSharded(d) {
 		return max(e, edition.ShardedServing)
 	}
 	// Earlier releases would ignore a layout, and return wrong predictions.
@@ -192,4 +116,66 @@ func (m *Machine) editionOf(d *weirv1.Deployment) edition.Edition {
 		return max(e, edition.ImportedModels)
 	}
 	return e
+}
+
+// A sharded deployment has replicas × shards identical processes. Each serves requests and holds one shard of the
+// embedding table (SH1). The number of shards is a setting of the deployment, and changes only through an exchange. The
+// state stores 0 for a deployment that is not sharded.
+
+// FitShards reports whether the nodes have the memory for the pending version's processes. It returns the tasks that
+// cannot grow in place and must start again elsewhere. Tasks that serve the current version never do.
+func (m *Machine) FitShards(d *weirv1.Deployment, shards uint32, size *weirv1.Resources) (moved []*weirv1.Task, ok bool) {
+	memory := int64(max(size.GetMemoryBytes(), 1))
+	free := make(map[string]int64)
+	for _, node := range m.SchedulableNodes() {
+		if schedule.Matches(node.Record, deploy.OwnSelector(d, d.Next)) {
+			free[node.Name] = int64(node.Free.MemoryBytes)
+		}
+	}
+	desired := int64(deploy.ProcessesFor(max(d.Next.Replicas, 1), shards))
+	unplaced := desired
+	for _, task := range d.Tasks {
+		if !proc.IsLive(task) {
+			continue
+		}
+		held := int64(task.Resources.GetMemoryBytes())
+		switch {
+		case memory-held <= max(free[task.Node], 0):
+			free[task.Node] -= memory - held
+			unplaced--
+		case d.Version != 0 && d.Pool == "" && task.Index < deploy.ProcessesFor(d.Replicas, d.Shards):
+			return nil, false
+		default:
+			free[task.Node] += held
+			moved = append(moved, task)
+		}
+	}
+	for _, bytes := range free {
+		unplaced -= max(bytes, 0) / memory
+	}
+	return moved, unplaced <= 0 && desired <= deploy.MaxReplicas
+}
+
+// reshard gives the pending version of a deployment a number of shards, in dedicated processes of the given size.
+func (c change) reshard(d *weirv1.Deployment, shards uint32, size *weirv1.Resources) error {
+	if d.Next == nil || size == nil || shards > route.MaxShards {
+		return fmt.Errorf("%w: deployment %s has no pending version that can get %d shards", rules.ErrStale, d.Name, shards)
+	}
+	moved, ok := c.FitShards(d, shards, size)
+	if !ok {
+		return fmt.Errorf("%w: the nodes have no capacity for %d shards of %d MiB", rules.ErrStale, shards, size.MemoryBytes>>20)
+	}
+	if shards > 1 {
+		d.Next.Shards = shards
+	}
+	d.Next.Isolated, d.Next.Resources, d.UpdatedAt = true, proto.CloneOf(size), c.timestamp()
+	d.Resources = proto.CloneOf(size)
+	for _, task := range d.Tasks {
+		if slices.Contains(moved, task) {
+			task.State, task.EndedAt = weirv1.TaskState_TASK_STATE_LOST, c.timestamp()
+		} else {
+			task.Resources = proto.CloneOf(size)
+		}
+	}
+	return nil
 }

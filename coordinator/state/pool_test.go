@@ -9,8 +9,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"pgregory.net/rapid"
 )
 
@@ -58,7 +59,7 @@ func framesJoined(id string) *weirv1.Entry {
 
 func (l *log) deployment(t testing.TB, name string) *weirv1.Deployment {
 	t.Helper()
-	found := l.Deployments(name)
+	found := stateview.Deployments(l.Machine, name)
 	if len(found) != 1 {
 		t.Fatalf("%d deployments are named %s, want 1", len(found), name)
 	}
@@ -66,7 +67,7 @@ func (l *log) deployment(t testing.TB, name string) *weirv1.Deployment {
 }
 
 func (l *log) routeOf(name string) *weirv1.Route {
-	s, _ := l.Served(name)
+	s, _ := stateview.ServedOf(l.Machine, name)
 	return s.Route
 }
 
@@ -80,7 +81,7 @@ func TestDeploymentsShareProcesses(t *testing.T) {
 	l.mustApply(t, poolSize(route.Shared, 2, 0))
 	l.place(t)
 	var ids []string
-	for _, spec := range l.Desired() {
+	for _, spec := range stateview.Desired(l.Machine) {
 		ids = append(ids, spec.TaskId)
 	}
 	if want := []string{"pool/shared/1/serve/0/1", "pool/shared/1/serve/1/1", "deployment/c/1/serve/0/1"}; !slices.Equal(ids, want) {
@@ -89,7 +90,7 @@ func TestDeploymentsShareProcesses(t *testing.T) {
 	for _, id := range ids {
 		l.mustApply(t, framesJoined(id))
 	}
-	if pool := l.Pool(route.Shared); len(pool.Processes) != 2 || !pool.Processes[0].Frames {
+	if pool := stateview.PoolOf(l.Machine, route.Shared); len(pool.Processes) != 2 || !pool.Processes[0].Frames {
 		t.Errorf("the shared pool is %v", pool)
 	}
 	for name, want := range map[string]string{"a": route.Shared, "b": route.Shared, "c": route.DedicatedPool("c")} {
@@ -102,7 +103,7 @@ func TestDeploymentsShareProcesses(t *testing.T) {
 		}
 	}
 	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: "b"}})
-	if _, ok := l.Served("b"); ok || l.MinSharedPoolSize() != 1 {
+	if _, ok := stateview.ServedOf(l.Machine, "b"); ok || l.MinSharedPoolSize() != 1 {
 		t.Errorf("after b was deleted, %d processes are needed, want 1", l.MinSharedPoolSize())
 	}
 }
@@ -118,7 +119,7 @@ func TestCurrentVersionServesUntilNextIsLoaded(t *testing.T) {
 	if r := l.routeOf("a"); r.Version.Version != 1 {
 		t.Fatalf("version %d is served before it is loaded", r.Version.Version)
 	}
-	s, _ := l.Served("a")
+	s, _ := stateview.ServedOf(l.Machine, "a")
 	if len(s.Loads) != 1 || len(s.Loads[0].Versions) != 2 || len(s.Loads[0].Awaited) != 1 {
 		t.Errorf("load requests %+v, want both versions", s.Loads)
 	}
@@ -140,7 +141,7 @@ func TestZeroReplicaDeploymentIsRoutedImmediately(t *testing.T) {
 	if r := l.routeOf("a"); r == nil || r.Replicas != 0 {
 		t.Fatalf("the route is %v, want one without replicas", r)
 	}
-	if s, _ := l.Served("a"); len(s.Loads) != 0 || l.MinSharedPoolSize() != 1 {
+	if s, _ := stateview.ServedOf(l.Machine, "a"); len(s.Loads) != 0 || l.MinSharedPoolSize() != 1 {
 		t.Errorf("load requests %v, %d processes needed; want 1 process that loads on demand", s.Loads, l.MinSharedPoolSize())
 	}
 	scale := func(replicas uint32) *weirv1.Entry {
@@ -169,7 +170,7 @@ func TestPoolResizeIsLimitedByNodeCapacity(t *testing.T) {
 	if got := l.ServingSizes("n1")["pool/shared/1/serve/0/1"].GetMemoryBytes(); got != 3<<30 {
 		t.Errorf("ServingSizes has %d bytes, want 3 GiB", got)
 	}
-	if result := l.apply(poolSize(route.Shared, 1, 5<<30)); !errors.Is(result.Err, state.ErrStale) {
+	if result := l.apply(poolSize(route.Shared, 1, 5<<30)); !errors.Is(result.Err, rules.ErrStale) {
 		t.Errorf("a process larger than its node: %v", result.Err)
 	}
 }
@@ -189,7 +190,7 @@ func TestDeploymentsSurviveFormatUpgrade(t *testing.T) {
 	if r := l.routeOf("d"); r.GetVersion().GetVersion() != 1 || r.Pool != route.DedicatedPool("d") {
 		t.Fatalf("under the new rules the route is %v", r)
 	}
-	if task, err := l.Task(replica); err != nil || task.Deployment.GetVersion() != 2 {
+	if task, err := stateview.TaskOf(l.Machine, replica); err != nil || task.Deployment.GetVersion() != 2 {
 		t.Fatalf("the task has deployment %v, %v; want version 2", task.Deployment, err)
 	}
 	l.mustApply(t, servingEntry(replica, 2, ""))
@@ -216,7 +217,7 @@ func TestTenThousandDeployments(t *testing.T) {
 		l.mustApply(t, deployConfigs("", configs...))
 	}
 	t.Logf("%d deployments in %v", total, time.Since(startedAt))
-	if names := l.DeploymentNames(); len(names) != total || !slices.IsSorted(names) {
+	if names := stateview.DeploymentNames(l.Machine); len(names) != total || !slices.IsSorted(names) {
 		t.Fatalf("%d deployments, sorted: %v", len(names), slices.IsSorted(names))
 	}
 	startedAt = time.Now()

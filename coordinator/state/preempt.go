@@ -4,32 +4,25 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
-	"time"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/gangplan"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/internal/state/topology"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/types/known/timestamppb"
+	"slices"
 )
 
 // This file applies the preemptions that the scheduler has chosen. A training job that is progressing first yields: it
 // commits a checkpoint and pauses (PR2). Its processes are then stopped, and the step is requeued within the same
 // attempt (PR1). All other steps are stopped immediately.
 
-// A training job without a grace setting gets baseYieldTimeout for its last checkpoint, plus the time that a slow blob
-// store needs to write it (PR4).
-const (
-	baseYieldTimeout        = 30 * time.Second
-	slowStoreBytesPerSecond = 50 << 20
-)
-
-// reasonPreempted is the Step.reason of a command that the scheduler has preempted. It is part of the replicated state.
-const reasonPreempted = "it was preempted"
-
 // isPreemptible reports whether the scheduler may preempt a whole step. Commands are not preemptible by default.
 func (m *Machine) isPreemptible(step *weirv1.Step) bool {
-	if !m.Has(RulePreempt) || isDeploy(step) || step.Children != nil || isTraining(step) && !supportsCopies(step) {
+	if !m.Has(rules.Preempt) || proc.IsDeploy(step) || step.Children != nil || proc.IsTraining(step) && !proc.SupportsCopies(step) {
 		return false
 	}
 	if step.Preemptible != nil {
@@ -40,39 +33,7 @@ func (m *Machine) isPreemptible(step *weirv1.Step) bool {
 
 // preemptibleIfStalled reports whether a step may be requeued when it is stalled, even if it is not preemptible (QU5).
 func (m *Machine) preemptibleIfStalled(step *weirv1.Step) bool {
-	return m.Has(RulePreempt) && isTraining(step) && supportsCopies(step)
-}
-
-// supportsCopies reports whether all joined processes of a training job support replication. Older releases, which do
-// not, cannot yield either.
-func supportsCopies(step *weirv1.Step) bool {
-	return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return isLive(t) && t.CpuClass != "" && !t.Copies })
-}
-
-// isYielding reports whether a live task is already stopping, so that its resources will be freed without another
-// preemption.
-func isYielding(step *weirv1.Step, task *weirv1.Task) bool {
-	if !isLive(task) {
-		return false
-	}
-	id, err := ParseTaskID(task.Id)
-	return err != nil || step.Yield != nil || !isActive(step) || !holdsSlot(step, task, id)
-}
-
-// savedAt returns the time since which a step's work would be lost if it stopped now: that of its newest checkpoint, or
-// its start. It is zero for a step that has not started and has no processes.
-func savedAt(step *weirv1.Step) (at time.Time) {
-	if step.StartedAt != nil {
-		at = step.StartedAt.AsTime()
-	} else if i := slices.IndexFunc(step.Tasks, isLive); i >= 0 {
-		at = step.Tasks[i].PlacedAt.AsTime()
-	} else {
-		return time.Time{}
-	}
-	if saved := step.Checkpoint.GetCommittedAt(); saved != nil && saved.AsTime().After(at) {
-		return saved.AsTime()
-	}
-	return at
+	return m.Has(rules.Preempt) && proc.IsTraining(step) && proc.SupportsCopies(step)
 }
 
 // preempt applies preemptions, and skips the stale ones.
@@ -80,14 +41,14 @@ func (c change) preempt(preemptions []*weirv1.Preemption) error {
 	var problems error
 	for _, p := range preemptions {
 		run := c.run(p.GetRunId())
-		step := findStep(run, p.GetStep())
+		step := proc.FindStep(run, p.GetStep())
 		switch {
-		case step == nil || !isActive(step) || step.Attempt != p.Attempt || step.Yield != nil:
-		case p.Grows && c.Has(RuleElasticCommands):
+		case step == nil || !proc.IsActive(step) || step.Attempt != p.Attempt || step.Yield != nil:
+		case p.Grows && c.Has(rules.ElasticCommands):
 			problems = errors.Join(problems, c.restartResized(run, step, p.Reason))
 		case p.TaskId != "":
 			problems = errors.Join(problems, c.preemptSpare(run, step, p))
-		case (c.isPreemptible(step) || p.Stalled && c.preemptibleIfStalled(step)) && holdsResources(step):
+		case (c.isPreemptible(step) || p.Stalled && c.preemptibleIfStalled(step)) && proc.HoldsResources(step):
 			problems = errors.Join(problems, c.preemptStep(run, step, cmp.Or(p.Reason, c.phrase(wording.StepPreempted, step.Name))))
 		}
 	}
@@ -97,8 +58,8 @@ func (c change) preempt(preemptions []*weirv1.Preemption) error {
 // requeue stops the processes of a step and requeues it at a user's request. The step need not be preemptible, and gets
 // its full timeout again. reason is the message of the event.
 func (c change) requeue(run *weirv1.Run, step *weirv1.Step, reason string) error {
-	if !isActive(step) || !holdsResources(step) {
-		return fmt.Errorf("%w: step %s of run %d has no process", ErrInvalid, step.Name, run.Number)
+	if !proc.IsActive(step) || !proc.HoldsResources(step) {
+		return fmt.Errorf("%w: step %s of run %d has no process", rules.ErrInvalid, step.Name, run.Number)
 	}
 	return c.update(run, func() error {
 		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, Message: reason})
@@ -108,54 +69,38 @@ func (c change) requeue(run *weirv1.Run, step *weirv1.Step, reason string) error
 	})
 }
 
-// holdsResources reports whether a step has a live process that holds a slot.
-func holdsResources(step *weirv1.Step) bool {
-	return slices.ContainsFunc(step.Tasks, func(task *weirv1.Task) bool {
-		id, err := ParseTaskID(task.Id)
-		return err == nil && isLive(task) && holdsSlot(step, task, id)
-	})
-}
-
 func (c change) preemptStep(run *weirv1.Run, step *weirv1.Step, reason string) error {
 	return c.update(run, func() error {
 		c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, Message: reason})
 		if !c.canProgress(step) {
-			return c.vacateStep(run, step, reasonPreempted)
+			return c.vacateStep(run, step, proc.ReasonPreempted)
 		}
-		step.Yield = &weirv1.Yield{Until: timestamppb.New(c.now.Add(yieldTimeout(step)))}
+		step.Yield = &weirv1.Yield{Until: timestamppb.New(c.now.Add(proc.YieldTimeout(step)))}
 		return nil
 	})
-}
-
-// yieldTimeout returns how long a preempted training job may take for its last checkpoint.
-func yieldTimeout(step *weirv1.Step) time.Duration {
-	if step.GraceMs > 0 {
-		return time.Duration(step.GraceMs) * time.Millisecond
-	}
-	return baseYieldTimeout + time.Duration(step.Checkpoint.GetRawBytes()/slowStoreBytesPerSecond)*time.Second
 }
 
 // canProgress reports whether a step is a training job with a responsive worker and a responsive copy of every
 // partition.
 func (m *Machine) canProgress(step *weirv1.Step) bool {
-	if !isTraining(step) || !isAssigned(step) {
+	if !proc.IsTraining(step) || !proc.IsAssigned(step) {
 		return false
 	}
-	procs := rosterOf(step)
-	if len(step.Assignment.Copies) == 0 && !procs.complete {
+	procs := topology.RosterOf(step)
+	if len(step.Assignment.Copies) == 0 && !procs.Complete {
 		return false
 	}
 	isUnreachable := func(task *weirv1.Task) bool { return !m.isReachable(task) }
-	return slices.ContainsFunc(procs.workers, m.isReachable) && hasAllPartitions(step, slices.DeleteFunc(procs.servers, isUnreachable))
+	return slices.ContainsFunc(procs.Workers, m.isReachable) && gangplan.HasAllPartitions(step, slices.DeleteFunc(procs.Servers, isUnreachable))
 }
 
 // completeYield requeues a yielding training job that has paused at a committed checkpoint.
-func (c change) completeYield(o taskRef, version uint64) error {
-	if o.step.GetYield() == nil || o.step.Checkpoint.GetVersion() < version {
-		return fmt.Errorf("%w: no checkpoint was requested from task %s, or there is none at step %d", ErrStale, o.task.Id, version)
+func (c change) completeYield(o proc.Ref, version uint64) error {
+	if o.Step.GetYield() == nil || o.Step.Checkpoint.GetVersion() < version {
+		return fmt.Errorf("%w: no checkpoint was requested from task %s, or there is none at step %d", rules.ErrStale, o.Task.Id, version)
 	}
-	return c.update(o.run, func() error {
-		return c.vacateStep(o.run, o.step, fmt.Sprintf("it was preempted at version %d", version))
+	return c.update(o.Run, func() error {
+		return c.vacateStep(o.Run, o.Step, fmt.Sprintf("it was preempted at version %d", version))
 	})
 }
 
@@ -172,21 +117,10 @@ func (c change) settleYields(run *weirv1.Run) (err error) {
 	return err
 }
 
-// deadlineOf returns the earliest timeout or yield deadline of a run, or zero if it has none.
-func deadlineOf(run *weirv1.Run) time.Time {
-	earliest := workflow.Deadline(run)
-	for _, step := range run.Steps {
-		if until := step.Yield.GetUntil(); until != nil && (earliest.IsZero() || until.AsTime().Before(earliest)) {
-			earliest = until.AsTime()
-		}
-	}
-	return earliest
-}
-
 // vacateStep marks all processes of a step as preempted, which stops them, and requeues the step.
 func (c change) vacateStep(run *weirv1.Run, step *weirv1.Step, reason string) error {
-	step.StartsShort = isTraining(step) && (step.StartsShort && !isAssigned(step) || !hasMinSize(step, c.isReachable))
-	if a := step.Assignment; isAssigned(step) { // The next assignment starts a new lineage from the newest checkpoint.
+	step.StartsShort = proc.IsTraining(step) && (step.StartsShort && !proc.IsAssigned(step) || !gangplan.HasMinSize(step, c.isReachable))
+	if a := step.Assignment; proc.IsAssigned(step) { // The next assignment starts a new lineage from the newest checkpoint.
 		step.Assignment = &weirv1.Assignment{
 			Training: a.Training, Fence: &weirv1.Fence{Incarnation: c.state.Incarnation, Index: c.index},
 			Lineage: a.Lineage, Replicas: a.Replicas, Partitions: a.Partitions,
@@ -200,13 +134,60 @@ func (c change) vacateStep(run *weirv1.Run, step *weirv1.Step, reason string) er
 // preemptTasks marks all processes of a step as preempted, and ends the round of a command gang.
 func (c change) preemptTasks(step *weirv1.Step) {
 	for _, task := range step.Tasks {
-		task.Preempted = task.Preempted || isLive(task)
+		task.Preempted = task.Preempted || proc.IsLive(task)
 	}
 	if step.Gang != nil {
-		step.Gang = &weirv1.CommandGang{Attempt: step.Attempt, Round: roundOf(step) + 1}
+		step.Gang = &weirv1.CommandGang{Attempt: step.Attempt, Round: proc.RoundOf(step) + 1}
 	}
 	c.releasePlaced(step)
 }
 
 // isReachable reports whether the node of a task is connected.
-func (m *Machine) isReachable(task *weirv1.Task) bool { return m.node(task.Node).GetConnected() }
+func (m *Machine) isReachable(task *weirv1.Task) bool { return m.Node(task.Node).GetConnected() }
+
+// A training job with a range of workers needs only the minimum. The other workers are spares, which use idle capacity
+// and release it immediately on demand. No slot is special: the most recently placed workers are the spares, so slots
+// can have gaps and a spare can stand in for a lost worker (PR6).
+
+// preemptSpare stops a spare worker, and reassigns its replicas in the same entry.
+func (c change) preemptSpare(run *weirv1.Run, step *weirv1.Step, p *weirv1.Preemption) error {
+	o, err := c.FindTask(p.TaskId)
+	if err != nil || o.Step != step || !gangplan.IsSpare(step, o.Task) {
+		return nil
+	}
+	if step.Gang != nil {
+		return c.restartResized(run, step, "because "+p.Reason)
+	}
+	return c.update(run, func() error {
+		o.Task.Preempted = true
+		c.emit(run, &weirv1.Event{
+			Kind: weirv1.EventKind_EVENT_KIND_PREEMPTED, Step: step.Name, TaskId: o.Task.Id, Pid: o.Task.Pid,
+			Message: cmp.Or(p.Reason, c.phrase(wording.SparePreempted, taskid.RoleName(o.ID.Role), o.ID.Index, o.Task.Node)),
+		})
+		c.releasePlaced(step)
+		return c.assign(run, step)
+	})
+}
+
+// drainedSpares returns loss reports for the workers on drained nodes whose training jobs have enough other workers.
+// They need no replacement, so the drain does not wait for capacity.
+func (m *Machine) drainedSpares(run *weirv1.Run) (lost []*weirv1.TaskStatus) {
+	for _, step := range run.Steps {
+		if !proc.IsElastic(step) || !proc.IsActive(step) {
+			continue
+		}
+		var drained []*weirv1.TaskStatus
+		others := uint32(0)
+		for _, task := range gangplan.SlotHolders(step, weirv1.Role_ROLE_WORKER) {
+			if node := m.Node(task.Node); node.GetConnected() && node.DrainedAt != nil {
+				drained = append(drained, &weirv1.TaskStatus{TaskId: task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: proc.EvictionExit(node)})
+			} else if node.GetConnected() && task.CpuClass != "" && !proc.IsLate(task) {
+				others++
+			}
+		}
+		if others >= proc.GroupOf(step, weirv1.Role_ROLE_WORKER).Count {
+			lost = append(lost, drained...)
+		}
+	}
+	return lost
+}

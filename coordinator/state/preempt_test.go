@@ -10,7 +10,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -78,11 +79,11 @@ func TestPreemptedTrainingCommitsACheckpointFirst(t *testing.T) {
 	l.mustApply(t, preempt("train", ""))
 	until := l.step(t).Yield.GetUntil().AsTime()
 	l.mustApply(t, preempt("train", "")) // already yielding
-	if task, err := l.Task("A/train/1/worker/0/1"); err != nil || !task.Yield.GetUntil().AsTime().Equal(until) || len(desiredIDs(l)) != 4 {
+	if task, err := stateview.TaskOf(l.Machine, "A/train/1/worker/0/1"); err != nil || !task.Yield.GetUntil().AsTime().Equal(until) || len(desiredIDs(l)) != 4 {
 		t.Fatalf("the worker has yield %v, %v; desired tasks %v", task.Yield, err, desiredIDs(l))
 	}
 	l.mustApply(t, commitEntry(1, 60, 0)) // This checkpoint was already in flight.
-	if err := l.apply(yieldEntry("A/train/1/worker/0/1", 61)).Err; !errors.Is(err, state.ErrStale) {
+	if err := l.apply(yieldEntry("A/train/1/worker/0/1", 61)).Err; !errors.Is(err, rules.ErrStale) {
 		t.Fatalf("yield without its checkpoint: got %v, want ErrStale", err)
 	}
 	l.mustApply(t, commitEntry(1, 61, 0))
@@ -184,7 +185,7 @@ func TestPreemptedCommandsResumeFromCheckpoint(t *testing.T) {
 	l.endPreempted(t)
 	l.wantWaiting(t, "Start command/0/2 command/1/2")
 	l.start(t)
-	if task, err := l.Task("A/gang/1/command/1/2"); err != nil || len(task.Spec.Saved) != 1 || task.Spec.Preemptions != 1 {
+	if task, err := stateview.TaskOf(l.Machine, "A/gang/1/command/1/2"); err != nil || len(task.Spec.Saved) != 1 || task.Spec.Preemptions != 1 {
 		t.Errorf("restarted task: %v, %v", task.Spec, err)
 	}
 }

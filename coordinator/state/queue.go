@@ -3,9 +3,9 @@ package state
 import (
 	"cmp"
 	"fmt"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
@@ -20,9 +20,9 @@ func (c change) setPriority(request *weirv1.SetPriorityRequest) error {
 	run := c.run(request.GetRun())
 	switch {
 	case run == nil:
-		return fmt.Errorf("%w: run %s", ErrNotFound, request.GetRun())
+		return fmt.Errorf("%w: run %s", rules.ErrNotFound, request.GetRun())
 	case workflow.RunEnded(run.State):
-		return fmt.Errorf("%w: run %d has already finished", ErrInvalid, run.Number)
+		return fmt.Errorf("%w: run %d has already finished", rules.ErrInvalid, run.Number)
 	}
 	c.emitRun(run, c.phrase(wording.RunPriority, workflow.PriorityName(request.Priority)))
 	c.prioritize(run, request.Priority)
@@ -46,7 +46,7 @@ func (c change) prioritize(run *weirv1.Run, priority weirv1.Priority) {
 // value, so an older file or client never lifts the restriction by accident.
 func (c change) setQueueSettings(settings *weirv1.QueueSettings) {
 	current := c.state.QueueSettings.GetCrossTeamPreemption()
-	if c.Has(RuleCrossTeamPreemption) && current != 0 && settings.GetCrossTeamPreemption() == 0 {
+	if c.Has(rules.CrossTeamPreemption) && current != 0 && settings.GetCrossTeamPreemption() == 0 {
 		settings = withCrossTeamPreemption(settings, current)
 	}
 	c.state.QueueSettings = settings
@@ -54,7 +54,7 @@ func (c change) setQueueSettings(settings *weirv1.QueueSettings) {
 
 // restrictNewCluster gives a new cluster its initial cross-team preemption setting as soon as the format has one.
 func (c change) restrictNewCluster() {
-	if c.Has(RuleCrossTeamPreemption) && c.FoundedWith(RuleCrossTeamPreemption) && c.state.QueueSettings.GetCrossTeamPreemption() == 0 {
+	if c.Has(rules.CrossTeamPreemption) && c.FoundedWith(rules.CrossTeamPreemption) && c.state.QueueSettings.GetCrossTeamPreemption() == 0 {
 		c.state.QueueSettings = withCrossTeamPreemption(c.state.QueueSettings, weirv1.CrossTeamPreemption_CROSS_TEAM_PREEMPTION_RESTRICTED)
 	}
 }

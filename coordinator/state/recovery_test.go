@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/access"
 )
 
 func recovery(r *weirv1.Recovery) *weirv1.Entry {
@@ -60,10 +60,10 @@ func TestRecoveryWithoutSecretDropsRotation(t *testing.T) {
 		l := newLog()
 		l.mustApply(t, putCoordinators(member("c1", "host1", true)))
 		l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{
-			Rotation: &weirv1.SecretRotation{From: "a", To: "b", Sealed: []byte("b"), Step: state.LearnSecret},
+			Rotation: &weirv1.SecretRotation{From: "a", To: "b", Sealed: []byte("b"), Step: access.LearnSecret},
 		}}})
 		l.mustApply(t, recovery(&weirv1.Recovery{Coordinator: member("c1", "host1", true), WithoutSecret: withoutSecret}))
-		if known := l.Rotation() != nil; known == withoutSecret {
+		if known := l.Directory().Rotation() != nil; known == withoutSecret {
 			t.Errorf("restored without the secret: %v, rotation recorded: %v", withoutSecret, known)
 		}
 	}

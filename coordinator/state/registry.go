@@ -2,10 +2,11 @@ package state
 
 import (
 	"cmp"
-	"slices"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"google.golang.org/protobuf/proto"
+	"slices"
 )
 
 // A cluster can have 100,000 deployments, so they are looked up by name in the index, which also tracks the ones that
@@ -76,8 +77,8 @@ func (c change) removeDeployment(name string) {
 	}
 }
 
-// pool returns the record of a shared pool, or nil.
-func (m *Machine) pool(name string) *weirv1.Deployment {
+// PoolByName returns the record of a shared pool, or nil.
+func (m *Machine) PoolByName(name string) *weirv1.Deployment {
 	o := m.lookup.pools[name]
 	if o == nil {
 		return nil
@@ -98,9 +99,9 @@ func (c change) addPool(pool *weirv1.Deployment) {
 }
 
 // deploymentOf returns the deployment or pool that owns a serving task, or nil.
-func (m *Machine) deploymentOf(id TaskID) *weirv1.Deployment {
-	if id.Run == poolOwner {
-		return m.pool(id.Step)
+func (m *Machine) deploymentOf(id taskid.ID) *weirv1.Deployment {
+	if id.Run == taskid.PoolOwner {
+		return m.PoolByName(id.Step)
 	}
 	return m.deployment(id.Step)
 }
@@ -109,7 +110,7 @@ func (m *Machine) deploymentOf(id TaskID) *weirv1.Deployment {
 func (c change) addModel(version *weirv1.ModelVersion) {
 	c.state.Models = append(c.state.Models, version)
 	c.lookup.models[version.Model] = append(c.lookup.models[version.Model], version)
-	c.lookup.markNameChanged(KindModel, version.Model)
+	c.lookup.markNameChanged(access.KindModel, version.Model)
 }
 
 // removeModel removes a version of a model.
@@ -119,12 +120,12 @@ func (c change) removeModel(name string, number uint64) {
 	if c.lookup.models[name] = slices.DeleteFunc(c.lookup.models[name], removed); len(c.lookup.models[name]) == 0 {
 		delete(c.lookup.models, name)
 	}
-	c.lookup.markNameChanged(KindModel, name)
+	c.lookup.markNameChanged(access.KindModel, name)
 }
 
 // markNameChanged records that the versions or aliases of a name have changed. Only models are tracked.
 func (x *index) markNameChanged(kind, name string) {
-	if kind == KindModel {
+	if kind == access.KindModel {
 		x.changedModels = append(x.changedModels, name)
 	}
 }

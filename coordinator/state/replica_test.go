@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 func TestPoolProcessHasShorterBackoff(t *testing.T) {
@@ -15,9 +15,9 @@ func TestPoolProcessHasShorterBackoff(t *testing.T) {
 		{0, 0}, {time.Second, 0}, {2 * time.Second, time.Second}, {4 * time.Second, 2 * time.Second}, {8 * time.Second, 2 * time.Second},
 	} {
 		task := &weirv1.Task{EndedAt: timestamppb.New(ended), FailedStarts: uint32(failed)}
-		dedicated := replacementTime(task).Sub(ended)
+		dedicated := deploy.ReplacementTime(task).Sub(ended)
 		task.Frames = true
-		if shared := replacementTime(task).Sub(ended); dedicated != want.dedicated || shared != want.shared {
+		if shared := deploy.ReplacementTime(task).Sub(ended); dedicated != want.dedicated || shared != want.shared {
 			t.Errorf("after %d failed starts, the backoff is %v for a single model and %v for many, want %v", failed, dedicated, shared, want)
 		}
 	}

@@ -10,7 +10,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/training"
 	"google.golang.org/protobuf/proto"
 )
@@ -182,7 +183,7 @@ func TestScalingReplicatedServersNeedsNoRollback(t *testing.T) {
 		l.start(t)
 		before := l.assignment(t)
 		for i := range before.Servers {
-			if _, err := l.Task(before.Servers[i].TaskId); err != nil && len(before.Servers[i].Indices) > 0 {
+			if _, err := stateview.TaskOf(l.Machine, before.Servers[i].TaskId); err != nil && len(before.Servers[i].Indices) > 0 {
 				t.Fatalf("%d servers: %s still has partitions but is not desired: %v", servers, before.Servers[i].TaskId, err)
 			}
 		}
@@ -192,7 +193,7 @@ func TestScalingReplicatedServersNeedsNoRollback(t *testing.T) {
 			t.Errorf("%d servers have partitions, want %d", len(g.Servers), servers)
 		}
 		live := 0
-		for _, spec := range l.Desired() {
+		for _, spec := range stateview.Desired(l.Machine) {
 			if spec.Role == weirv1.Role_ROLE_PS {
 				live++
 			}
@@ -201,7 +202,7 @@ func TestScalingReplicatedServersNeedsNoRollback(t *testing.T) {
 			t.Errorf("%d servers are desired, want %d", live, servers)
 		}
 		for _, task := range l.run(t, "A").Steps[0].Tasks {
-			if _, err := l.Task(task.Id); err != nil && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
+			if _, err := stateview.TaskOf(l.Machine, task.Id); err != nil && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
 				l.mustApply(t, taskStatus(task.Id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 			}
 		}
@@ -215,28 +216,28 @@ func TestDrainedNodeKeepsPartitionsUntilHandover(t *testing.T) {
 	node := l.run(t, "A").Steps[0].Tasks[0].Node
 	l.mustApply(t, drainEntry(node, time.Time{}))
 	var onNode []string
-	for _, spec := range l.Desired() {
+	for _, spec := range stateview.Desired(l.Machine) {
 		if spec.Node == node {
 			onNode = append(onNode, spec.TaskId)
 		}
 	}
 	l.move(t)
 	for _, id := range onNode {
-		if _, err := l.Task(id); err != nil {
+		if _, err := stateview.TaskOf(l.Machine, id); err != nil {
 			t.Fatalf("%s was stopped before its replacement joined: %v", id, err)
 		}
 	}
 	if now := l.assignment(t); now.Fence.Index != before.Fence.Index {
 		t.Errorf("placing replacements changed the assignment: %v", now.Assignment)
 	}
-	for _, spec := range l.Desired() {
-		if task, err := l.Task(spec.TaskId); err == nil && task.Assignment == nil {
+	for _, spec := range stateview.Desired(l.Machine) {
+		if task, err := stateview.TaskOf(l.Machine, spec.TaskId); err == nil && task.Assignment == nil {
 			l.mustApply(t, taskJoined(spec.TaskId, "host:"+spec.TaskId))
 		}
 	}
 	l.joinCopies(t)
 	l.wantReplicated(t, 2)
-	for _, spec := range l.Desired() {
+	for _, spec := range stateview.Desired(l.Machine) {
 		if spec.Node == node {
 			t.Errorf("%s is still desired on the drained node", spec.TaskId)
 		}
@@ -266,7 +267,7 @@ func TestCopyReportRequiresCurrentFence(t *testing.T) {
 		"an old fence": old, "joined, and was listed": copyReport(g, 0, backup, ""),
 		"another task": copyReport(g, 0, "A/train/1/ps/9/1", "gone"),
 	} {
-		if result := l.apply(report); !errors.Is(result.Err, state.ErrStale) || !proto.Equal(l.assignment(t).Assignment, g.Assignment) {
+		if result := l.apply(report); !errors.Is(result.Err, rules.ErrStale) || !proto.Equal(l.assignment(t).Assignment, g.Assignment) {
 			t.Errorf("%s: %v", name, result.Err)
 		}
 	}
@@ -316,7 +317,7 @@ func TestJobWithOldProcessIsNotReplicated(t *testing.T) {
 	l.mustApply(t, nodeJoined("n1"))
 	l.mustApply(t, submit("A", trainStep(5)))
 	l.place(t)
-	for i, spec := range l.Desired() {
+	for i, spec := range stateview.Desired(l.Machine) {
 		l.copies = i > 0
 		l.mustApply(t, taskJoined(spec.TaskId, "host:"+spec.TaskId))
 	}
@@ -324,7 +325,7 @@ func TestJobWithOldProcessIsNotReplicated(t *testing.T) {
 		t.Fatalf("job with a process of an earlier release: %v", g.Assignment)
 	}
 	// All replacements support replication, and a lost server forces a rollback anyway.
-	l.mustApply(t, kill(l.Desired()[0].TaskId))
+	l.mustApply(t, kill(stateview.Desired(l.Machine)[0].TaskId))
 	l.start(t)
 	if g := l.assignment(t); g.Lineage == 1 && g.Replicated {
 		t.Errorf("replication started without a new lineage: %v", g.Assignment)
@@ -503,7 +504,7 @@ func TestBackoffDoesNotDelayOtherSlots(t *testing.T) {
 
 func TestAssignmentOfTaskNamesNodes(t *testing.T) {
 	l := replicatedJob(t, 2, trainStep(5))
-	task, err := l.Task("A/train/1/worker/0/1")
+	task, err := stateview.TaskOf(l.Machine, "A/train/1/worker/0/1")
 	if err != nil {
 		t.Fatal(err)
 	}

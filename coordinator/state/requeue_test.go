@@ -10,6 +10,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
@@ -200,7 +201,7 @@ func TestPartialFaultNeverQuarantinesTheLastNodes(t *testing.T) {
 	want()
 	l.commit(submit("r", commandStep("a")))
 	placed, _ := l.pass()
-	if task, err := l.Task(placed[0].TaskId); err != nil || task.Spec.RequiresHealthyNode {
+	if task, err := stateview.TaskOf(l.Machine, placed[0].TaskId); err != nil || task.Spec.RequiresHealthyNode {
 		t.Fatalf("a degraded node must run the task: %v, %v", task.Spec, err)
 	}
 	l.commit(healthReport("n2", diskFull))
@@ -244,7 +245,7 @@ func TestDiskLimitNeedsAnAgentThatEnforcesIt(t *testing.T) {
 	joined.GetNodeJoined().Labels = map[string]string{schedule.EnforcesDiskLimits.Label: "yes"}
 	l.commit(joined)
 	placed, _ := l.pass()
-	if task, err := l.Task(placed[0].TaskId); err != nil || task.Spec.Node != "upgraded" || task.Spec.Resources.DiskBytes != 1<<30 {
+	if task, err := stateview.TaskOf(l.Machine, placed[0].TaskId); err != nil || task.Spec.Node != "upgraded" || task.Spec.Resources.DiskBytes != 1<<30 {
 		t.Fatalf("%v, %v", task.Spec, err)
 	}
 }

@@ -5,7 +5,8 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -42,10 +43,10 @@ func TestDeploymentsLeaveCPUForTraining(t *testing.T) {
 
 func TestReservationOfADeploymentChangesWhileItServes(t *testing.T) {
 	l := newLog()
-	l.format = uint32(state.RuleReservation)
+	l.format = uint32(rules.Reservation)
 	l.mustApply(t, nodeJoined("n1"))
 	ids := l.export(t, "A")
-	idle := l.PossiblyIdle(func(string, string) bool { return false })
+	idle := stateview.PossiblyIdle(l.Machine, func(string, string) bool { return false })
 	if len(idle) != 1 || idle[0].Deployment != "d" || idle[0].Step != "deploy" {
 		t.Fatalf("deployments with the reservation of the first release: %+v", idle)
 	}
@@ -58,10 +59,10 @@ func TestReservationOfADeploymentChangesWhileItServes(t *testing.T) {
 		t.Error("a reservation for another run's deployment is accepted")
 	}
 	l.mustApply(t, reserve("A"))
-	if used := l.Nodes()[0].Used.CpuMillis; used != 0 || len(l.PossiblyIdle(func(string, string) bool { return false })) != 0 {
+	if used := l.Nodes()[0].Used.CpuMillis; used != 0 || len(stateview.PossiblyIdle(l.Machine, func(string, string) bool { return false })) != 0 {
 		t.Errorf("the idle model reserves %d millicores", used)
 	}
-	if desired := l.Desired(); len(desired) != 1 || desired[0].TaskId != ids[0] {
+	if desired := stateview.Desired(l.Machine); len(desired) != 1 || desired[0].TaskId != ids[0] {
 		t.Errorf("the process was not kept: %v", desired)
 	}
 }

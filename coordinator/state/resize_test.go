@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/gangplan"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/protobuf/proto"
 )
 
 // elasticLog runs the command A with 2..6 processes of one GPU each, and without any restarts.
@@ -39,7 +39,7 @@ func (l *elasticLog) settle(size int) {
 	for range 4 {
 		l.pass()
 		if plan := l.queue.Pass(l.now, schedule.Full); len(plan.Preemptions) > 0 {
-			l.commit(state.Preemptions(plan))
+			l.commit(gangplan.Preemptions(plan))
 		}
 		desired := desiredIDs(l.log)
 		for _, task := range l.step().Tasks {
@@ -56,7 +56,7 @@ func (l *elasticLog) settle(size int) {
 	}
 	previous := new(weirv1.GangPlace)
 	for _, member := range step.Tasks {
-		task, err := l.Task(member.Id)
+		task, err := stateview.TaskOf(l.Machine, member.Id)
 		if err != nil || task.Spec.Gang.Size != uint32(size) || task.Spec.Gang.NodeRank < previous.NodeRank {
 			l.t.Fatalf("%s has the position %v after %v: %v", member.Id, task.Spec.GetGang(), previous, err)
 		}

@@ -1,12 +1,19 @@
 package state
 
 import (
-	"slices"
-
+	"fmt"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/internal/state/topology"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/types/known/timestamppb"
+	"slices"
+	"strings"
 )
 
 const (
@@ -21,13 +28,13 @@ const (
 
 // applyRestartPolicy decides whether a lost process of a step is replaced or fails the attempt (RS1 to RS3). A job that
 // runs for weeks must survive many unrelated losses, while a job that makes no progress must fail quickly.
-func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
-	step, reached := o.step, c.progressOf(o)
+func (c change) applyRestartPolicy(o proc.Ref, event *weirv1.Event) error {
+	step, reached := o.Step, c.progressOf(o)
 	event.Version = reached.GetVersion()
-	simultaneous, harmless := c.diedTogether(o), isHarmless(o)
-	sameExits := c.countSameExits(o, reached, harmless || keepsVersions(o))
+	simultaneous, harmless := c.diedTogether(o), topology.IsHarmless(o)
+	sameExits := c.countSameExits(o, reached, harmless || proc.KeepsVersions(o))
 	requeued := c.requeueTask(o, event) || c.growMemory(o, event)
-	c.emit(o.run, event)
+	c.emit(o.Run, event)
 	if requeued {
 		c.endStart(o, true)
 		return nil
@@ -48,10 +55,10 @@ func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
 	}
 	message := event.Message
 	switch {
-	case o.task.Exit.GetPermanent():
+	case o.Task.Exit.GetPermanent():
 	case sameExits >= maxSameExits && !harmless, sameExits >= maxHarmlessExits:
 		message += c.phrase(wording.SameFailure, sameExits, event.Version)
-	case harmless && o.id.Role == weirv1.Role_ROLE_PS:
+	case harmless && o.ID.Role == weirv1.Role_ROLE_PS:
 		event.Message += c.phrase(wording.Replicated)
 		return nil
 	case harmless:
@@ -61,7 +68,7 @@ func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
 		return nil
 	case step.Restarts < step.MaxRestarts:
 		step.Restarts++
-		if c.Has(RuleRestarts) && !isTraining(step) {
+		if c.Has(rules.Restarts) && !proc.IsTraining(step) {
 			step.NotBefore = timestamppb.New(c.now.Add(workflow.Pause(step.Restarts)))
 		}
 		return nil
@@ -71,24 +78,24 @@ func (c change) applyRestartPolicy(o taskRef, event *weirv1.Event) error {
 
 // mustNotRepeat reports whether a command that was lost with its node is unsafe to rerun: its step allows no restarts,
 // retries or caching, and it has no checkpoint to resume from.
-func (c change) mustNotRepeat(o taskRef) bool {
-	return c.Has(RuleRestarts) && o.id.Role == weirv1.Role_ROLE_COMMAND && o.task.Exit.GetWithNode() && !c.neverStarted(o) &&
-		o.step.MaxRestarts == 0 && o.step.MaxAttempts <= 1 && !o.step.Reuse && (o.step.Checkpoint == nil || !c.Has(RuleSaved))
+func (c change) mustNotRepeat(o proc.Ref) bool {
+	return c.Has(rules.Restarts) && o.ID.Role == weirv1.Role_ROLE_COMMAND && o.Task.Exit.GetWithNode() && !c.neverStarted(o) &&
+		o.Step.MaxRestarts == 0 && o.Step.MaxAttempts <= 1 && !o.Step.Reuse && (o.Step.Checkpoint == nil || !c.Has(rules.Saved))
 }
 
 // progressOf returns the version that a task's training job has reached, which is at least that of its newest
 // checkpoint. It returns nil for other steps.
-func (c change) progressOf(o taskRef) *weirv1.Reached {
-	if !isTraining(o.step) {
+func (c change) progressOf(o proc.Ref) *weirv1.Reached {
+	if !proc.IsTraining(o.Step) {
 		return nil
 	}
-	reached := &weirv1.Reached{Training: o.run.Id + "/" + o.step.Name}
+	reached := &weirv1.Reached{Training: o.Run.Id + "/" + o.Step.Name}
 	for _, progress := range c.progress {
 		if progress.GetTraining() == reached.Training {
 			reached.Version, reached.Doubt = progress.Version, progress.Doubt
 		}
 	}
-	if version := o.step.Checkpoint.GetVersion(); version > reached.Version {
+	if version := o.Step.Checkpoint.GetVersion(); version > reached.Version {
 		reached.Version = version
 	}
 	return reached
@@ -96,23 +103,23 @@ func (c change) progressOf(o taskRef) *weirv1.Reached {
 
 // neverStarted reports whether a task ended without a process because its node was lost or stopped, rather than because
 // the process failed to start.
-func (c change) neverStarted(o taskRef) bool {
-	exit := o.task.Exit
-	return c.Has(RuleWear) && o.task.StartedAt == nil && exit.GetCode() == 0 && !exit.GetPermanent()
+func (c change) neverStarted(o proc.Ref) bool {
+	exit := o.Task.Exit
+	return c.Has(rules.Wear) && o.Task.StartedAt == nil && exit.GetCode() == 0 && !exit.GetPermanent()
 }
 
 // diedTogether reports whether the current assignment has already lost another process. A node failure that kills many
 // processes thus counts once, while a replacement that dies before the gang is complete counts again.
-func (c change) diedTogether(o taskRef) bool {
-	step, lost := o.step, o.task
+func (c change) diedTogether(o proc.Ref) bool {
+	step, lost := o.Step, o.Task
 	if len(step.Assignment.GetCopies()) > 0 {
 		return c.hasRecentLoss(o)
 	}
-	if step.Assignment == nil || !isMember(step.Assignment, lost.Id) {
+	if step.Assignment == nil || !proc.IsMember(step.Assignment, lost.Id) {
 		return false
 	}
 	isLost := func(member *weirv1.Member) bool {
-		return member.TaskId != lost.Id && !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId && isLive(t) })
+		return member.TaskId != lost.Id && !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId && proc.IsLive(t) })
 	}
 	return slices.ContainsFunc(step.Assignment.Workers, isLost) || slices.ContainsFunc(step.Assignment.Servers, isLost)
 }
@@ -120,19 +127,19 @@ func (c change) diedTogether(o taskRef) bool {
 // countSameExits returns how many consecutive processes in the slot of a lost task, including this one, exited in the
 // same way at the same version. It returns 1 for steps that do not train, and for a process that was lost with its
 // node. monotonic means that such a loss causes no rollback, so any higher version is progress.
-func (c change) countSameExits(o taskRef, reached *weirv1.Reached, monotonic bool) int {
+func (c change) countSameExits(o proc.Ref, reached *weirv1.Reached, monotonic bool) int {
 	same := 1
-	if exit := o.task.Exit; reached == nil || exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory() {
+	if exit := o.Task.Exit; reached == nil || exit.GetCode() == 0 && exit.GetSignal() == "" && !exit.GetOutOfMemory() {
 		return same
 	}
-	for _, event := range slices.Backward(o.run.Events) {
-		id, err := ParseTaskID(event.TaskId)
+	for _, event := range slices.Backward(o.Run.Events) {
+		id, err := taskid.Parse(event.TaskId)
 		if event.Kind != weirv1.EventKind_EVENT_KIND_TASK_LOST || err != nil ||
-			id.Step != o.id.Step || id.Attempt != o.id.Attempt || id.Role != o.id.Role || id.Index != o.id.Index {
+			id.Step != o.ID.Step || id.Attempt != o.ID.Attempt || id.Role != o.ID.Role || id.Index != o.ID.Index {
 			continue
 		}
 		distance := max(event.Version, reached.GetVersion()) - min(event.Version, reached.GetVersion())
-		if distance > reached.Doubt || monotonic && event.Version < reached.Version || !sameExit(event.Exit, o.task.Exit) {
+		if distance > reached.Doubt || monotonic && event.Version < reached.Version || !proc.SameExit(event.Exit, o.Task.Exit) {
 			break
 		}
 		same++
@@ -140,12 +147,149 @@ func (c change) countSameExits(o taskRef, reached *weirv1.Reached, monotonic boo
 	return same
 }
 
-// keepsVersions reports whether the loss of a process causes no rollback, even if the job must wait for its
-// replacement.
-func keepsVersions(o taskRef) bool {
-	return len(o.step.Assignment.GetCopies()) > 0 && o.id.Role == weirv1.Role_ROLE_WORKER
+// A task that its node cannot start is requeued: it is placed again without using up an attempt or a restart.
+//
+// After a node fault the node is quarantined, so the task moves or waits for the repair. After a rejection by a healthy
+// node, either the node or the spec may be at fault: a misspelled program looks like one that only this node lacks. The
+// task then avoids the node, and the failure counts once no other node is left to try.
+
+const (
+	// maxRejections limits the nodes on which a task is tried, so that a mistake in a spec fails quickly on a large
+	// cluster.
+	maxRejections = 8
+	// maxRequeues bounds the requeues of one slot, in case the task itself breaks the nodes on which it runs.
+	maxRequeues = 32
+)
+
+// requeueTask reports whether a lost task is requeued. If so, it records that in the task and in the message of event.
+func (c change) requeueTask(o proc.Ref, event *weirv1.Event) bool {
+	task, exit := o.Task, o.Task.Exit
+	if !c.Has(rules.NodeHealth) || !exit.GetNodeFault() && !exit.GetRejected() || task.Requeues >= maxRequeues || proc.RepeatsScript(o) {
+		return false
+	}
+	if !exit.NodeFault {
+		avoided, _ := proc.Rejections(o.Peers())
+		// The slots of a job are placed independently, so one may land on a node that has just rejected another.
+		tried := task.RejectedBy
+		if o.Step.GetGang() != nil {
+			tried = avoided
+		}
+		if slices.Contains(tried, task.Node) || len(tried)+1 >= maxRejections || !c.hasOtherNode(o, append(avoided, task.Node)) {
+			if others := slices.DeleteFunc(slices.Clone(tried), func(node string) bool { return node == task.Node }); len(others) > 0 {
+				event.Message += c.phrase(wording.RejectedToo, strings.Join(others, ", "))
+			}
+			return false
+		}
+		task.RejectedBy = append(slices.Clip(task.RejectedBy), task.Node)
+	}
+	task.Requeues++
+	event.Message = c.phrase(wording.Rejected, taskid.RoleName(o.ID.Role), o.ID.Index, task.Node, exit.Message) + c.phrase(wording.Requeued)
+	return true
 }
 
-func sameExit(a, b *weirv1.Exit) bool {
-	return a.GetCode() == b.GetCode() && a.GetSignal() == b.GetSignal() && a.GetOutOfMemory() == b.GetOutOfMemory() && a.GetMessage() == b.GetMessage()
+// hasOtherNode reports whether a schedulable node outside avoided matches the task's node selector. The scheduler
+// decides whether the task fits there. If it does not, it returns to a node that rejected it, and fails there.
+func (c change) hasOtherNode(o proc.Ref, avoided []string) bool {
+	isQuarantined := c.quarantineChecker()
+	return slices.ContainsFunc(c.state.Nodes, func(node *weirv1.Node) bool {
+		if proc.IsEvacuating(node) || isQuarantined(node) || slices.Contains(avoided, node.Name) {
+			return false
+		}
+		if o.Deployment != nil {
+			return schedule.Matches(node, deploy.OwnSelector(o.Deployment, o.Deployment.Next))
+		}
+		return schedule.RunsSteps(node) && schedule.Matches(node, schedule.WhereOf(o.Step))
+	})
+}
+
+// avoidRejections keeps a gang off the nodes that have rejected its tasks, if it can run without them. It reports
+// whether there are such nodes, in which case the result depends on the node list that schedulable returns.
+func (m *Machine) avoidRejections(gang *schedule.Gang, schedulable func() []schedule.Node) (rejected bool) {
+	id, err := taskid.Parse(gang.Tasks[0].TaskID)
+	if err != nil {
+		return false
+	}
+	var tasks []*weirv1.Task
+	if id.Serves() {
+		tasks = m.deploymentOf(id).GetTasks()
+	} else if step := proc.FindStep(m.run(id.Run), id.Step); step != nil {
+		tasks = proc.CurrentTasks(step)
+	}
+	nodes, message := proc.Rejections(tasks)
+	if len(nodes) == 0 {
+		return false
+	}
+	candidate := *gang
+	candidate.Where = append(slices.Clip(gang.Where), schedule.NotOn(nodes))
+	candidate.Note = strings.TrimSuffix(fmt.Sprintf("%s could not start it: %s", strings.Join(nodes, ", "), message), ": ")
+	if schedule.CheckFeasible(schedulable(), candidate) == nil {
+		*gang = candidate
+	}
+	return true
+}
+
+// The size of a user's model is unknown until its code has run, so a default memory reservation grows on demand (RS5).
+
+const (
+	// memoryUnit is the granularity of a grown reservation.
+	memoryUnit = 128 << 20
+	// maxDoubledMemory limits the growth after OOM kills, so that a leak does not take over the node.
+	maxDoubledMemory = 8 << 30
+)
+
+// growMemory reports whether a lost task is placed again, at no cost, because its default memory was too small. If so,
+// it raises the reservation of the task's role and rewrites event.
+func (c change) growMemory(o proc.Ref, event *weirv1.Event) bool {
+	group, exit, had := proc.GroupOf(o.Step, o.ID.Role), o.Task.Exit, o.Task.Resources.GetMemoryBytes()
+	if !c.Has(rules.Memory) || o.Task.Requeues >= maxRequeues || group.GetResources() == nil {
+		return false
+	}
+	switch needed := min(exit.GetNeededMemoryBytes(), 1<<60); {
+	case needed > had:
+		needed = (needed + memoryUnit - 1) / memoryUnit * memoryUnit
+		event.Kind, event.TaskId, event.Pid, event.Exit = weirv1.EventKind_EVENT_KIND_STEP, "", 0, nil // Nothing has failed.
+		if c.raiseMemory(o.Step, group, needed) {
+			event.Message = c.phrase(wording.MemoryRaised, o.Step.Name, group.Resources.MemoryBytes>>20, taskid.RoleName(o.ID.Role))
+			break
+		}
+		group.MemoryGrows = false // The estimate may be too high, so the task runs with what it has.
+		event.Message = c.phrase(wording.MemoryShort, o.Step.Name, needed>>20, taskid.RoleName(o.ID.Role))
+	case exit.GetOutOfMemory() && had > 0 && had < maxDoubledMemory && c.raiseMemory(o.Step, group, min(2*had, maxDoubledMemory)):
+		event.Message = c.processPhrase(o) + c.phrase(wording.MemoryDoubled, had>>20, group.Resources.MemoryBytes>>20)
+	default:
+		return false
+	}
+	o.Task.Requeues++
+	return true
+}
+
+// raiseMemory makes a group reserve at least this much memory per task. It returns false if the group's memory is
+// fixed, or if the step would no longer fit the cluster.
+func (c change) raiseMemory(step *weirv1.Step, group *weirv1.TaskGroup, bytes uint64) bool {
+	if bytes <= group.Resources.MemoryBytes { // Another task has asked first.
+		return true
+	}
+	var available, slots uint64
+	for _, node := range c.state.Nodes {
+		if !schedule.RunsSteps(node) || !schedule.Matches(node, schedule.WhereOf(step)) {
+			continue
+		}
+		available += node.Capacity.GetMemoryBytes()
+		if node.Largest == nil || node.Largest.MemoryBytes >= bytes {
+			slots += node.Capacity.GetMemoryBytes() / bytes
+		}
+	}
+	if !group.MemoryGrows || slots < uint64(group.Count) {
+		return false
+	}
+	total := uint64(group.Count) * bytes
+	for _, other := range step.Groups {
+		if other != group {
+			total += uint64(other.Count) * other.Resources.GetMemoryBytes()
+		}
+	}
+	if total <= available {
+		group.Resources.MemoryBytes = bytes
+	}
+	return total <= available
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // lose reports the loss of a task of A/train, with the version that the leader knows the job has reached.
@@ -99,7 +100,7 @@ func TestTaskThatNeverStartedIsNoLoss(t *testing.T) {
 		l.mustApply(t, nodeJoined(fmt.Sprint("n", i)))
 		l.place(t)
 		l.replace(t)
-		task := l.Desired()[0]
+		task := stateview.Desired(l.Machine)[0]
 		if i%2 == 0 {
 			l.mustApply(t, nodeStopped(task.Node))
 			continue
@@ -120,7 +121,7 @@ func TestPlannedFaultHappensOnce(t *testing.T) {
 	step.Faults = []*weirv1.Fault{{Step: "train", Role: weirv1.Role_ROLE_WORKER, Version: 5}}
 	l.mustApply(t, submit("A", step))
 	faults := func() (n int) {
-		for _, spec := range l.Desired() {
+		for _, spec := range stateview.Desired(l.Machine) {
 			if spec.Fault != "" {
 				n++
 			}

@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/serve/traffic"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
@@ -23,16 +26,6 @@ const (
 	// maxPreviousVersions limits how far a deployment can be rolled back, and maxNotes limits its history.
 	maxPreviousVersions = 10
 	maxNotes            = 20
-)
-
-// Kinds of history notes; see weirv1.DeploymentNote.
-const (
-	noteDeploying  = "deploying"
-	noteServing    = "serving"
-	noteFailed     = "failed"
-	noteRollout    = "trying"
-	noteShare      = "share"
-	noteRolledBack = "taken back"
 )
 
 // deployRequest describes a version to deploy, and who requested it.
@@ -72,28 +65,21 @@ func (req *deployRequest) note(kind, text string) *weirv1.DeploymentNote {
 	return &weirv1.DeploymentNote{What: kind, Text: text, Model: req.config.Model.Name, Version: req.config.Model.Version, RunId: req.run.GetId(), Run: req.run.GetNumber(), User: req.user}
 }
 
-// CurrentVersion returns the current version of a deployment, or nil.
-func CurrentVersion(d *weirv1.Deployment) *weirv1.ServedVersion { return servingVersion(d) }
-
-func sameVersion(a, b *weirv1.ServedVersion) bool {
-	return a.GetModel() == b.GetModel() && a.GetVersion() == b.GetVersion() && a.GetDigest() == b.GetDigest()
-}
-
 // applyDeploy starts an exchange or a rollout for a request, and creates the deployment if needed.
 func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 	version := req.version()
 	if version.Version == 0 && req.config.Training == "" {
-		return nil, fmt.Errorf("%w: the model has no version, which answers would name: let a step export it first", ErrInvalid)
+		return nil, fmt.Errorf("%w: the model has no version, which answers would name: let a step export it first", rules.ErrInvalid)
 	}
 	if err := req.config.Plan().Validate(); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+		return nil, fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 	}
-	if req.run != nil && c.Has(RuleScopes) { // The leader checks requests, but does not see every step.
+	if req.run != nil && c.Has(rules.Scopes) { // The leader checks requests, but does not see every step.
 		if err := c.CheckDeployedModel(req.run.Id, &req.config); err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+			return nil, fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 		}
 	}
-	team, err := c.teamForNewObject(KindDeployment, req.name(), req.run)
+	team, err := c.teamForNewObject(access.KindDeployment, req.name(), req.run)
 	if err != nil {
 		return nil, err
 	}
@@ -105,23 +91,23 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 	if continued, err := c.continueRollout(d, &req); continued || err != nil {
 		return d, err
 	}
-	if test := planOf(d.Trial).Test; test != nil && d.Trial.Ready {
+	if test := deploy.PlanOf(d.Trial).Test; test != nil && d.Trial.Ready {
 		return nil, fmt.Errorf("%w: %s is in a test of version %d, which another version would spoil: promote it or take it back first ('weir deployment show %s' says how it goes)",
-			ErrInvalid, d.Name, d.Trial.Version.Version, d.Name)
+			rules.ErrInvalid, d.Name, d.Trial.Version.Version, d.Name)
 	}
-	if isDecided := d.Trial.GetReady() && sameVersion(d.Trial.Version, version) && !req.config.Tried(); !isDecided { // Otherwise afterSwap concludes the rollout.
+	if isDecided := d.Trial.GetReady() && deploy.SameVersion(d.Trial.Version, version) && !req.config.Tried(); !isDecided { // Otherwise afterSwap concludes the rollout.
 		if err := c.abortRollout(d, c.phrase(wording.Replaced, version.Version), req.run); err != nil {
 			return nil, err
 		}
 	}
-	current := CurrentVersion(d)
-	if current != nil && sameVersion(current, version) && !req.config.ChangeInputs { // The leader has compared nothing.
+	current := deploy.CurrentVersion(d)
+	if current != nil && deploy.SameVersion(current, version) && !req.config.ChangeInputs { // The leader has compared nothing.
 		version.Layout = current.Layout
 	}
 	if d.Settings == nil {
 		d.Settings = new(weirv1.DeploymentSettings)
 	}
-	replaces := current == nil || !req.config.Tried() || sameVersion(current, version) && req.config.Test == nil
+	replaces := current == nil || !req.config.Tried() || deploy.SameVersion(current, version) && req.config.Test == nil
 	if err := c.configure(d, &req, replaces && version.Version != 0); err != nil {
 		return nil, err
 	}
@@ -130,12 +116,12 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 	}
 	if replaces {
 		d.Settings.Alias = req.alias
-		c.addNote(d, req.note(noteDeploying, req.reason))
+		c.addNote(d, req.note(deploy.NoteDeploying, req.reason))
 		next := &weirv1.Exchange{
 			Version: version, Replicas: uint32(req.config.Replicas.Least), Resources: req.processes(), Isolated: req.config.Isolated,
 			Where: req.selector, RunId: req.run.GetId(), Step: req.step.GetName(),
 		}
-		if c.Has(RuleShards) {
+		if c.Has(rules.Shards) {
 			next.Shards = uint32(req.config.Shards)
 		}
 		if r := req.config.Replicas; r.Most > r.Least {
@@ -148,7 +134,7 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 		return nil, err
 	}
 	d.Trial, trial.Change = trial, c.index
-	c.addNote(d, req.note(noteDeploying, c.phrase(wording.Candidate, current.Version)))
+	c.addNote(d, req.note(deploy.NoteDeploying, c.phrase(wording.Candidate, current.Version)))
 	return d, nil
 }
 
@@ -166,7 +152,7 @@ func (req *deployRequest) processes() *weirv1.Resources {
 func (req *deployRequest) rollout() (*weirv1.Trial, error) {
 	plan, err := json.Marshal(req.config.Plan())
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrInvalid, err)
+		return nil, fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 	}
 	trial := &weirv1.Trial{
 		Id: req.id, Version: req.version(), Share: traffic.Share(req.config.Share()), Shadow: req.config.Shadow > 0, By: req.config.By, Secret: req.secret, Plan: string(plan),
@@ -181,7 +167,7 @@ func (req *deployRequest) rollout() (*weirv1.Trial, error) {
 // the statistics collected so far, and the request's step waits for it.
 func (c change) continueRollout(d *weirv1.Deployment, req *deployRequest) (bool, error) {
 	current := d.Trial
-	if current == nil || current.Waiting != "" || !req.config.Tried() || !sameVersion(current.Version, req.version()) {
+	if current == nil || current.Waiting != "" || !req.config.Tried() || !deploy.SameVersion(current.Version, req.version()) {
 		return false, nil
 	}
 	desired, err := req.rollout()
@@ -216,7 +202,7 @@ func (c change) recordFollowed(d *weirv1.Deployment, req *deployRequest) error {
 	stored.Keep = slices.DeleteFunc(slices.Clone(stored.Keep), func(name string) bool { return name == "notify" })
 	config, err := json.Marshal(stored)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrInvalid, err)
+		return fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 	}
 	d.Settings.Config = string(config)
 	if req.config.Training != "" {
@@ -227,19 +213,10 @@ func (c change) recordFollowed(d *weirv1.Deployment, req *deployRequest) error {
 	return nil
 }
 
-// planOf returns the plan that decides a rollout. An unparsable plan yields the zero plan, which decides nothing.
-func planOf(trial *weirv1.Trial) traffic.Plan {
-	plan, err := traffic.ParsePlan(trial.GetPlan())
-	if err != nil {
-		return traffic.Plan{}
-	}
-	return plan
-}
-
 // addNote appends a note to the history of a deployment.
 func (c change) addNote(d *weirv1.Deployment, note *weirv1.DeploymentNote) {
 	note.Time, note.Change = c.timestamp(), cmp.Or(note.Change, c.index)
-	d.Notes = keepLast(append(d.Notes, note), maxNotes)
+	d.Notes = rules.KeepLast(append(d.Notes, note), maxNotes)
 	d.UpdatedAt = note.Time
 }
 
@@ -248,7 +225,7 @@ func (c change) addNote(d *weirv1.Deployment, note *weirv1.DeploymentNote) {
 func (c change) concludeDeploy(d *weirv1.Deployment, version *weirv1.ServedVersion, what, text string) {
 	waited := false
 	for _, note := range d.Notes {
-		if note.What == noteDeploying && note.Model == version.GetModel() && note.Version == version.GetVersion() {
+		if note.What == deploy.NoteDeploying && note.Model == version.GetModel() && note.Version == version.GetVersion() {
 			note.What, note.Text, note.Time, d.UpdatedAt = what, cmp.Or(text, note.Text), c.timestamp(), c.timestamp()
 			waited = true
 		}
@@ -256,17 +233,6 @@ func (c change) concludeDeploy(d *weirv1.Deployment, version *weirv1.ServedVersi
 	if !waited {
 		c.addNote(d, &weirv1.DeploymentNote{What: what, Text: text, Model: version.GetModel(), Version: version.GetVersion()})
 	}
-}
-
-// candidateVersions returns the versions that processes must keep loaded in addition to the current one.
-func candidateVersions(d *weirv1.Deployment) []*weirv1.ServedVersion {
-	if d.Trial == nil {
-		return nil
-	}
-	if d.Trial.Next != nil {
-		return []*weirv1.ServedVersion{d.Trial.Version, d.Trial.Next}
-	}
-	return []*weirv1.ServedVersion{d.Trial.Version}
 }
 
 // candidateLoaded starts the rollout once enough processes have loaded its candidate, or fails it if problem is not
@@ -279,10 +245,10 @@ func (c change) candidateLoaded(d *weirv1.Deployment, problem string) error {
 	waiting := trial.Waiting
 	if problem != "" {
 		d.Trial = nil
-		c.concludeDeploy(d, trial.Version, noteFailed, problem)
+		c.concludeDeploy(d, trial.Version, deploy.NoteFailed, problem)
 	} else {
 		trial.Ready, trial.StartedAt, trial.ShareAt = true, c.timestamp(), c.timestamp()
-		c.concludeDeploy(d, trial.Version, noteRollout, c.sharePhrase(trial, wording.Receives, wording.Shadows))
+		c.concludeDeploy(d, trial.Version, deploy.NoteRollout, c.sharePhrase(trial, wording.Receives, wording.Shadows))
 		if trial.UntilDecided {
 			return nil
 		}
@@ -296,7 +262,7 @@ func (c change) candidateLoaded(d *weirv1.Deployment, problem string) error {
 func (c change) finishWaitingStep(d *weirv1.Deployment, trial *weirv1.Trial, waiting, problem string, within *weirv1.Run) error {
 	runID, name, _ := strings.Cut(waiting, "/")
 	run := c.run(runID)
-	step := findStep(run, name)
+	step := proc.FindStep(run, name)
 	if step == nil || step.State != weirv1.StepState_STEP_STATE_RUNNING {
 		return nil
 	}
@@ -333,81 +299,33 @@ func (c change) abortRollout(d *weirv1.Deployment, reason string, within *weirv1
 	c.concludeFollowedTest(d, false)
 	d.Trial = nil
 	if trial.Ready {
-		c.addNote(d, &weirv1.DeploymentNote{What: noteRolledBack, Text: reason, Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
-		return c.finishWaitingStep(d, trial, trial.Waiting, fmt.Sprintf("version %d was taken back%s", trial.Version.Version, reasonSuffix(c.plain(reason))), within)
+		c.addNote(d, &weirv1.DeploymentNote{What: deploy.NoteRolledBack, Text: reason, Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
+		return c.finishWaitingStep(d, trial, trial.Waiting, fmt.Sprintf("version %d was taken back%s", trial.Version.Version, deploy.ReasonSuffix(c.plain(reason))), within)
 	}
-	c.concludeDeploy(d, trial.Version, noteFailed, reason)
+	c.concludeDeploy(d, trial.Version, deploy.NoteFailed, reason)
 	return c.finishWaitingStep(d, trial, trial.Waiting, c.plain(reason), within)
 }
 
 // afterSwap updates the history after a version has replaced previous, which is nil for the first version. isRollback
 // is set for a rollback. It returns the rollout that the swap concludes, or nil.
 func (c change) afterSwap(d *weirv1.Deployment, previous *weirv1.ServedVersion, isRollback bool) (concluded *weirv1.Trial) {
-	current := CurrentVersion(d)
-	if d.Trial != nil && sameVersion(d.Trial.Version, current) {
+	current := deploy.CurrentVersion(d)
+	if d.Trial != nil && deploy.SameVersion(d.Trial.Version, current) {
 		concluded, d.Trial = d.Trial, nil
 	}
 	if last := len(d.Earlier) - 1; isRollback && last >= 0 {
 		d.Earlier = d.Earlier[:last]
-	} else if previous != nil && !sameVersion(previous, current) {
+	} else if previous != nil && !deploy.SameVersion(previous, current) {
 		if previous.Point != "" { // Only the most recent checkpoint is kept for rollback.
 			d.Earlier = slices.DeleteFunc(d.Earlier, func(v *weirv1.ServedVersion) bool { return v.Point != "" })
 		}
-		d.Earlier = keepLast(append(d.Earlier, previous), maxPreviousVersions)
+		d.Earlier = rules.KeepLast(append(d.Earlier, previous), maxPreviousVersions)
 	}
 	if previous.GetPoint() != "" && current.Point != "" { // Otherwise checkpoints would flood the history.
 		d.Notes = slices.DeleteFunc(d.Notes, func(n *weirv1.DeploymentNote) bool {
-			return n.What == noteServing && n.Model == previous.Model && n.Version == previous.Version
+			return n.What == deploy.NoteServing && n.Model == previous.Model && n.Version == previous.Version
 		})
 	}
-	c.concludeDeploy(d, current, noteServing, "")
+	c.concludeDeploy(d, current, deploy.NoteServing, "")
 	return concluded
-}
-
-// Rollouts returns the deployments whose candidate is receiving traffic.
-func (m *Machine) Rollouts() []*weirv1.Deployment {
-	return cloneMatching(m.state.Deployments, func(d *weirv1.Deployment) bool { return d.GetTrial().GetReady() })
-}
-
-// RolloutIDs returns the ids of all rollouts, including those whose candidate is still loading.
-func (m *Machine) RolloutIDs() (ids []string) {
-	for _, d := range m.state.Deployments {
-		if d.Trial != nil {
-			ids = append(ids, d.Trial.Id)
-		}
-	}
-	return ids
-}
-
-// CreationTimes returns when each deployment was created, by name.
-func (m *Machine) CreationTimes() map[string]time.Time {
-	times := make(map[string]time.Time, len(m.state.Deployments))
-	for _, d := range m.state.Deployments {
-		times[d.Name] = d.CreatedAt.AsTime()
-	}
-	return times
-}
-
-// CreationTime returns when a deployment was created, or the zero time if there is none of that name.
-func (m *Machine) CreationTime(name string) time.Time {
-	if d := m.deployment(name); d != nil {
-		return d.CreatedAt.AsTime()
-	}
-	return time.Time{}
-}
-
-// Autoscaled describes a deployment whose replica count is autoscaled.
-type Autoscaled struct {
-	Name                  string
-	Least, Most, Replicas uint32
-}
-
-// Autoscaled returns the deployments that have a range of replicas.
-func (m *Machine) Autoscaled() (found []Autoscaled) {
-	for _, d := range m.state.Deployments {
-		if d.MostReplicas > d.LeastReplicas {
-			found = append(found, Autoscaled{d.Name, d.LeastReplicas, d.MostReplicas, d.Replicas})
-		}
-	}
-	return found
 }

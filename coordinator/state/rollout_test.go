@@ -7,8 +7,10 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"pgregory.net/rapid"
 )
 
@@ -72,7 +74,7 @@ const (
 // want checks the served versions, written as "1" or "1 and 10 % of 2".
 func (l *log) want(t *testing.T, want string) *weirv1.Deployment {
 	t.Helper()
-	d, err := l.FindDeployment("price")
+	d, err := stateview.FindDeployment(l.Machine, "price")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +105,7 @@ func TestCandidateGetsTrafficOnceLoaded(t *testing.T) {
 	l.mustApply(t, deploymentAction(rollback, nil))
 	l.serve(t, 1)
 	l.want(t, "1")
-	if result := l.apply(deploymentAction(rollback, nil)); !errors.Is(result.Err, state.ErrInvalid) {
+	if result := l.apply(deploymentAction(rollback, nil)); !errors.Is(result.Err, rules.ErrInvalid) {
 		t.Errorf("rollback from the first version: got %v, want ErrInvalid", result.Err)
 	}
 }
@@ -129,7 +131,7 @@ func TestRolloutIsRolledBack(t *testing.T) {
 	d := l.want(t, "1 and 1 % of 2")
 	// A decision for a different traffic share is stale.
 	stale := deploymentAction(rollback, func(r *weirv1.ChangeDeploymentRequest) { r.Trial, r.TrialShare = d.Trial.Id, 5000 })
-	if result := l.apply(stale); !errors.Is(result.Err, state.ErrStale) {
+	if result := l.apply(stale); !errors.Is(result.Err, rules.ErrStale) {
 		t.Errorf("stale decision: got %v, want ErrStale", result.Err)
 	}
 	l.mustApply(t, deploymentAction(rollback, func(r *weirv1.ChangeDeploymentRequest) { r.Trial, r.TrialShare, r.Reason = d.Trial.Id, 100, "5 % fail" }))
@@ -177,7 +179,7 @@ func TestDeployIsRejectedDuringABTest(t *testing.T) {
 
 func TestComparisonWithAnotherVersionIsRefused(t *testing.T) {
 	l := priceCluster(t)
-	if result := l.apply(isDeploy("d0", deployVersion(2, ""))); !errors.Is(result.Err, state.ErrStale) {
+	if result := l.apply(isDeploy("d0", deployVersion(2, ""))); !errors.Is(result.Err, rules.ErrStale) {
 		t.Errorf("deploy after a stale comparison: got %v, want ErrStale", result.Err)
 	}
 }
@@ -242,8 +244,8 @@ func TestStepAwaitsTheDecision(t *testing.T) {
 			if run := l.run(t, "T"); run.State != weirv1.RunState_RUN_STATE_RUNNING {
 				t.Fatalf("run is %v before the decision", run.State)
 			}
-			if c.decision(l); l.Deployments("")[0].Next != nil {
-				l.serve(t, l.Deployments("")[0].Next.Version.Version)
+			if c.decision(l); stateview.Deployments(l.Machine, "")[0].Next != nil {
+				l.serve(t, stateview.Deployments(l.Machine, "")[0].Next.Version.Version)
 			}
 			run := l.run(t, "T")
 			if run.State != c.want || run.GetFailure().GetMessage() != c.reason {
@@ -282,7 +284,7 @@ func TestIdenticalRolloutContinues(t *testing.T) {
 func TestExplicitMemoryIsolatesDeployment(t *testing.T) {
 	l := priceCluster(t)
 	l.mustApply(t, isDeploy("d1", deployVersion(2, `,"memory":1073741824`)))
-	if next := l.Deployments("")[0].Next; !next.GetIsolated() || next.GetResources().GetMemoryBytes() != 1<<30 {
+	if next := stateview.Deployments(l.Machine, "")[0].Next; !next.GetIsolated() || next.GetResources().GetMemoryBytes() != 1<<30 {
 		t.Errorf("next is %v", next)
 	}
 }
@@ -301,7 +303,7 @@ func TestRolloutOfCurrentVersionWaitsForLeader(t *testing.T) {
 
 func TestPromotionMovesAlias(t *testing.T) {
 	l := priceCluster(t)
-	alias := &weirv1.SetAliasRequest{Kind: state.KindModel, Name: "price", Alias: "champion", Version: 1}
+	alias := &weirv1.SetAliasRequest{Kind: access.KindModel, Name: "price", Alias: "champion", Version: 1}
 	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: alias}})
 	named := deployVersion(1, "")
 	named.Alias = "champion"
@@ -311,14 +313,14 @@ func TestPromotionMovesAlias(t *testing.T) {
 	l.mustApply(t, deploymentAction(promote, nil))
 	l.serve(t, 2)
 	l.want(t, "2")
-	if got := l.Alias(state.KindModel, "price", "champion"); got != 2 {
+	if got := l.Alias(access.KindModel, "price", "champion"); got != 2 {
 		t.Errorf("champion is version %d", got)
 	}
 }
 
 // randomRollout draws an entry for the deployment d and its versions.
 func randomRollout(t *rapid.T, l *log, number uint64) *weirv1.Entry {
-	found, _ := l.FindDeployment("d")
+	found, _ := stateview.FindDeployment(l.Machine, "d")
 	trial := found.GetTrial()
 	switch rapid.IntRange(0, 2).Draw(t, "about") {
 	case 0:
@@ -343,26 +345,26 @@ func TestDeploymentFollowsItsAlias(t *testing.T) {
 	first := deployVersion(2, `,"follow":true`)
 	first.Alias = "champion"
 	champion := func(version uint64) *weirv1.Entry {
-		return &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: &weirv1.SetAliasRequest{Kind: state.KindModel, Name: "price", Alias: "champion", Version: version}}}
+		return &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: &weirv1.SetAliasRequest{Kind: access.KindModel, Name: "price", Alias: "champion", Version: version}}}
 	}
 	l.mustApply(t, champion(2))
 	l.mustApply(t, isDeploy("", first))
 	l.serve(t, 2)
 	l.want(t, "2")
-	if found, _ := l.FollowerUpdates(); len(found) != 0 {
+	if found, _ := stateview.FollowerUpdates(l.Machine); len(found) != 0 {
 		t.Fatalf("unexpected follower updates: %v", found)
 	}
 	for _, problem := range []string{"input 1 was rooms", ""} {
 		version := map[string]uint64{"input 1 was rooms": 1, "": 3}[problem]
 		l.mustApply(t, champion(version))
-		found, hasMore := l.FollowerUpdates()
+		found, hasMore := stateview.FollowerUpdates(l.Machine)
 		if len(found) != 1 || found[0].Config.Model.Version != version || found[0].Current.GetVersion() != 2 || hasMore {
 			t.Fatalf("follower updates: %v", found)
 		}
 		next := deployVersion(int(version), `,"follow":true`)
 		next.Alias, next.Problem = "champion", problem
 		l.mustApply(t, isDeploy("d2", next))
-		if found, _ := l.FollowerUpdates(); len(found) != 0 {
+		if found, _ := stateview.FollowerUpdates(l.Machine); len(found) != 0 {
 			t.Fatalf("version %d is proposed again", version)
 		}
 	}

@@ -1,37 +1,45 @@
 package state
 
 import (
+	"bytes"
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/intervals"
+	"github.com/weir-ml/weir/internal/state/loggedrun"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
+	"slices"
+	"strings"
 )
 
 // submit validates a new run, assigns its number and team, and queues its first steps.
 func (c change) submit(run *weirv1.Run) error {
 	switch {
-	case run.GetId() == "" || run.GetId() == deploymentOwner || strings.Contains(run.GetId(), "/"):
-		return fmt.Errorf("%w: invalid run id %q", ErrInvalid, run.GetId())
+	case run.GetId() == "" || run.GetId() == taskid.DeploymentOwner || strings.Contains(run.GetId(), "/"):
+		return fmt.Errorf("%w: invalid run id %q", rules.ErrInvalid, run.GetId())
 	case c.run(run.Id) != nil:
-		return fmt.Errorf("%w: run %s already exists", ErrInvalid, run.Id)
-	case run.Logged.GetAlone() && c.Has(RuleLogged):
-		if err := checkLogged(run); err != nil {
+		return fmt.Errorf("%w: run %s already exists", rules.ErrInvalid, run.Id)
+	case run.Logged.GetAlone() && c.Has(rules.Logged):
+		if err := loggedrun.Check(run); err != nil {
 			return err
 		}
 	case run.State != weirv1.RunState_RUN_STATE_PENDING:
-		return fmt.Errorf("%w: run %s cannot be submitted in state %v", ErrInvalid, run.Id, run.State)
+		return fmt.Errorf("%w: run %s cannot be submitted in state %v", rules.ErrInvalid, run.Id, run.State)
 	}
 	if err := c.checkRunNumber(); err != nil {
 		return err
 	}
 	if err := c.checkSteps(run.Steps); err != nil {
-		return fmt.Errorf("%w: run %s: %w", ErrInvalid, run.Id, err)
+		return fmt.Errorf("%w: run %s: %w", rules.ErrInvalid, run.Id, err)
 	}
-	if c.Has(RuleNames) {
+	if c.Has(rules.Names) {
 		if err := c.checkNames(run); err != nil {
 			return err
 		}
@@ -50,7 +58,7 @@ func (c change) submit(run *weirv1.Run) error {
 	c.recordUses(run)
 	run.SubmittedAt = c.timestamp()
 	if run.DeadlineAt == nil {
-		run.DeadlineAt = deadlineAfter(c.now, run.DeadlineMs)
+		run.DeadlineAt = intervals.DeadlineAfter(c.now, run.DeadlineMs)
 	}
 	c.addRun(run)
 	c.dropOldRuns()
@@ -66,43 +74,23 @@ func (c change) checkSteps(steps []*weirv1.Step) error {
 			return fmt.Errorf("step name %q is empty, is a duplicate or contains a slash", step.GetName())
 		}
 		names[step.Name] = true
-		reused := step.ReusedFrom != "" && step.State == weirv1.StepState_STEP_STATE_SUCCEEDED && c.Has(RuleChildren)
+		reused := step.ReusedFrom != "" && step.State == weirv1.StepState_STEP_STATE_SUCCEEDED && c.Has(rules.Children)
 		if step.State != weirv1.StepState_STEP_STATE_WAITING && !reused {
 			return fmt.Errorf("step %s cannot be submitted in state %v", step.Name, step.State)
 		}
-		if c.Has(RuleApprovals) && len(step.Groups) == 0 && workflow.TraitsOf(step.Operator).Processless() {
+		if c.Has(rules.Approvals) && len(step.Groups) == 0 && workflow.TraitsOf(step.Operator).Processless() {
 			continue
 		}
-		if err := checkGang(step); err != nil {
+		if err := proc.CheckGang(step); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkGang checks that a step has at least one process, if it needs any, and that each process has a unique slot.
-func checkGang(step *weirv1.Step) error {
-	roles := make(map[weirv1.Role]bool)
-	processes := uint32(0)
-	for _, group := range step.Groups {
-		if group.GetCount() > maxGang || group.GetMost() > maxGang || roles[group.GetRole()] {
-			return fmt.Errorf("step %s requests %d processes with role %s, which is invalid or repeats the role", step.Name, group.GetCount(), RoleName(group.GetRole()))
-		}
-		roles[group.GetRole()] = true
-		processes += group.GetCount()
-	}
-	if processes == 0 && !isDeploy(step) && step.Children == nil {
-		return fmt.Errorf("step %s has no process to run it", step.Name)
-	}
-	return nil
-}
-
-// maxGang limits the processes of one role in a step.
-const maxGang = 65536
-
-// dropOldRuns drops the oldest finished runs beyond maxEndedRuns. Under RuleArchive, archiveRuns replaces it.
+// dropOldRuns drops the oldest finished runs beyond maxEndedRuns. Under rules.Archive, archiveRuns replaces it.
 func (c change) dropOldRuns() {
-	if c.Has(RuleArchive) {
+	if c.Has(rules.Archive) {
 		return
 	}
 	ended := 0
@@ -113,7 +101,7 @@ func (c change) dropOldRuns() {
 	}
 	dropped := make(map[string]bool)
 	for _, run := range c.state.Runs {
-		if ended > maxEndedRuns && workflow.RunEnded(run.State) && !hasLiveTasks(run) {
+		if ended > maxEndedRuns && workflow.RunEnded(run.State) && !proc.HasLiveTasks(run) {
 			ended--
 			dropped[run.Id] = true
 		}
@@ -124,7 +112,7 @@ func (c change) dropOldRuns() {
 func (c change) cancel(id string) error {
 	run := c.run(id)
 	if run == nil {
-		return fmt.Errorf("%w: run %s", ErrNotFound, id)
+		return fmt.Errorf("%w: run %s", rules.ErrNotFound, id)
 	}
 	if workflow.RunEnded(run.State) {
 		return nil // Cancellation is idempotent.
@@ -136,18 +124,18 @@ func (c change) cancel(id string) error {
 func (c change) retry(retry *weirv1.RunRetry) error {
 	run := c.run(retry.GetRunId())
 	if run == nil {
-		return fmt.Errorf("%w: run %s", ErrNotFound, retry.GetRunId())
+		return fmt.Errorf("%w: run %s", rules.ErrNotFound, retry.GetRunId())
 	}
 	if run.Logged.GetAlone() {
-		return fmt.Errorf("%w: run %d was logged by an external program and cannot be retried; run that program again", ErrInvalid, run.Number)
+		return fmt.Errorf("%w: run %d was logged by an external program and cannot be retried; run that program again", rules.ErrInvalid, run.Number)
 	}
 	if err := c.checkSteps(retry.Steps); err != nil {
-		return fmt.Errorf("%w: run %s: %w", ErrInvalid, run.Id, err)
+		return fmt.Errorf("%w: run %s: %w", rules.ErrInvalid, run.Id, err)
 	}
-	renamed := len(retry.Names) > 0 && c.Has(RuleScopes)
+	renamed := len(retry.Names) > 0 && c.Has(rules.Scopes)
 	added := &weirv1.Run{Number: run.Number, Parent: run.Parent}
 	if renamed {
-		added.Names = slices.DeleteFunc(slices.Clone(retry.Names), func(use *weirv1.NameUse) bool { return hasVersionOf(run.Names, use) })
+		added.Names = slices.DeleteFunc(slices.Clone(retry.Names), func(use *weirv1.NameUse) bool { return HasVersionOf(run.Names, use) })
 	}
 	if err := c.checkNames(added); err != nil {
 		return err
@@ -155,7 +143,7 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 	return c.update(run, func() error {
 		oldSteps := slices.Clone(run.Steps)
 		if err := workflow.Retry(run, retry.Steps, append([]string{retry.Step}, retry.Changed...)...); err != nil {
-			return fmt.Errorf("%w: %w", ErrInvalid, err)
+			return fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 		}
 		if len(retry.Inputs) > 0 {
 			run.Inputs, run.Files, run.FileList = retry.Inputs, retry.Files, retry.FileList
@@ -164,7 +152,7 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 			run.Names = retry.Names
 			c.recordUses(added)
 		}
-		run.Fresh = run.Fresh || retry.Fresh && c.Has(RuleFlow)
+		run.Fresh = run.Fresh || retry.Fresh && c.Has(rules.Flow)
 		if retry.Spec != "" {
 			run.Spec, run.SpecSha256 = retry.Spec, retry.SpecSha256
 		}
@@ -172,7 +160,7 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 			run.StartedAt = c.timestamp() // The run gets its full timeout again.
 		}
 		c.recordEditor(run, retry.Editor)
-		run.DeadlineAt = deadlineAfter(c.now, run.DeadlineMs)
+		run.DeadlineAt = intervals.DeadlineAfter(c.now, run.DeadlineMs)
 		c.rememberSettings(oldSteps, run.Steps)
 		c.rewindStream(run, retry)
 		return nil
@@ -219,7 +207,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 			continue
 		}
 		c.releasePlaced(step)
-		if isDeploy(step) && step.State != weirv1.StepState_STEP_STATE_RUNNING {
+		if proc.IsDeploy(step) && step.State != weirv1.StepState_STEP_STATE_RUNNING {
 			c.settleSwitch(step)
 			c.settleRollout(run, step)
 			c.settleDeployment(run, step)
@@ -233,7 +221,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 		c.notifyOutcome(run)
 	}
 	if run.State != runBefore && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.Fraction == 0 && !workflow.IsJob(run) {
-		c.fire(trigger{kind: kindRun, name: run.Workflow, version: run.Number}, run)
+		c.fire(intervals.Trigger{Kind: intervals.KindRun, Name: run.Workflow, Version: run.Number}, run)
 	}
 	c.reportToSchedule(run)
 	c.touch(run)
@@ -249,7 +237,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 // emit appends an event to a run and to the entry's result.
 func (c change) emit(run *weirv1.Run, event *weirv1.Event) {
 	event.Index, event.Time = c.index, c.timestamp()
-	run.Events = keepLast(append(run.Events, event), maxEvents)
+	run.Events = rules.KeepLast(append(run.Events, event), maxEvents)
 	runEvent := RunEvent{Run: run.Number, Event: event}
 	if event.Kind == weirv1.EventKind_EVENT_KIND_RUN && workflow.RunEnded(run.State) {
 		runEvent.Ended = run.State
@@ -267,17 +255,79 @@ func (c change) emitStep(run *weirv1.Run, step *weirv1.Step, message string) {
 
 // plain returns a message from c.phrase as text, for the fields that never hold codes.
 func (c change) plain(message string) string {
-	if !c.Has(RuleCodes) {
+	if !c.Has(rules.Codes) {
 		return message
 	}
 	return wording.Sentence(message)
 }
 
-func findStep(run *weirv1.Run, name string) *weirv1.Step {
-	for _, step := range run.GetSteps() {
-		if step.Name == name {
-			return step
+// rememberSettings saves, for each retried training job, the settings under which its checkpoint was written, because
+// upstream steps may now produce different ones. before holds the steps before the retry, in the same order.
+func (c change) rememberSettings(before, steps []*weirv1.Step) {
+	if !c.Has(rules.OwnSettings) {
+		return
+	}
+	for i, step := range steps {
+		if step == before[i] {
+			continue
+		}
+		if step.Assignment != nil {
+			// A checkpoint that is still being committed used the old settings. The new lineage invalidates it.
+			step.Assignment = proto.CloneOf(step.Assignment)
+			step.Assignment.Lineage++
+		}
+		if step.Checkpoint != nil {
+			step.CheckpointConfig = cmp.Or(before[i].CheckpointConfig, before[i].Config)
+			step.Furthest = before[i].Furthest
+			if skipped := before[i].CommandProgress.GetSkipped(); skipped > 0 {
+				step.CommandProgress = &weirv1.CommandProgress{Skipped: skipped}
+			}
 		}
 	}
-	return nil
+}
+
+// compareSettings discards the checkpoint of each retried training job whose resolved settings differ from the
+// checkpoint's, so that it starts from scratch (RS4).
+func (c change) compareSettings(run *weirv1.Run) {
+	for _, step := range run.Steps {
+		if step.CheckpointConfig == "" || step.State != weirv1.StepState_STEP_STATE_QUEUED {
+			continue
+		}
+		changed := c.changedSettings(step.CheckpointConfig, step.Config)
+		step.CheckpointConfig = ""
+		if len(changed) == 0 {
+			continue
+		}
+		step.Checkpoint, step.Furthest, step.CommandProgress = nil, 0, nil
+		if slices.Contains(changed, "data") || slices.Contains(changed, "from") {
+			step.Stream = nil
+		}
+		trainingID := run.Id + "/" + step.Name
+		c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == trainingID })
+		c.emitStep(run, step, c.phrase(wording.StepStartsOver, step.Name, strings.Join(changed, ", ")))
+	}
+}
+
+// changedSettings returns the names of the changed settings that affect the trained model. A setting that only one side
+// has is ignored: a run keeps its spec, so another release must have added it.
+func (c change) changedSettings(before, now string) []string {
+	var old, current map[string]json.RawMessage
+	if json.Unmarshal([]byte(before), &old) != nil || json.Unmarshal([]byte(now), &current) != nil {
+		return []string{"all"}
+	}
+	var changed []string
+	for name, value := range current {
+		if other, known := old[name]; known && !c.isExecutionSetting(name) && !bytes.Equal(other, value) {
+			changed = append(changed, name)
+		}
+	}
+	slices.Sort(changed)
+	return changed
+}
+
+// isExecutionSetting reports whether a training setting affects only how the job runs, not its result. Changing this
+// list needs a new Rule.
+func (c change) isExecutionSetting(setting string) bool {
+	return setting == "workers" || setting == "servers" || setting == "copies" && c.Has(rules.Copies) || setting == "double_after" ||
+		setting == "rebalance" || strings.HasPrefix(setting, "checkpoint_")
 }

@@ -6,7 +6,8 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 func TestScalingRunningTraining(t *testing.T) {
@@ -30,10 +31,10 @@ func TestScalingRunningTraining(t *testing.T) {
 	if a := assignment(); len(a.Workers) != 1 || len(a.Workers[0].Indices) != 4 || a.Lineage != first.Lineage {
 		t.Errorf("with one worker: %v", a)
 	}
-	if len(l.Desired()) != 3 {
-		t.Errorf("desired tasks: %v", l.Desired())
+	if len(stateview.Desired(l.Machine)) != 3 {
+		t.Errorf("desired tasks: %v", stateview.Desired(l.Machine))
 	}
-	if _, err := l.Task("A/train/1/worker/3/1"); !errors.Is(err, state.ErrStale) {
+	if _, err := stateview.TaskOf(l.Machine, "A/train/1/worker/3/1"); !errors.Is(err, rules.ErrStale) {
 		t.Errorf("a worker without a slot: got %v, want ErrStale", err)
 	}
 	for _, id := range []string{"A/train/1/worker/1/1", "A/train/1/worker/2/1", "A/train/1/worker/3/1"} {

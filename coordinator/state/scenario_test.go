@@ -9,16 +9,17 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // start places and joins all waiting processes that fit, and returns their ids.
 func (l *log) start(t testing.TB) []string {
 	t.Helper()
-	before := l.Desired()
+	before := stateview.Desired(l.Machine)
 	l.place(t)
 	var ids []string
-	for _, spec := range l.Desired() {
+	for _, spec := range stateview.Desired(l.Machine) {
 		known := func(other *weirv1.TaskSpec) bool { return other.TaskId == spec.TaskId }
 		if !slices.ContainsFunc(before, known) {
 			l.mustApply(t, taskJoined(spec.TaskId, "host:"+spec.TaskId))
@@ -58,7 +59,7 @@ func TestLostServerRollsBackUnreplicatedJob(t *testing.T) {
 	}
 
 	l.mustApply(t, taskStatus("A/train/1/ps/1/1", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
-	if l.CheckpointSettled("A/train", 1, 60) {
+	if stateview.CheckpointSettled(l.Machine, "A/train", 1, 60) {
 		t.Error("lineage 1 was abandoned before lineage 2 started")
 	}
 	wantIDs(t, l.start(t), "A/train/1/ps/1/2")
@@ -66,17 +67,17 @@ func TestLostServerRollsBackUnreplicatedJob(t *testing.T) {
 	if third.Lineage != 2 || third.Restore.GetVersion() != 50 {
 		t.Fatalf("after the loss of a server: %v", third)
 	}
-	if !l.CheckpointSettled("A/train", 1, 60) || l.CheckpointSettled("A/train", 2, 60) {
+	if !stateview.CheckpointSettled(l.Machine, "A/train", 1, 60) || stateview.CheckpointSettled(l.Machine, "A/train", 2, 60) {
 		t.Error("reports of lineage 1 still count, or those of lineage 2 do not")
 	}
 
 	// The outputs of a replaced task are rejected.
-	if result := l.apply(outputs("A/train/1/worker/0/1", map[string]string{"x": "1"})); !errors.Is(result.Err, state.ErrStale) {
+	if result := l.apply(outputs("A/train/1/worker/0/1", map[string]string{"x": "1"})); !errors.Is(result.Err, rules.ErrStale) {
 		t.Errorf("outputs of a replaced worker: %v", result.Err)
 	}
 	l.mustApply(t, outputs("A/train/1/worker/0/2", map[string]string{"x": "1"}))
-	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || len(l.Desired()) != 0 {
-		t.Errorf("run is %v, %d tasks are still desired", run.State, len(l.Desired()))
+	if run := l.run(t, "A"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || len(stateview.Desired(l.Machine)) != 0 {
+		t.Errorf("run is %v, %d tasks are still desired", run.State, len(stateview.Desired(l.Machine)))
 	}
 }
 
@@ -118,8 +119,8 @@ func TestRequestsAreIdempotent(t *testing.T) {
 	first, second := submit("A", commandStep("x")), submit("B", commandStep("x"))
 	first.RequestId, second.RequestId = "r", "r"
 	l.mustApply(t, first)
-	if result := l.apply(second); result.RunID != "A" || result.Err != nil || len(l.Runs(10)) != 1 {
-		t.Errorf("got run %s, %v, %d runs", result.RunID, result.Err, len(l.Runs(10)))
+	if result := l.apply(second); result.RunID != "A" || result.Err != nil || len(stateview.Runs(l.Machine, 10)) != 1 {
+		t.Errorf("got run %s, %v, %d runs", result.RunID, result.Err, len(stateview.Runs(l.Machine, 10)))
 	}
 }
 
@@ -143,12 +144,12 @@ func TestDeploymentOutlivesItsRunAndTakesNewVersions(t *testing.T) {
 	if got := run.Steps[1].Outputs; run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || got["version"] != "1" || got["endpoint"] != `"http://host:`+replica+`"` {
 		t.Fatalf("run is %v, outputs %v", run.State, got)
 	}
-	if specs := l.Desired(); len(specs) != 1 || specs[0].TaskId != replica {
+	if specs := stateview.Desired(l.Machine); len(specs) != 1 || specs[0].TaskId != replica {
 		t.Fatalf("desired after the run: %v", specs)
 	}
 
 	wantIDs(t, l.export(t, "B"))
-	if task, err := l.Task(replica); err != nil || task.Deployment.Version != 2 || task.Deployment.Prefix != "models/m/B" {
+	if task, err := stateview.TaskOf(l.Machine, replica); err != nil || task.Deployment.Version != 2 || task.Deployment.Prefix != "models/m/B" {
 		t.Fatalf("the replica has deployment %v, %v", task.Deployment, err)
 	}
 	l.mustApply(t, servingEntry(replica, 2, ""))
@@ -163,13 +164,13 @@ func TestDeploymentOutlivesItsRunAndTakesNewVersions(t *testing.T) {
 	if run.State != weirv1.RunState_RUN_STATE_FAILED || !strings.Contains(run.Failure.Message, "weights are damaged") {
 		t.Fatalf("run is %v: %v", run.State, run.Failure)
 	}
-	if d := l.Deployments("d")[0]; d.Version != 2 || d.RunId != "B" || d.ReadyVersions[0] != 2 {
+	if d := stateview.Deployments(l.Machine, "d")[0]; d.Version != 2 || d.RunId != "B" || d.ReadyVersions[0] != 2 {
 		t.Fatalf("after the failure: %v", d)
 	}
 
 	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: "d"}})
-	if len(l.Desired()) != 0 || len(l.Models("m")) != 3 {
-		t.Errorf("after deletion, desired tasks %v, models %v", l.Desired(), l.Models("m"))
+	if len(stateview.Desired(l.Machine)) != 0 || len(l.Models("m")) != 3 {
+		t.Errorf("after deletion, desired tasks %v, models %v", stateview.Desired(l.Machine), l.Models("m"))
 	}
 }
 
@@ -239,20 +240,20 @@ func TestReplicasAreSpreadAndMonitored(t *testing.T) {
 	l.start(t)
 	checkSpread := func(phase string) {
 		t.Helper()
-		tasks := l.Deployments("d")[0].Tasks
+		tasks := stateview.Deployments(l.Machine, "d")[0].Tasks
 		if len(tasks) != 2 || tasks[0].Node == tasks[1].Node {
 			t.Fatalf("%s: %v", phase, tasks)
 		}
 		for _, task := range tasks {
-			if session, ok := l.SessionTasks()[task.Id]; !ok || session.Node != task.Node {
+			if session, ok := stateview.SessionTasks(l.Machine)[task.Id]; !ok || session.Node != task.Node {
 				t.Errorf("%s: %s is not a session task on its node", phase, task.Id)
 			}
 		}
 	}
 	checkSpread("at first")
-	l.mustApply(t, nodeLost(l.Deployments("d")[0].Tasks[1].Node))
+	l.mustApply(t, nodeLost(stateview.Deployments(l.Machine, "d")[0].Tasks[1].Node))
 	l.replace(t)
-	for _, task := range l.Deployments("d")[0].Tasks {
+	for _, task := range stateview.Deployments(l.Machine, "d")[0].Tasks {
 		l.mustApply(t, taskStatus(task.Id, weirv1.TaskState_TASK_STATE_RUNNING, nil, nil))
 	}
 	checkSpread("after the loss of a node")
@@ -263,8 +264,8 @@ func TestFailedFirstDeploymentLeavesNothing(t *testing.T) {
 	l.mustApply(t, nodeJoined("n1"))
 	l.export(t, "A")
 	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}})
-	if len(l.Deployments("")) != 0 || len(l.Desired()) != 0 {
-		t.Errorf("left over: %v", l.Deployments(""))
+	if len(stateview.Deployments(l.Machine, "")) != 0 || len(stateview.Desired(l.Machine)) != 0 {
+		t.Errorf("left over: %v", stateview.Deployments(l.Machine, ""))
 	}
 }
 

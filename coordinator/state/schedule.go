@@ -4,11 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
-	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/intervals"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
@@ -34,7 +35,7 @@ func (m *Machine) scheduleIndex(name string) (int, bool) {
 // putSchedule adds or replaces a schedule. A replacement keeps the pending firings, the counters and the last run.
 func (c change) putSchedule(s *weirv1.Schedule) error {
 	if s.GetName() == "" || s.GetRequest() == nil || len(s.GetStarts()) == 0 {
-		return fmt.Errorf("%w: schedule %q needs a workflow and a trigger", ErrInvalid, s.GetName())
+		return fmt.Errorf("%w: schedule %q needs a workflow and a trigger", rules.ErrInvalid, s.GetName())
 	}
 	s.CreatedAt, s.Decided, s.Team = c.timestamp(), c.timestamp(), c.team
 	defer c.checkScheduleOwner(s) // The owner may have lost the role since the call was admitted.
@@ -56,11 +57,11 @@ func (c change) putSchedule(s *weirv1.Schedule) error {
 func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 	s := c.schedule(request.GetName())
 	if s == nil {
-		return fmt.Errorf("%w: schedule %q", ErrNotFound, request.GetName())
+		return fmt.Errorf("%w: schedule %q", rules.ErrNotFound, request.GetName())
 	}
 	starts := request.Action == weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME || request.Action == weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER
 	if starts && s.Suspended != "" {
-		return fmt.Errorf("%w: schedule %s is suspended: %s", ErrInvalid, s.Name, Suspension(s))
+		return fmt.Errorf("%w: schedule %s is suspended: %s", rules.ErrInvalid, s.Name, intervals.Suspension(s))
 	}
 	switch request.GetAction() {
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_PAUSE:
@@ -73,13 +74,13 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 		}
 	case weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER:
 		if s.Overlap == workflow.OverlapSkip && c.isScheduleBusy(s) {
-			return fmt.Errorf("%w: run %d of %s is still active, and the schedule is set to 'overlap: skip'", ErrInvalid, s.RunNumber, s.Name)
+			return fmt.Errorf("%w: run %d of %s is still active, and the schedule is set to 'overlap: skip'", rules.ErrInvalid, s.RunNumber, s.Name)
 		}
 		firing := &weirv1.Firing{Time: c.timestamp(), Cause: "a person", Chain: []string{s.Name}}
-		if request.Time != "" && c.Has(RuleLogicalTime) {
+		if request.Time != "" && c.Has(rules.LogicalTime) {
 			firing.LogicalTime = &weirv1.LogicalTime{Time: request.Time}
 		}
-		if c.Has(RuleStandingDecisions) {
+		if c.Has(rules.StandingDecisions) {
 			firing.TriggeredBy = request.User
 		}
 		c.addFiring(s, firing)
@@ -87,7 +88,7 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 		c.flushDrops(s)
 		c.state.Schedules = slices.DeleteFunc(c.state.Schedules, func(other *weirv1.Schedule) bool { return other == s })
 	default:
-		return fmt.Errorf("%w: unknown schedule action %v", ErrInvalid, request.GetAction())
+		return fmt.Errorf("%w: unknown schedule action %v", rules.ErrInvalid, request.GetAction())
 	}
 	return nil
 }
@@ -95,10 +96,10 @@ func (c change) changeSchedule(request *weirv1.ChangeScheduleRequest) error {
 // fireAtInstant fires a schedule for a scheduled time, unless that time or a later one was already processed.
 func (c change) fireAtInstant(reached *weirv1.ScheduleInstant) error {
 	s, instant := c.schedule(reached.GetSchedule()), reached.GetInstant().AsTime()
-	if s == nil || !c.processesTimes(s) || !instant.After(s.Decided.AsTime()) || reached.After != nil && !proto.Equal(reached.After, s.Decided) {
-		return fmt.Errorf("%w: schedule %q at %v", ErrStale, reached.GetSchedule(), instant)
+	if s == nil || !c.ProcessesTimes(s) || !instant.After(s.Decided.AsTime()) || reached.After != nil && !proto.Equal(reached.After, s.Decided) {
+		return fmt.Errorf("%w: schedule %q at %v", rules.ErrStale, reached.GetSchedule(), instant)
 	}
-	skipped := reached.Skipped && c.Has(RuleLogicalTime) || intervals.IsStopped(s)
+	skipped := reached.Skipped && c.Has(rules.LogicalTime) || intervals.IsStopped(s)
 	c.dropPassed(s, reached, skipped)
 	c.extendPeriod(s, cmp.Or(reached.First, reached.Instant))
 	if s.Decided = reached.Instant; !skipped {
@@ -108,59 +109,30 @@ func (c change) fireAtInstant(reached *weirv1.ScheduleInstant) error {
 	return nil
 }
 
-// trigger is an event that can fire schedules: a new version, a moved alias or a succeeded run.
-type trigger struct {
-	kind, name string // kind is KindModel, KindData, KindWorkflow or kindRun
-	version    uint64
-	alias      string // empty for a new version
-}
-
-const kindRun = "run"
-
-func (o trigger) String() string {
-	switch {
-	case o.kind == kindRun:
-		return fmt.Sprintf("run %d of %s", o.version, o.name)
-	case o.alias != "":
-		return fmt.Sprintf("%s %s@%s, which is version %d now", kindNouns[o.kind], o.name, o.alias, o.version)
-	}
-	return fmt.Sprintf("%s %s@%d", kindNouns[o.kind], o.name, o.version)
-}
-
-// matches reports whether a start condition of a schedule matches the trigger.
-func (o trigger) matches(start *weirv1.Start) bool {
-	triggerName := map[string]string{KindData: start.GetData(), KindModel: start.GetModel(), kindRun: start.GetRun()}[o.kind]
-	name, alias, _ := strings.Cut(triggerName, "@")
-	if alias == workflow.Latest {
-		alias = ""
-	}
-	return triggerName != "" && name == o.name && alias == o.alias
-}
-
 // fire fires the schedules that match a trigger. cause is the run that produced it, or nil. A schedule in the chain
 // that led to cause is skipped, so two workflows cannot trigger each other forever (V7).
-func (c change) fire(o trigger, cause *weirv1.Run) {
+func (c change) fire(o intervals.Trigger, cause *weirv1.Run) {
 	for _, s := range c.state.Schedules {
 		inChain := cause.GetWorkflow() == s.Name || slices.Contains(cause.GetChain(), s.Name)
-		if inChain || !slices.ContainsFunc(s.Starts, o.matches) || !c.isTriggerVisible(o, cause, s) {
+		if inChain || !slices.ContainsFunc(s.Starts, o.Matches) || !c.isTriggerVisible(o, cause, s) {
 			continue
 		}
 		firing := &weirv1.Firing{Time: c.timestamp(), Cause: o.String(), Chain: append(slices.Clone(cause.GetChain()), s.Name), TriggeredBy: cause.GetTriggeredBy()}
-		if cause.GetSchedule() == "" && c.Has(RuleStandingDecisions) {
+		if cause.GetSchedule() == "" && c.Has(rules.StandingDecisions) {
 			firing.TriggeredBy = cause.GetUser()
 		}
-		if o.kind != kindRun {
-			ref := o.name + "@" + cmp.Or(o.alias, workflow.Latest)
-			firing.Version = &weirv1.NameUse{Kind: o.kind, Name: o.name, Version: o.version, Written: ref}
+		if o.Kind != intervals.KindRun {
+			ref := o.Name + "@" + cmp.Or(o.Alias, workflow.Latest)
+			firing.Version = &weirv1.NameUse{Kind: o.Kind, Name: o.Name, Version: o.Version, Written: ref}
 		} else {
 			firing.LogicalTime = proto.CloneOf(cause.GetLogicalTime())
 		}
 		if !intervals.IsStopped(s) {
 			c.addFiring(s, firing)
-		} else if c.Has(RuleIntervals) {
+		} else if c.Has(rules.Intervals) {
 			s.Firings++
 			firing.Number = s.Firings
-			c.drop(s, intervals.DropOf(firing, dropReasonOfStop(s)))
+			c.drop(s, intervals.DropOf(firing, intervals.DropReasonOfStop(s)))
 		}
 	}
 }
@@ -172,16 +144,16 @@ func (c change) addFiring(s *weirv1.Schedule, firing *weirv1.Firing) {
 	firing.Number, firing.DeadlineAt = s.Firings, c.firingDeadline(s, firing)
 	c.lookup.scheduleFired = true
 	defer c.reportDrops(s)
-	if !c.isCurrent(firing) {
+	if !c.IsCurrentFiring(firing) {
 		s.Waiting = append(s.Waiting, firing)
 	} else if s.Overlap == workflow.OverlapSkip && c.isScheduleBusy(s) {
 		c.drop(s, intervals.DropOf(firing, weirv1.DropReason_DROP_REASON_OVERLAP))
 	} else {
 		if s.Overlap == workflow.OverlapReplace {
-			c.dropFirings(s, weirv1.DropReason_DROP_REASON_REPLACED, c.isCurrent)
+			c.dropFirings(s, weirv1.DropReason_DROP_REASON_REPLACED, c.IsCurrentFiring)
 		}
 		position := len(s.Waiting)
-		for position > 0 && !c.isCurrent(s.Waiting[position-1]) {
+		for position > 0 && !c.IsCurrentFiring(s.Waiting[position-1]) {
 			position--
 		}
 		s.Waiting = slices.Insert(s.Waiting, position, firing)
@@ -191,37 +163,38 @@ func (c change) addFiring(s *weirv1.Schedule, firing *weirv1.Firing) {
 	}
 }
 
-// isCurrent reports whether the overlap policy and the deadline apply to a firing.
-func (m *Machine) isCurrent(firing *weirv1.Firing) bool {
-	return !m.Has(RuleIntervals) || !intervals.IsBackfill(firing)
+// IsCurrentFiring reports whether the overlap policy and the deadline apply to a firing.
+func (m *Machine) IsCurrentFiring(firing *weirv1.Firing) bool {
+	return !m.Has(rules.Intervals) || !intervals.IsBackfill(firing)
 }
 
 // isScheduleBusy reports whether a schedule has an active run or a pending firing, apart from those of a backfill.
 func (m *Machine) isScheduleBusy(s *weirv1.Schedule) bool {
-	return slices.ContainsFunc(s.Waiting, m.isCurrent) || m.hasCurrentRun(s)
+	return slices.ContainsFunc(s.Waiting, m.IsCurrentFiring) || m.HasCurrentRun(s)
 }
 
-func (m *Machine) hasCurrentRun(s *weirv1.Schedule) bool {
-	return m.hasActiveRun(s) && m.isCurrent(&weirv1.Firing{LogicalTime: m.run(s.RunId).LogicalTime})
+// HasCurrentRun reports whether a schedule has an active run that is not part of a backfill.
+func (m *Machine) HasCurrentRun(s *weirv1.Schedule) bool {
+	return m.HasActiveRun(s) && m.IsCurrentFiring(&weirv1.Firing{LogicalTime: m.run(s.RunId).LogicalTime})
 }
 
-// hasActiveRun reports whether the last run of a schedule is unfinished or still has processes.
-func (m *Machine) hasActiveRun(s *weirv1.Schedule) bool {
-	return m.isRunAlive(m.run(s.RunId))
+// HasActiveRun reports whether the last run of a schedule is unfinished or still has processes.
+func (m *Machine) HasActiveRun(s *weirv1.Schedule) bool {
+	return m.IsRunAlive(m.run(s.RunId))
 }
 
 // consumeFiring removes the pending firing for which run is submitted. number is the run's number.
 func (c change) consumeFiring(run *weirv1.Run, number uint64) error {
-	if run.Backfill != 0 && c.Has(RuleLogicalTime) {
+	if run.Backfill != 0 && c.Has(rules.LogicalTime) {
 		return c.admitBackfillRun(run)
 	}
 	s, err := c.scheduleForFiring(run.Schedule, run.Firing)
 	if err != nil {
 		return err
 	}
-	firing, busy := s.Waiting[0], c.hasActiveRun(s)
+	firing, busy := s.Waiting[0], c.HasActiveRun(s)
 	if busy && (firing.DeadlineAt == nil || c.now.Before(firing.DeadlineAt.AsTime())) {
-		return fmt.Errorf("%w: run %d of schedule %s is still active", ErrStale, s.RunNumber, s.Name)
+		return fmt.Errorf("%w: run %d of schedule %s is still active", rules.ErrStale, s.RunNumber, s.Name)
 	}
 	run.FiredAt, run.Cause, run.DeadlineAt, run.TriggeredBy = firing.Time, firing.Cause, firing.DeadlineAt, firing.TriggeredBy
 	s.Waiting = slices.Delete(s.Waiting, 0, 1)
@@ -236,7 +209,7 @@ func (c change) consumeFiring(run *weirv1.Run, number uint64) error {
 func (c change) scheduleForFiring(name string, number uint64) (*weirv1.Schedule, error) {
 	s := c.schedule(name)
 	if len(s.GetWaiting()) == 0 || s.Waiting[0].Number != number {
-		return nil, fmt.Errorf("%w: firing %d of schedule %q", ErrStale, number, name)
+		return nil, fmt.Errorf("%w: firing %d of schedule %q", rules.ErrStale, number, name)
 	}
 	return s, nil
 }
@@ -253,94 +226,71 @@ func (c change) failFiring(failure *weirv1.ScheduleFailure) error {
 	return nil
 }
 
-// processesTimes reports whether the scheduled times of a schedule are decided as they pass. Those of a stopped schedule
+// ProcessesTimes reports whether the scheduled times of a schedule are decided as they pass. Those of a stopped schedule
 // wait if it catches up, and are dropped otherwise.
-func (m *Machine) processesTimes(s *weirv1.Schedule) bool {
-	return !intervals.IsStopped(s) || m.Has(RuleIntervals) && !CatchesUp(s)
+func (m *Machine) ProcessesTimes(s *weirv1.Schedule) bool {
+	return !intervals.IsStopped(s) || m.Has(rules.Intervals) && !intervals.CatchesUp(s)
 }
 
-// ActiveSchedules returns the schedules that can process another scheduled time, with only the fields that
-// intervals.Next and timetable.Of read. The caller must not modify them.
-func (m *Machine) ActiveSchedules() (schedules []*weirv1.Schedule) {
-	for _, s := range m.state.Schedules {
-		if m.processesTimes(s) && !m.isBacklogFull(s) && m.isScheduleVisible(s) {
-			schedules = append(schedules, &weirv1.Schedule{
-				Name: s.Name, Starts: s.Starts, Earlier: s.Earlier, CatchUp: s.CatchUp, Decided: s.Decided, CreatedAt: s.CreatedAt,
-				RestoredAt: s.RestoredAt, Paused: s.Paused, Suspended: s.Suspended,
-			})
-		}
+// A schedule submits runs as its owner, with the secrets of its team. The entry that takes the required role from the owner
+// also suspends the schedule. The suspension is stored rather than derived, so it outlasts the return of that user name,
+// which may belong to a different person by then.
+
+// MissingRole explains why a user may not own a schedule that needs role in team. It returns "" if the user may.
+func (m *Machine) MissingRole(user, team string, role rbac.Role) string {
+	team = access.TeamName(team)
+	switch actual := m.Directory().Person(user).RoleIn(team); {
+	case actual >= role:
+		return ""
+	case !m.Directory().HasUser(user):
+		return fmt.Sprintf("its owner %s was removed from the cluster", user)
+	case actual == rbac.None:
+		return fmt.Sprintf("its owner %s is no longer in team %s", user, team)
+	default:
+		return fmt.Sprintf("it needs the role %s in team %s, and its owner %s has %s", role, team, user, actual)
 	}
-	return schedules
 }
 
-// Due is a firing whose run can be submitted now, or for which the previous run must be canceled first.
-type Due struct {
-	// Replaces is the id of the run to cancel. If it is set, only Schedule and Unmigrated are valid.
-	Replaces string
-	Schedule string
-	Team     string
-	User     string
-	Firing   *weirv1.Firing
-	Request  *weirv1.SubmitRunRequest
-	// Unmigrated is set while the schedule's owner has not been checked after an upgrade. The firing has to wait.
-	Unmigrated bool
-	// Names are those that Request inherited from its base.
-	Names []*weirv1.NameUse
-	// Starts and Earlier are the schedule's triggers, and must not be modified.
-	Starts  []*weirv1.Start
-	Earlier []*weirv1.EarlierTriggers
-	// NotBefore is set while the previous run is active. It is the firing's deadline, when a run must record the miss.
-	NotBefore time.Time
-	// Backfill is set if the run is for a backfill instead of a pending firing.
-	Backfill *weirv1.Backfill
-}
-
-// Due returns, for each schedule with pending firings, the oldest one if it can start, or the run that it must replace.
-func (m *Machine) Due() (due []Due) {
-	for _, s := range m.state.Schedules {
-		if !m.isScheduleVisible(s) {
-			continue
-		}
-		run := m.run(s.RunId)
-		oldest := func(notBefore time.Time) Due {
-			return Due{
-				Schedule: s.Name, Team: s.Team, User: s.User, Firing: proto.CloneOf(s.Waiting[0]), Request: proto.CloneOf(s.Request),
-				Unmigrated: m.isUnmigrated(s), Names: cloneAll(s.Names), Starts: s.Starts, Earlier: s.Earlier, NotBefore: notBefore,
-			}
-		}
-		switch {
-		case len(s.Waiting) == 0:
-		case !m.hasActiveRun(s):
-			due = append(due, oldest(time.Time{}))
-		case s.Overlap == workflow.OverlapReplace && m.isCurrent(s.Waiting[0]) && m.hasCurrentRun(s) && !workflow.RunEnded(run.State) && !run.Cancelling:
-			due = append(due, Due{Schedule: s.Name, Replaces: s.RunId, Unmigrated: m.isUnmigrated(s)})
-		case s.Waiting[0].DeadlineAt != nil:
-			due = append(due, oldest(s.Waiting[0].DeadlineAt.AsTime()))
-		}
+// checkScheduleOwners checks all schedules after an entry that has changed users, teams or roles (V9).
+func (c change) checkScheduleOwners() {
+	for _, s := range c.state.Schedules {
+		c.checkScheduleOwner(s)
 	}
-	return due
 }
 
-// Schedules returns the named schedule, or all schedules if name is empty, without their specs.
-func (m *Machine) Schedules(name string) []*weirv1.Schedule {
-	var found []*weirv1.Schedule
-	for _, s := range m.state.Schedules {
-		if name != "" && s.Name != name || !m.isScheduleVisible(s) {
-			continue
-		}
-		summary := &weirv1.Schedule{
-			Name: s.Name, Request: &weirv1.SubmitRunRequest{SpecName: s.Request.SpecName, Inputs: s.Request.Inputs},
-			Starts: s.Starts, Overlap: s.Overlap, Paused: s.Paused, CreatedAt: s.CreatedAt, Decided: s.Decided, Waiting: s.Waiting,
-			Firings: s.Firings, Dropped: s.Dropped, RunId: s.RunId, RunNumber: s.RunNumber, RunAt: s.RunAt, Problem: s.Problem, User: s.User, Team: s.Team,
-			Authority: s.Authority, Suspended: s.Suspended, CatchUp: s.CatchUp, DeadlineMs: s.DeadlineMs, Backfill: s.Backfill,
-			Drops: s.Drops[max(len(s.Drops)-1, 0):], Earlier: s.Earlier,
-		}
-		if summary = proto.CloneOf(summary); hasTimesLeft(s.Backfill) {
-			if full := m.fullDownstream(s); full != nil && m.isScheduleVisible(full) {
-				summary.Backfill.WaitsFor = full.Name
-			}
-		}
-		found = append(found, summary)
+// checkScheduleOwner suspends a schedule, and drops its waiting firings, if its owner lacks the required role.
+func (c change) checkScheduleOwner(s *weirv1.Schedule) {
+	if !c.Has(rules.ScheduleOwners) || s.Suspended != "" || s.Authority == nil || s.Authority.ClusterSecret {
+		return
 	}
-	return found
+	if s.Suspended = c.MissingRole(s.User, s.Team, rbac.Role(s.Authority.Role)); s.Suspended != "" {
+		c.clearFirings(s)
+		c.stopBackfill(s.Backfill, "the schedule was suspended")
+		c.notifyStartFailure(s, nil, intervals.Suspension(s))
+		c.lookup.scheduleFired = true
+	}
 }
+
+// setScheduleOwner applies a takeover, or completes a schedule from before format 6.
+func (c change) setScheduleOwner(owner *weirv1.ScheduleOwner) error {
+	s := c.schedule(owner.GetSchedule())
+	switch {
+	case owner.GetAuthority() == nil:
+		return fmt.Errorf("%w: the 'authority' field is missing from the owner of schedule %q", rules.ErrInvalid, owner.GetSchedule())
+	case s == nil:
+		return fmt.Errorf("%w: schedule %q", rules.ErrNotFound, owner.Schedule)
+	case !proto.Equal(s.CreatedAt, owner.CreatedAt), owner.Migration && s.Authority != nil:
+		return fmt.Errorf("%w: schedule %s: it was changed concurrently; try again", rules.ErrStale, s.Name)
+	}
+	if s.Suspended != "" {
+		s.Suspended = ""
+		c.endStop(s)
+	}
+	s.User, s.Request.User, s.Authority = owner.User, owner.User, owner.Authority
+	c.lookup.scheduleFired = true
+	c.checkScheduleOwner(s)
+	return nil
+}
+
+// Schedule returns a copy of the schedule with this name, including its spec, or nil.
+func (m *Machine) Schedule(name string) *weirv1.Schedule { return proto.CloneOf(m.schedule(name)) }

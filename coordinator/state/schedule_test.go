@@ -9,6 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"google.golang.org/protobuf/types/known/timestamppb"
 	"pgregory.net/rapid"
 )
@@ -32,7 +33,7 @@ func instantEntry(name string, at time.Time, missed uint64) *weirv1.Entry {
 // submitDue submits the run of every due firing, as the leader does, and returns their causes.
 func (l *log) submitDue(t testing.TB) (causes []string) {
 	t.Helper()
-	for _, due := range l.Due() {
+	for _, due := range stateview.DueFirings(l.Machine) {
 		if due.Replaces != "" {
 			l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: due.Replaces}})
 			continue
@@ -77,7 +78,7 @@ func TestScheduledTimesFireOnceAndInOrder(t *testing.T) {
 	wantCauses(t, l.submitDue(t)) // The first run is still active.
 	l.finish(t, "nightly-1")
 	wantCauses(t, l.submitDue(t), "nightly")
-	if s := l.Schedules("nightly")[0]; s.Firings != 4 || s.Dropped != 2 || s.RunNumber != 2 {
+	if s := stateview.Schedules(l.Machine, "nightly")[0]; s.Firings != 4 || s.Dropped != 2 || s.RunNumber != 2 {
 		t.Errorf("the schedule is %v", s)
 	}
 }
@@ -114,14 +115,14 @@ func TestOverlapPolicies(t *testing.T) {
 			l.mustApply(t, addVersion("data", "clicks", "3"))
 			for range 3 {
 				l.submitDue(t)
-				for _, run := range l.Runs(10) {
+				for _, run := range stateview.Runs(l.Machine, 10) {
 					if run.State == weirv1.RunState_RUN_STATE_RUNNING {
 						l.finish(t, run.Id)
 					}
 				}
 			}
 			var runs []string
-			for _, run := range slices.Backward(l.Runs(10)) {
+			for _, run := range slices.Backward(stateview.Runs(l.Machine, 10)) {
 				runs = append(runs, strings.TrimPrefix(run.Id, "s-"))
 			}
 			if got := strings.Join(runs, " "); got != want {
@@ -188,7 +189,7 @@ func TestFailedFiringRecordsProblem(t *testing.T) {
 	if result := l.apply(failure); result.Err == nil {
 		t.Error("a firing failed twice")
 	}
-	if s := l.Schedules("s")[0]; s.Problem != "no such column" || len(s.Waiting) != 0 {
+	if s := stateview.Schedules(l.Machine, "s")[0]; s.Problem != "no such column" || len(s.Waiting) != 0 {
 		t.Errorf("the schedule is %v", s)
 	}
 }
@@ -215,7 +216,7 @@ func randomNamed(t *rapid.T, l *log, number uint64) *weirv1.Entry {
 		return &weirv1.Entry{Command: &weirv1.Entry_ScheduleFailure{ScheduleFailure: &weirv1.ScheduleFailure{Schedule: name, Firing: number}}}
 	}
 	entry := submit(fmt.Sprintf("S%d", l.index), commandStep("x"))
-	for _, due := range l.Due() {
+	for _, due := range stateview.DueFirings(l.Machine) {
 		if due.Replaces != "" {
 			return &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: due.Replaces}}
 		}

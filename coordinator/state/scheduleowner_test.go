@@ -9,6 +9,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // ownedSchedule adds the schedule nightly to team vision. It fires on a cron expression and on new versions of clicks.
@@ -68,7 +70,7 @@ func TestScheduleIsSuspendedWhenItsOwnerLosesTheRole(t *testing.T) {
 			if got := l.Schedule("nightly").Suspended; got != c.reason {
 				t.Fatalf("suspended because %q, want %q", got, c.reason)
 			}
-			if waiting := len(l.Due()) > 0; waiting != (c.reason == "") {
+			if waiting := len(stateview.DueFirings(l.Machine)) > 0; waiting != (c.reason == "") {
 				t.Errorf("the earlier firing is still waiting: %v", waiting)
 			}
 		})
@@ -85,19 +87,19 @@ func TestSuspendedScheduleWaitsForATakeover(t *testing.T) {
 	l.mustApply(t, instantEntry("nightly", missed, 0))
 	l.mustApply(t, forTeam("vision", addVersion("data", "clicks", "monday")))
 	for _, action := range []weirv1.ScheduleAction{weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER, weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME} {
-		wantRejected(t, l, changeSchedule("nightly", action), state.ErrInvalid, "weir schedule take-over nightly")
+		wantRejected(t, l, changeSchedule("nightly", action), rules.ErrInvalid, "weir schedule take-over nightly")
 	}
-	if len(l.Due()) > 0 || l.Schedule("nightly").Dropped != 2 || !slices.Equal(l.SuspendedSchedules(), []string{"nightly"}) {
-		t.Fatalf("due %v, active %v, suspended %v", l.Due(), l.ActiveSchedules(), l.SuspendedSchedules())
+	if len(stateview.DueFirings(l.Machine)) > 0 || l.Schedule("nightly").Dropped != 2 || !slices.Equal(stateview.SuspendedSchedules(l.Machine), []string{"nightly"}) {
+		t.Fatalf("due %v, active %v, suspended %v", stateview.DueFirings(l.Machine), stateview.ActiveSchedules(l.Machine), stateview.SuspendedSchedules(l.Machine))
 	}
-	if seen := l.For(rbac.Teams{"speech"}).SuspendedSchedules(); len(seen) > 0 {
+	if seen := stateview.SuspendedSchedules(l.For(rbac.Teams{"speech"})); len(seen) > 0 {
 		t.Errorf("another team sees %v", seen)
 	}
 
 	l.mustApply(t, l.ownerChange("max", rbac.Submitter))
-	wantRejected(t, l, instantEntry("nightly", missed, 0), state.ErrStale, "nightly")
+	wantRejected(t, l, instantEntry("nightly", missed, 0), rules.ErrStale, "nightly")
 	l.mustApply(t, instantEntry("nightly", l.now.Add(time.Minute), 0))
-	if due := l.Due(); len(due) != 1 || due[0].User != "max" {
+	if due := stateview.DueFirings(l.Machine); len(due) != 1 || due[0].User != "max" {
 		t.Errorf("after the takeover: %v", due)
 	}
 }
@@ -114,7 +116,7 @@ func TestScheduleOwnerIsCheckedWhenItsEntryIsApplied(t *testing.T) {
 	if reason := l.Schedule("nightly").Suspended; reason != "" {
 		t.Errorf("a replaced schedule is suspended: %s", reason)
 	}
-	wantRejected(t, l, stale, state.ErrStale, "changed concurrently")
+	wantRejected(t, l, stale, rules.ErrStale, "changed concurrently")
 }
 
 func TestScheduleIsSuspendedWhenASignInDropsTheGroup(t *testing.T) {
@@ -137,22 +139,22 @@ func TestScheduleFromFormat5WaitsForItsMigration(t *testing.T) {
 	l.mustApply(t, ownedSchedule("lea", nil))
 	l.mustApply(t, userRemoved("lea"))
 	l.mustApply(t, instantEntry("nightly", l.now.Add(time.Minute), 0))
-	wantRejected(t, l, l.ownerChange("max", rbac.Submitter), state.ErrInvalid, "unknown command")
-	if due := l.Due(); len(due) != 1 || due[0].Unmigrated || len(l.UnmigratedSchedules()) > 0 {
+	wantRejected(t, l, l.ownerChange("max", rbac.Submitter), rules.ErrInvalid, "unknown command")
+	if due := stateview.DueFirings(l.Machine); len(due) != 1 || due[0].Unmigrated || len(stateview.UnmigratedSchedules(l.Machine)) > 0 {
 		t.Fatalf("format 5 behaves differently: %v", due)
 	}
 
 	l.format = state.Format
 	l.mustApply(t, nodeJoined("n1"))
-	if due := l.Due(); !l.Changes().Schedules || !due[0].Unmigrated || len(l.UnmigratedSchedules()) != 1 {
+	if due := stateview.DueFirings(l.Machine); !l.Changes().Schedules || !due[0].Unmigrated || len(stateview.UnmigratedSchedules(l.Machine)) != 1 {
 		t.Fatalf("after the upgrade: %v", due)
 	}
 	migration := l.ownerChange("lea", rbac.Submitter)
 	migration.GetScheduleOwner().Migration = true
 	l.mustApply(t, migration)
-	if reason := l.Schedule("nightly").Suspended; !strings.Contains(reason, "lea was removed") || len(l.Due()) > 0 {
-		t.Fatalf("suspended because %q, due %v", reason, l.Due())
+	if reason := l.Schedule("nightly").Suspended; !strings.Contains(reason, "lea was removed") || len(stateview.DueFirings(l.Machine)) > 0 {
+		t.Fatalf("suspended because %q, due %v", reason, stateview.DueFirings(l.Machine))
 	}
 	l.mustApply(t, l.ownerChange("max", rbac.Submitter))
-	wantRejected(t, l, migration, state.ErrStale, "changed concurrently")
+	wantRejected(t, l, migration, rules.ErrStale, "changed concurrently")
 }

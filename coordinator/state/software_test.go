@@ -6,6 +6,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // cachedGang submits a cached command with two processes, offers it a result for the software "old", and returns its tasks.
@@ -41,7 +42,7 @@ func TestCacheHitRequiresSameSoftware(t *testing.T) {
 
 	l, tasks := cachedGang(t)
 	for i, want := range [][]string{{"old"}, nil} {
-		if task, err := l.Task(tasks[i]); err != nil || !slices.Equal(task.Spec.SoftwareCheck.Cached, want) {
+		if task, err := stateview.TaskOf(l.Machine, tasks[i]); err != nil || !slices.Equal(task.Spec.SoftwareCheck.Cached, want) {
 			t.Errorf("process %d: %v, %v", i, task.Spec, err)
 		}
 	}
@@ -54,7 +55,7 @@ func TestCacheHitRequiresSameSoftware(t *testing.T) {
 		l, tasks := cachedGang(t)
 		end(l, tasks[0], test.first, false)
 		end(l, tasks[1], test.second, false)
-		result, ok := l.CacheableResult("one", "check")
+		result, ok := stateview.CacheableResult(l.Machine, "one", "check")
 		if run := l.run(t, "one"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[0].ReusedFrom != "" || ok != (test.cachedFor != "") || result.Software != test.cachedFor {
 			t.Errorf("%v: cached %v, %v; %v", test, result, ok, run)
 		}

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
 )
 
 // wantShares checks the number of replicas assigned to each worker.
@@ -110,7 +110,7 @@ func TestScaleSetsAndClearsWorkerRange(t *testing.T) {
 		return entry
 	}
 	for _, invalid := range [][2]uint32{{0, 3}, {4, 3}, {2, 13}} {
-		if err := l.apply(toRange(invalid[0], invalid[1])).Err; !errors.Is(err, state.ErrInvalid) {
+		if err := l.apply(toRange(invalid[0], invalid[1])).Err; !errors.Is(err, rules.ErrInvalid) {
 			t.Errorf("%d..%d workers: %v", invalid[0], invalid[1], err)
 		}
 	}

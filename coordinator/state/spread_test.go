@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // crowdedJob starts a training job with all its servers on n0.
@@ -42,7 +43,7 @@ func (l *log) spread(t *testing.T) map[string]int {
 		}
 		l.joinCopies(t)
 		for _, server := range before {
-			if _, err := l.Task(server.TaskId); err != nil {
+			if _, err := stateview.TaskOf(l.Machine, server.TaskId); err != nil {
 				l.mustApply(t, taskStatus(server.TaskId, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 			}
 		}

@@ -5,18 +5,19 @@ import (
 	"fmt"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/retain"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/protobuf/proto"
 )
 
 // wantStale applies an entry that must be rejected as stale and leave the run unchanged.
 func (l *log) wantStale(t testing.TB, run, desc string, entry *weirv1.Entry) {
 	t.Helper()
 	before := l.run(t, run)
-	if result := l.apply(entry); !errors.Is(result.Err, state.ErrStale) {
-		t.Errorf("%s: %v, want %v", desc, result.Err, state.ErrStale)
+	if result := l.apply(entry); !errors.Is(result.Err, rules.ErrStale) {
+		t.Errorf("%s: %v, want %v", desc, result.Err, rules.ErrStale)
 	}
 	if after := l.run(t, run); !proto.Equal(before, after) {
 		t.Errorf("%s changed the run from %v to %v", desc, before, after)
@@ -99,7 +100,7 @@ func TestNewestIntactCheckpointIsUsed(t *testing.T) {
 	l.mustApply(t, checkpoint(1, 25, "older"))
 	l.mustApply(t, checkpoint(1, 30, "another"))
 	want("m30", 3)
-	if l.CheckpointSettled("A/train", 1, 31) || !l.CheckpointSettled("A/train", 1, 30) || !l.CheckpointSettled("A/train", 1, 25) {
+	if stateview.CheckpointSettled(l.Machine, "A/train", 1, 31) || !stateview.CheckpointSettled(l.Machine, "A/train", 1, 30) || !stateview.CheckpointSettled(l.Machine, "A/train", 1, 25) {
 		t.Error("a checkpoint is settled when it, or a newer one, is committed")
 	}
 	l.mustApply(t, damageEntry("unknown"))
@@ -120,7 +121,7 @@ func TestRetentionKeepsCheckpointsFromBase(t *testing.T) {
 		all = append(all, &weirv1.Checkpoint{Version: version, Base: version / 30 * 30})
 	}
 	for last, want := range map[int]uint64{6: 50, 5: 30, 4: 30, 3: 20, 2: 10} {
-		if got := state.KeepCheckpoints(all[:last], 2)[0].Version; got != want {
+		if got := retain.KeepCheckpoints(all[:last], 2)[0].Version; got != want {
 			t.Errorf("of %d checkpoints those from version %d on are kept, want %d", last, got, want)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // stallLog runs a gang of three on one node.
@@ -37,7 +38,7 @@ func (l stallLog) report(rank int, idle *weirv1.Idle) {
 
 // request returns the open request, or nil.
 func (l stallLog) request() *weirv1.StackRequest {
-	if requests := l.StackRequests("n1", l.now); len(requests) > 0 && requests[0].Number != 0 {
+	if requests := stateview.StackRequests(l.Machine, "n1", l.now); len(requests) > 0 && requests[0].Number != 0 {
 		return requests[0]
 	}
 	return nil
@@ -72,8 +73,8 @@ func TestStallNamesTheRankThatDiffers(t *testing.T) {
 		l := newStallLog(t, gangStep(uint32(len(stacks)), 1), 0)
 		l.stall(stacks...)
 		want = "stalled: no metric, log line or checkpoint for 10m; " + want + "; to restart a stalled command, set 'stall'"
-		if got := l.step().Notes; !slices.Equal(got, []string{want}) || len(l.Desired()) != len(stacks) || l.request() != nil {
-			t.Errorf("notes = %q with %d desired tasks, want %q and no restart", got, len(l.Desired()), want)
+		if got := l.step().Notes; !slices.Equal(got, []string{want}) || len(stateview.Desired(l.Machine)) != len(stacks) || l.request() != nil {
+			t.Errorf("notes = %q with %d desired tasks, want %q and no restart", got, len(stateview.Desired(l.Machine)), want)
 		}
 		l.report(0, new(weirv1.Idle)) // as after a change of leader
 		l.report(0, nil)

@@ -1,103 +1,12 @@
 package state
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
-	"strings"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 )
-
-// StepResult is an entry of the step cache, or a lookup in it. Steps with the same Key can share their outputs.
-type StepResult struct {
-	Key     string // see workflow.ResultKey
-	RunID   string
-	Number  uint64
-	Step    string
-	Attempt uint32
-	Outputs map[string]string // read-only; nil for a step that has not started
-	// Software is the digest of the software that computed Outputs, if the result depends on it.
-	Software string
-	// Inline lists the outputs of a command that must not be references to the blob store. Only CacheCandidates sets
-	// it.
-	Inline []string
-}
-
-// CacheCandidates returns the waiting gangs whose steps have not started and may take their outputs from the step
-// cache. ids holds all of them. results omits the ones in known.
-func (m *Machine) CacheCandidates(gangs []schedule.Gang, known map[string]bool) (ids map[string]bool, results []StepResult) {
-	ids = make(map[string]bool)
-	for _, gang := range gangs {
-		run, name, _ := strings.Cut(gang.Key, "/")
-		step := m.step(run, name)
-		if step == nil || !step.Reuse || step.State != weirv1.StepState_STEP_STATE_QUEUED || !isUntouched(step) {
-			continue
-		}
-		id := fmt.Sprintf("%s/%d", gang.Key, step.Attempt)
-		if ids[id] = true; known[id] {
-			continue
-		}
-		if r := m.result(run, step); r != nil {
-			if workflow.TraitsOf(step.Operator).RunsCommand {
-				r.Inline = m.inlineOutputs(m.lookup.runs[run].run)
-			}
-			results = append(results, *r)
-		}
-	}
-	return ids, results
-}
-
-// isUntouched reports whether a step has never had a process or a checkpoint.
-func isUntouched(step *weirv1.Step) bool { return len(step.Tasks) == 0 && step.Checkpoint == nil }
-
-// CacheableResult returns the result of a step for the step cache, if the step succeeded without a cache hit and is
-// cacheable.
-func (m *Machine) CacheableResult(run, name string) (StepResult, bool) {
-	step := m.step(run, name)
-	if step == nil || step.State != weirv1.StepState_STEP_STATE_SUCCEEDED || step.ReusedFrom != "" || step.Stream != nil {
-		return StepResult{}, false
-	}
-	r := m.result(run, step)
-	if r == nil {
-		return StepResult{}, false
-	}
-	if workflow.RecordsSoftware(m.lookup.runs[run].run, step) {
-		if r.Software = step.Software.GetDigest(); r.Software == "" || step.Software.Mixed {
-			return StepResult{}, false
-		}
-	}
-	r.Outputs = step.Outputs
-	return *r, true
-}
-
-// step returns a step, read-only, or nil.
-func (m *Machine) step(run, name string) *weirv1.Step {
-	if o := m.lookup.runs[run]; o != nil {
-		for _, step := range o.run.Steps {
-			if step.Name == name {
-				return step
-			}
-		}
-	}
-	return nil
-}
-
-// result returns the cache key and identity of a step of the run with the given id, or nil if it has no key.
-func (m *Machine) result(id string, step *weirv1.Step) *StepResult {
-	run := m.lookup.runs[id].run
-	if key := workflow.ResultKey(run, step); key != "" {
-		if run.Team != "" && run.Team != rbac.DefaultTeam { // Each team has its own cache.
-			sum := sha256.Sum256([]byte(run.Team + "/" + key))
-			key = hex.EncodeToString(sum[:])
-		}
-		return &StepResult{Key: key, RunID: id, Number: run.Number, Step: step.Name, Attempt: step.Attempt}
-	}
-	return nil
-}
 
 // reuseCached finishes queued steps with cached outputs. A step that has started in the meantime continues.
 func (c change) reuseCached(steps []*weirv1.Reuse) error {
@@ -107,10 +16,10 @@ func (c change) reuseCached(steps []*weirv1.Reuse) error {
 			continue
 		}
 		for _, step := range run.Steps {
-			if step.Name != r.Step || step.Attempt != r.Attempt || step.State != weirv1.StepState_STEP_STATE_QUEUED || !isUntouched(step) {
+			if step.Name != r.Step || step.Attempt != r.Attempt || step.State != weirv1.StepState_STEP_STATE_QUEUED || !proc.IsUntouched(step) {
 				continue
 			}
-			if r.Software != "" && c.Has(RuleFlow) {
+			if r.Software != "" && c.Has(rules.Flow) {
 				c.offerCached(run, step, r)
 				break
 			}
@@ -118,7 +27,7 @@ func (c change) reuseCached(steps []*weirv1.Reuse) error {
 				step.ReusedFrom = r.From
 				return workflow.SucceedStep(run, step.Name, r.Outputs, c.now)
 			}); err != nil {
-				return fmt.Errorf("%w: %w", ErrInvalid, err)
+				return fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 			}
 			break
 		}

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // reusable returns an entry that submits a run with one cacheable step.
@@ -21,9 +21,9 @@ func reusable(id string) *weirv1.Entry {
 }
 
 // cacheCandidates returns the cache lookups of the waiting steps.
-func (l *log) cacheCandidates(known map[string]bool) (map[string]bool, []state.StepResult) {
+func (l *log) cacheCandidates(known map[string]bool) (map[string]bool, []stateview.StepResult) {
 	gangs, _ := l.Waiting(l.now)
-	return l.CacheCandidates(gangs, known)
+	return stateview.CacheCandidates(l.Machine, gangs, known)
 }
 
 func TestStepReusesCachedOutputs(t *testing.T) {
@@ -45,7 +45,7 @@ func TestStepReusesCachedOutputs(t *testing.T) {
 	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Delivery{Delivery: &weirv1.TaskDelivery{
 		TaskId: task, Delivery: &weirv1.TaskDelivery_Outputs{Outputs: &weirv1.TaskOutputs{Outputs: map[string]string{"passed": "true"}}},
 	}}})
-	result, ok := l.CacheableResult("one", "check")
+	result, ok := stateview.CacheableResult(l.Machine, "one", "check")
 	if !ok || result.Key != wanted[0].Key || result.Outputs["passed"] != "true" {
 		t.Fatalf("result %v, %v; lookups %v", result, ok, wanted)
 	}
@@ -63,7 +63,7 @@ func TestStepReusesCachedOutputs(t *testing.T) {
 	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || run.Steps[0].ReusedFrom != "1/check" || run.Steps[0].Outputs["passed"] != "true" {
 		t.Errorf("run with a cache hit: %v", run)
 	}
-	if result, ok := l.CacheableResult("two", "check"); ok {
+	if result, ok := stateview.CacheableResult(l.Machine, "two", "check"); ok {
 		t.Errorf("a step with a cache hit has the cacheable result %v", result)
 	}
 }

@@ -1,17 +1,19 @@
 package state
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/batchjob"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/retain"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/model"
-	"google.golang.org/protobuf/proto"
 )
 
 // A run is removed in two entries. RunRemoval drops it from the state and the archive and lists it in
@@ -38,8 +40,8 @@ func (c change) forgetPurged(request *weirv1.RunsPurged) error {
 
 func (c change) setStoreQuota(request *weirv1.SetStoreQuotaRequest) error {
 	team, limit := request.GetTeam(), request.GetBytes()
-	if _, set := c.state.Store.GetQuotas()[team]; !set && !c.HasTeam(team) {
-		return fmt.Errorf("%w: team %q does not exist; list the teams with 'weir team ls'", ErrNotFound, team)
+	if _, set := c.state.Store.GetQuotas()[team]; !set && !c.Directory().HasTeam(team) {
+		return fmt.Errorf("%w: team %q does not exist; list the teams with 'weir team ls'", rules.ErrNotFound, team)
 	}
 	store := c.storeState()
 	if limit == 0 {
@@ -57,7 +59,9 @@ func (c change) setStoreQuota(request *weirv1.SetStoreQuotaRequest) error {
 func (m *Machine) StoreQuotas() map[string]uint64 { return maps.Clone(m.state.Store.GetQuotas()) }
 
 // RemovedRuns returns the removed runs whose files have not been deleted yet, oldest first.
-func (m *Machine) RemovedRuns() []*weirv1.RemovedRun { return cloneAll(m.state.Store.GetRemoved()) }
+func (m *Machine) RemovedRuns() []*weirv1.RemovedRun {
+	return rules.CloneAll(m.state.Store.GetRemoved())
+}
 
 // PurgeableRuns returns the first limit of the RemovedRuns that were removed at or before a time and are not in use. A
 // run or a deployment may have picked up a checkpoint just as it was removed.
@@ -70,10 +74,10 @@ func (m *Machine) PurgeableRuns(until time.Time, limit int) (due []*weirv1.Remov
 		blockers := m.RemovalBlockers(part)
 		due = append(due, slices.DeleteFunc(part, func(run *weirv1.RemovedRun) bool { return blockers[run.Id] != "" })...)
 		if len(due) >= limit {
-			return cloneAll(due[:limit])
+			return rules.CloneAll(due[:limit])
 		}
 	}
-	return cloneAll(due)
+	return rules.CloneAll(due)
 }
 
 // IsRemoved reports whether RemovedRuns includes the run with the given number.
@@ -84,39 +88,25 @@ func (m *Machine) IsRemoved(number uint64) bool {
 // HasReceipt reports whether a recent request with this id has taken effect.
 func (m *Machine) HasReceipt(requestID string) bool { return m.lookup.receipts[requestID] != nil }
 
-// OwnerOfRun returns the owner of a run, which need not be in the state.
-func OwnerOfRun(run *weirv1.Run) Owner { return Owner{Team: teamName(run.Team), User: run.User} }
-
-// ChildRuns returns the ids of the runs in the state that other runs have started, by the id of the parent.
-func (m *Machine) ChildRuns() map[string][]string {
-	children := make(map[string][]string)
-	for _, run := range m.visibleRuns() {
-		if parent, _, _ := strings.Cut(run.Parent, "/"); parent != "" {
-			children[parent] = append(children[parent], run.Id)
-		}
-	}
-	return children
-}
-
 func (c change) applyRemoval(removal *weirv1.RunRemoval) error {
 	removed := make(map[string]bool)
 	for _, run := range removal.GetRuns() {
 		if run.GetId() == "" || strings.Contains(run.Id, "/") || run.Number == 0 {
-			return fmt.Errorf("%w: cannot remove run %q with number %d", ErrInvalid, run.GetId(), run.GetNumber())
+			return fmt.Errorf("%w: cannot remove run %q with number %d", rules.ErrInvalid, run.GetId(), run.GetNumber())
 		}
 		removed[run.Id] = true
 	}
 	// The leader has checked all of this, so a failure here means that the state has changed since.
 	if last, _ := c.Archive(); removal.GetBatch() != last+1 || removal.Digest == "" {
-		return fmt.Errorf("%w: batch %d of finished runs cannot follow batch %d", ErrStale, removal.GetBatch(), last)
+		return fmt.Errorf("%w: batch %d of finished runs cannot follow batch %d", rules.ErrStale, removal.GetBatch(), last)
 	}
 	for _, run := range c.state.Runs {
 		if parent, _, _ := strings.Cut(run.Parent, "/"); removed[parent] && !removed[run.Id] {
-			return fmt.Errorf("%w: cannot remove the runs: one of them has a new child run", ErrStale)
+			return fmt.Errorf("%w: cannot remove the runs: one of them has a new child run", rules.ErrStale)
 		}
 	}
 	if len(c.RemovalBlockers(removal.Runs)) > 0 {
-		return fmt.Errorf("%w: cannot remove the runs: one of them is in use", ErrStale)
+		return fmt.Errorf("%w: cannot remove the runs: one of them is in use", rules.ErrStale)
 	}
 	archive, store := c.archive(), c.storeState()
 	archive.Batches, archive.Digest = removal.Batch, removal.Digest
@@ -147,7 +137,7 @@ func (m *Machine) RemovalBlockers(runs []*weirv1.RemovedRun) map[string]string {
 		blockers[id] = fmt.Sprintf("run %d cannot be removed: %s", numbers[id], reason)
 	}
 	for _, run := range m.state.Runs {
-		if !IsDone(run) {
+		if !batchjob.IsDone(run) {
 			block(run.Id, m.isRunVisible(run), "it has not finished; wait for it, or cancel it with 'weir run cancel %d'", run.Number)
 		}
 	}
@@ -155,7 +145,7 @@ func (m *Machine) RemovalBlockers(runs []*weirv1.RemovedRun) map[string]string {
 		const reason = "deployment %s uses its checkpoints; remove the deployment with 'weir deployment rm %[1]s'"
 		followed, _, _ := strings.Cut(d.Settings.GetTraining(), "/")
 		block(followed, m.isDeploymentVisible(d), reason, d.Name)
-		for _, version := range checkpointsOf(d) {
+		for _, version := range deploy.CheckpointsOf(d) {
 			if point, ok := model.ParsePoint(version.Point); ok {
 				block(ids[point.Run], m.isDeploymentVisible(d), reason, d.Name)
 			}
@@ -165,24 +155,24 @@ func (m *Machine) RemovalBlockers(runs []*weirv1.RemovedRun) map[string]string {
 		if numbers[v.RunId] == 0 {
 			continue
 		}
-		name, use := fmt.Sprintf("%s@%d", v.Model, v.Version), m.InUse(KindModel, v.Model, v.Version)
+		name, use := fmt.Sprintf("%s@%d", v.Model, v.Version), m.InUse(access.KindModel, v.Model, v.Version)
 		if use != "" {
 			use = " (" + use + ")"
 		}
-		block(v.RunId, m.isNameVisible(KindModel, v.Model), "it produced the model %s%s; remove the model with 'weir model rm %[1]s'", name, use)
+		block(v.RunId, m.isNameVisible(access.KindModel, v.Model), "it produced the model %s%s; remove the model with 'weir model rm %[1]s'", name, use)
 	}
 	for _, run := range m.state.Runs {
-		if !IsDone(run) {
-			for _, number := range reusedRuns(run) {
+		if !batchjob.IsDone(run) {
+			for _, number := range retain.ReusedRuns(run) {
 				block(ids[number], m.isRunVisible(run), "run %d reuses its steps; wait for it to finish", run.Number)
 			}
-			for _, id := range checkpointOwners(run) {
+			for _, id := range retain.CheckpointOwners(run) {
 				block(id, m.isRunVisible(run), "run %d uses its checkpoints; wait for it to finish", run.Number)
 			}
 		}
 	}
 	for _, s := range m.state.Schedules {
-		for _, id := range checkpointOwners(s) {
+		for _, id := range retain.CheckpointOwners(s) {
 			block(id, m.isScheduleVisible(s), "schedule %s uses its checkpoints; remove the schedule with 'weir schedule rm %[1]s'", s.Name)
 		}
 	}
@@ -207,7 +197,7 @@ func (m *Machine) InputUsers() (users []InputUser) {
 		users = append(users, InputUser{append(slices.Sorted(maps.Values(inputs)), spec), reason})
 	}
 	for _, run := range m.state.Runs {
-		if !IsDone(run) && run.Parent == "" {
+		if !batchjob.IsDone(run) && run.Parent == "" {
 			add(run.Spec, run.Inputs, m.isRunVisible(run), fmt.Sprintf("run %d uses its checkpoints; wait for it to finish", run.Number))
 		}
 	}
@@ -222,7 +212,7 @@ func (m *Machine) InputUsers() (users []InputUser) {
 // names, numbers, prefixes and runtimes are set.
 func (m *Machine) ModelsSince(run *weirv1.Run) (versions []*weirv1.ModelVersion) {
 	for _, v := range m.state.Models {
-		if !v.CreatedAt.AsTime().Before(run.SubmittedAt.AsTime()) && teamName(m.nameRecord(KindModel, v.Model).GetTeam()) == teamName(run.Team) {
+		if !v.CreatedAt.AsTime().Before(run.SubmittedAt.AsTime()) && access.TeamName(m.NameRecord(access.KindModel, v.Model).GetTeam()) == access.TeamName(run.Team) {
 			versions = append(versions, &weirv1.ModelVersion{Model: v.Model, Version: v.Version, Prefix: v.Prefix, Runtime: v.Runtime})
 		}
 	}
@@ -231,38 +221,7 @@ func (m *Machine) ModelsSince(run *weirv1.Run) (versions []*weirv1.ModelVersion)
 
 // IsReused reports whether an unfinished run reuses a step of the run with the given number.
 func (m *Machine) IsReused(number uint64) bool {
-	return slices.ContainsFunc(m.state.Runs, func(run *weirv1.Run) bool { return !IsDone(run) && slices.Contains(reusedRuns(run), number) })
-}
-
-// reusedRuns returns the numbers of the runs whose steps a run reuses. checkpointOwners does not suffice, because it
-// cannot see a checkpoint inside a large output in the blob store.
-func reusedRuns(run *weirv1.Run) (numbers []uint64) {
-	for _, step := range run.Steps {
-		sources := []string{step.ReusedFrom}
-		for _, cached := range step.Cached { // The step may still use one of these.
-			sources = append(sources, cached.From)
-		}
-		for _, source := range sources {
-			from, _, _ := strings.Cut(source, "/")
-			if number, err := strconv.ParseUint(from, 10, 64); err == nil {
-				numbers = append(numbers, number)
-			}
-		}
-	}
-	return numbers
-}
-
-// checkpointOwners returns the ids of the runs whose checkpoints a message names in any of its fields.
-func checkpointOwners(message proto.Message) (ids []string) {
-	text, _ := proto.MarshalOptions{Deterministic: true}.Marshal(message) // Everything in the state can be marshaled.
-	for {
-		_, rest, found := bytes.Cut(text, []byte("checkpoints/"))
-		if !found {
-			return ids
-		}
-		if id, _, found := bytes.Cut(rest, []byte("/")); found {
-			ids = append(ids, string(id))
-		}
-		text = rest
-	}
+	return slices.ContainsFunc(m.state.Runs, func(run *weirv1.Run) bool {
+		return !batchjob.IsDone(run) && slices.Contains(retain.ReusedRuns(run), number)
+	})
 }

@@ -7,6 +7,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -42,7 +43,7 @@ func TestRunInUseIsNotRemoved(t *testing.T) {
 			}
 			removal := &weirv1.RunRemoval{Batch: 1, Digest: "d", Runs: runs}
 			result := m.Apply(1, &weirv1.Entry{Format: Format, Command: &weirv1.Entry_RemoveRuns{RemoveRuns: removal}})
-			if !errors.Is(result.Err, ErrStale) || m.IsRemoved(1) {
+			if !errors.Is(result.Err, rules.ErrStale) || m.IsRemoved(1) {
 				t.Errorf("the entry was applied: %v", result.Err)
 			}
 		})
@@ -57,7 +58,7 @@ func TestStoreEntriesNeedFormat6(t *testing.T) {
 		{Command: &weirv1.Entry_RunsPurged{RunsPurged: &weirv1.RunsPurged{}}},
 	} {
 		entry.Format = 5
-		if result := m.Apply(uint64(i+1), entry); !errors.Is(result.Err, ErrInvalid) || m.state.Store != nil {
+		if result := m.Apply(uint64(i+1), entry); !errors.Is(result.Err, rules.ErrInvalid) || m.state.Store != nil {
 			t.Errorf("%v: %v", entry, result.Err)
 		}
 	}

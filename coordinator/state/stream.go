@@ -3,12 +3,15 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"math/bits"
+	"math"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/notify"
 	"github.com/weir-ml/weir/internal/run/wording"
-	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/internal/state/outbox"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
 )
 
 // The rules of this file are in internal/data/stream/DESIGN.md.
@@ -16,21 +19,21 @@ import (
 // appendSegments extends the stream of a training job (SG1). An append that was prepared for another state of the
 // stream is ignored; its sender sees the winner in its next order.
 func (c change) appendSegments(change *weirv1.StreamAppend) error {
-	o, err := c.findTask(change.GetTaskId())
+	o, err := c.FindTask(change.GetTaskId())
 	if err != nil {
 		return err
 	}
-	if o.step == nil || !o.isCurrent() {
-		return fmt.Errorf("%w: task %s is no longer needed", ErrStale, change.TaskId)
+	if o.Step == nil || !o.IsCurrent() {
+		return fmt.Errorf("%w: task %s is no longer needed", rules.ErrStale, change.TaskId)
 	}
-	if o.step.Stream.GetCount() != change.After || o.step.Stream.GetEnded() && len(change.Segments) > 0 {
+	if o.Step.Stream.GetCount() != change.After || o.Step.Stream.GetEnded() && len(change.Segments) > 0 {
 		return nil
 	}
-	return c.update(o.run, func() error {
-		if o.step.Stream == nil {
-			o.step.Stream = new(weirv1.Stream)
+	return c.update(o.Run, func() error {
+		if o.Step.Stream == nil {
+			o.Step.Stream = new(weirv1.Stream)
 		}
-		s := o.step.Stream
+		s := o.Step.Stream
 		if change.Archive != "" {
 			s.Archive, s.Segments = change.Archive, nil
 		}
@@ -39,13 +42,13 @@ func (c change) appendSegments(change *weirv1.StreamAppend) error {
 			s.Count++
 			segment.Number, segment.AddedAt = s.Count, c.timestamp()
 			s.Segments, s.Records, s.BadRecords = append(s.Segments, segment), s.Records+segment.Records, s.BadRecords+segment.BadRecords
-			if segment.Warning != "" && c.Has(RuleStreamAccounts) {
+			if segment.Warning != "" && c.Has(rules.StreamAccounts) {
 				s.Warnings++
-				c.emitStep(o.run, o.step, c.phrase(wording.SegmentWarning, o.step.Name, segment.Warning))
+				c.emitStep(o.Run, o.Step, c.phrase(wording.SegmentWarning, o.Step.Name, segment.Warning))
 			}
 			if segment.Problem != "" {
 				s.Broken++
-				c.emitStep(o.run, o.step, c.phrase(wording.SegmentBroken, o.step.Name, s.Count, segment.Problem))
+				c.emitStep(o.Run, o.Step, c.phrase(wording.SegmentBroken, o.Step.Name, s.Count, segment.Problem))
 			}
 		}
 		return nil
@@ -54,12 +57,12 @@ func (c change) appendSegments(change *weirv1.StreamAppend) error {
 
 // endStream requests the end of a stream. The training job confirms it with its last append.
 func (c change) endStream(end *weirv1.StreamEnd) error {
-	run, step, err := c.findTraining(end.GetRunId() + "/" + end.GetStep())
+	run, step, err := c.FindTraining(end.GetRunId() + "/" + end.GetStep())
 	if err != nil {
 		return err
 	}
 	if step.Stream == nil {
-		return fmt.Errorf("%w: step %s has no stream", ErrInvalid, step.Name)
+		return fmt.Errorf("%w: step %s has no stream", rules.ErrInvalid, step.Name)
 	}
 	return c.update(run, func() error {
 		step.Stream.Ending = true
@@ -70,8 +73,8 @@ func (c change) endStream(end *weirv1.StreamEnd) error {
 // rewindStream removes segments from the stream of a retried step, and discards the checkpoints that depend on them
 // (SG6).
 func (c change) rewindStream(run *weirv1.Run, retry *weirv1.RunRetry) {
-	step, rewind := findStep(run, retry.Step), retry.Rewind
-	if rewind == nil || step.GetStream() == nil || !c.Has(RuleStreams) {
+	step, rewind := proc.FindStep(run, retry.Step), retry.Rewind
+	if rewind == nil || step.GetStream() == nil || !c.Has(rules.Streams) {
 		return
 	}
 	s, trainingID := step.Stream, run.Id+"/"+step.Name
@@ -82,7 +85,7 @@ func (c change) rewindStream(run *weirv1.Run, retry *weirv1.RunRetry) {
 		return c.Training == trainingID && c.Version > rewind.Version
 	})
 	step.Checkpoint, step.Furthest = nil, 0
-	if kept := cloneMatching(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == trainingID }); len(kept) > 0 {
+	if kept := rules.CloneMatching(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == trainingID }); len(kept) > 0 {
 		step.Checkpoint = kept[len(kept)-1]
 	}
 	c.emit(run, &weirv1.Event{
@@ -120,19 +123,74 @@ func (c change) recoverStream(step *weirv1.Step, trainingID string, r *weirv1.Re
 	c.adoptCheckpoint(step, newest)
 }
 
-// mayHaveRemovedSegments reports whether a checkpoint of a step predates the last removal of a segment.
-func mayHaveRemovedSegments(step *weirv1.Step, p model.Point) bool {
-	return p.Lineage < step.Stream.GetCleanLineage()
+// The losses of a stream's segments are committed with the first checkpoint that has them. A loss spike is therefore
+// known before any deployment can load a checkpoint that depends on it (SG10).
+
+const (
+	// A loss is compared with between minBaseline and maxBaseline predecessors.
+	minBaseline, maxBaseline = 5, 20
+	// A spike exceeds the median by spikeDeviations median absolute deviations, which are about six standard deviations,
+	// and by the fraction spikeRatio.
+	spikeDeviations, spikeRatio = 9, 0.2
+	// maxSpikes limits Stream.spikes.
+	maxSpikes = 100
+)
+
+func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
+
+// isSpike reports whether a loss is far above its predecessors, and returns their median. The loss of a small segment
+// is noisier than theirs, so it must be higher.
+func isSpike(loss *weirv1.SegmentLoss, predecessors []*weirv1.SegmentLoss) (usual float64, ok bool) {
+	if len(predecessors) < minBaseline {
+		return 0, false
+	}
+	values, steps := make([]float64, len(predecessors)), make([]float64, len(predecessors))
+	for i, p := range predecessors {
+		values[i], steps[i] = p.Loss, float64(p.Steps)
+	}
+	usual = median(values)
+	for i := range values {
+		values[i] = math.Abs(values[i] - usual)
+	}
+	noise := math.Sqrt(max(median(steps)/float64(max(loss.Steps, 1)), 1))
+	return usual, loss.Loss-usual > noise*max(spikeDeviations*median(values), spikeRatio*math.Abs(usual))
 }
 
-// spacedVersions returns the versions of the older checkpoints that a stream retains: the oldest one for each power of
-// two of the distance from the newest (SG7). checkpoints must be sorted by version and not empty.
-func spacedVersions(checkpoints []*weirv1.Checkpoint) map[uint64]bool {
-	kept, newest, last := make(map[uint64]bool), checkpoints[len(checkpoints)-1].Version, -1
-	for _, c := range checkpoints {
-		if class := bits.Len64(newest - c.Version); class != last {
-			kept[c.Version], last = true, class
+// recordLosses adds the losses that accompany a checkpoint to the step's stream. Of consecutive spikes, the first is
+// notified.
+func (c change) recordLosses(run *weirv1.Run, step *weirv1.Step, report *weirv1.SegmentLosses) {
+	s := step.Stream
+	if s == nil || report == nil || !c.Has(rules.StreamAccounts) {
+		return
+	}
+	s.ScoredVersion = max(s.ScoredVersion, report.ScoredVersion)
+	for _, loss := range report.Losses {
+		previous := rules.Last(s.Losses)
+		if loss.FirstSegment <= previous.GetLastSegment() {
+			continue
+		}
+		usual, ok := isSpike(loss, s.Losses)
+		if s.Losses = rules.KeepLast(append(s.Losses, loss), maxBaseline); !ok {
+			continue
+		}
+		continues := len(s.Spikes) > 0 && rules.Last(s.Spikes).LastSegment == previous.LastSegment
+		s.Spikes = append(s.Spikes, &weirv1.SegmentLoss{FirstSegment: loss.FirstSegment, LastSegment: loss.LastSegment, Version: loss.Version, Loss: loss.Loss, Usual: usual})
+		if len(s.Spikes) > maxSpikes { // A deployment that holds must not advance when a spike is forgotten.
+			s.Spikes[1].Version, s.Spikes = s.Spikes[0].Version, s.Spikes[1:]
+		}
+		text := c.phrase(wording.SegmentLoss, loss.FirstSegment, fmt.Sprintf("%.3g", loss.Loss), fmt.Sprintf("%.3g", usual))
+		c.emitStep(run, step, c.phrase(wording.LossSpike, step.Name)+text)
+		if !continues {
+			cause := fmt.Sprintf("%s; if its data is wrong, run 'weir run retry %d --without %d'", c.plain(text), run.Number, loss.FirstSegment)
+			n := outbox.RunNotification(run, notify.LossSpike, "has a loss spike in step "+step.Name, cause)
+			n.Step = step.Name
+			c.editOutboxes().Enqueue(c.RootRun(run).GetNotify(), n)
 		}
 	}
-	return kept
+}
+
+// forgetLosses removes the losses that a stream will measure again after it has returned to a version.
+func forgetLosses(s *weirv1.Stream, version uint64) {
+	isLater := func(loss *weirv1.SegmentLoss) bool { return loss.Version >= version }
+	s.Losses, s.Spikes, s.ScoredVersion = slices.DeleteFunc(s.Losses, isLater), slices.DeleteFunc(s.Spikes, isLater), min(s.ScoredVersion, version)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // startJob starts a replicated job under a log format, with the given node for each worker and each server.
@@ -83,7 +84,7 @@ func TestJoinsKeepIndexConsistent(t *testing.T) {
 	l.mustApply(t, nodeJoined("n1"))
 	l.mustApply(t, submit("A", trainStep(5)))
 	l.place(t)
-	for i, spec := range l.Desired() {
+	for i, spec := range stateview.Desired(l.Machine) {
 		if i == 1 {
 			if _, err := l.Freeze(); err != nil {
 				t.Fatal(err)

@@ -4,75 +4,47 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/internal/state/topology"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
+	"slices"
 )
 
-// isLive reports whether the task has, or is about to have, a process.
-func isLive(task *weirv1.Task) bool {
-	return task.State == weirv1.TaskState_TASK_STATE_PLACED || task.State == weirv1.TaskState_TASK_STATE_RUNNING
-}
-
-func hasLiveTasks(run *weirv1.Run) bool {
-	return slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return slices.ContainsFunc(step.Tasks, isLive) })
-}
-
-// taskRef is a task together with the run and step, or the deployment, that owns it.
-type taskRef struct {
-	id         TaskID
-	task       *weirv1.Task
-	run        *weirv1.Run
-	step       *weirv1.Step
-	deployment *weirv1.Deployment
-}
-
-// isCurrent reports whether the task is still desired: its process should run, and its results count.
-func (o taskRef) isCurrent() bool {
-	if !isLive(o.task) {
-		return false
-	}
-	return o.deployment != nil || isActive(o.step) && (holdsSlot(o.step, o.task, o.id) || isNeeded(o.step, o.task, o.id))
-}
-
-// isActive reports whether a step may have processes.
-func isActive(step *weirv1.Step) bool {
-	return step.State == weirv1.StepState_STEP_STATE_QUEUED || step.State == weirv1.StepState_STEP_STATE_RUNNING
-}
-
-// findTask returns the task with the given id. It returns ErrStale for a task that was replaced, which fences off all
+// FindTask returns the task with the given id. It returns ErrStale for a task that was replaced, which fences off all
 // further reports from its process.
-func (m *Machine) findTask(taskID string) (taskRef, error) {
-	id, err := ParseTaskID(taskID)
+func (m *Machine) FindTask(taskID string) (proc.Ref, error) {
+	id, err := taskid.Parse(taskID)
 	if err != nil {
-		return taskRef{}, err
+		return proc.Ref{}, err
 	}
-	o := taskRef{id: id}
+	o := proc.Ref{ID: id}
 	var tasks []*weirv1.Task
 	if id.Serves() {
-		o.deployment = m.deploymentOf(id)
-		tasks = o.deployment.GetTasks()
+		o.Deployment = m.deploymentOf(id)
+		tasks = o.Deployment.GetTasks()
 	} else {
-		o.run = m.run(id.Run)
-		o.step = findStep(o.run, id.Step)
-		first, end := slotRange(o.step.GetTasks(), id)
-		tasks = o.step.GetTasks()[first:end]
+		o.Run = m.run(id.Run)
+		o.Step = proc.FindStep(o.Run, id.Step)
+		first, end := proc.SlotRange(o.Step.GetTasks(), id)
+		tasks = o.Step.GetTasks()[first:end]
 	}
 	for _, task := range tasks {
 		if task.Id == taskID {
-			o.task = task
+			o.Task = task
 			return o, nil
 		}
 	}
-	return taskRef{}, fmt.Errorf("%w: task %s", ErrStale, taskID)
+	return proc.Ref{}, fmt.Errorf("%w: task %s", rules.ErrStale, taskID)
 }
 
 // observe applies an agent's status report for a task.
 func (c change) observe(status *weirv1.TaskStatus) error {
-	o, err := c.findTask(status.GetTaskId())
+	o, err := c.FindTask(status.GetTaskId())
 	if err != nil {
 		return err
 	}
@@ -86,52 +58,35 @@ func (c change) observe(status *weirv1.TaskStatus) error {
 	case weirv1.TaskState_TASK_STATE_ENDED, weirv1.TaskState_TASK_STATE_LOST:
 		return c.observeEnd(o, status)
 	}
-	return fmt.Errorf("%w: task %s reported the unexpected state %v", ErrInvalid, status.TaskId, status.State)
+	return fmt.Errorf("%w: task %s reported the unexpected state %v", rules.ErrInvalid, status.TaskId, status.State)
 }
 
 // observeRunning moves a task from PLACED to RUNNING. Either its agent or the task itself may report that first.
-func (c change) observeRunning(o taskRef, pid uint32) error {
-	if o.task.State != weirv1.TaskState_TASK_STATE_PLACED {
+func (c change) observeRunning(o proc.Ref, pid uint32) error {
+	if o.Task.State != weirv1.TaskState_TASK_STATE_PLACED {
 		return nil
 	}
-	o.task.State = weirv1.TaskState_TASK_STATE_RUNNING
-	o.task.Pid = pid
-	o.task.StartedAt = c.timestamp()
-	if o.deployment != nil {
+	o.Task.State = weirv1.TaskState_TASK_STATE_RUNNING
+	o.Task.Pid = pid
+	o.Task.StartedAt = c.timestamp()
+	if o.Deployment != nil {
 		return nil
 	}
-	return c.update(o.run, func() error {
-		c.emit(o.run, &weirv1.Event{
-			Kind: weirv1.EventKind_EVENT_KIND_TASK_STARTED, Step: o.step.Name, TaskId: o.task.Id, Pid: pid,
-			Message: c.phrase(wording.Started, RoleName(o.id.Role), o.id.Index, o.task.Node),
+	return c.update(o.Run, func() error {
+		c.emit(o.Run, &weirv1.Event{
+			Kind: weirv1.EventKind_EVENT_KIND_TASK_STARTED, Step: o.Step.Name, TaskId: o.Task.Id, Pid: pid,
+			Message: c.phrase(wording.Started, taskid.RoleName(o.ID.Role), o.ID.Index, o.Task.Node),
 		})
-		if o.startAwaits(isPlaced) {
+		if o.StartAwaits(proc.IsPlaced) {
 			return nil
 		}
-		return c.startIfReady(o.run, o.step)
+		return c.startIfReady(o.Run, o.Step)
 	})
 }
 
-// isComplete reports whether every slot of a step, except the spares, has a running process of the current attempt.
-func isComplete(step *weirv1.Step) bool {
-	for _, group := range step.Groups {
-		running := uint32(0)
-		for _, task := range step.Tasks {
-			ended := step.Gang != nil && task.State == weirv1.TaskState_TASK_STATE_ENDED // A gang member may exit before the others start.
-			if task.Role == group.Role && (task.State == weirv1.TaskState_TASK_STATE_RUNNING || ended) && !isDeparting(step, task) {
-				running++
-			}
-		}
-		if running < group.Count {
-			return false
-		}
-	}
-	return true
-}
-
 // observeEnd records the exit of a process, and applies the consequences to its step or deployment.
-func (c change) observeEnd(o taskRef, status *weirv1.TaskStatus) error {
-	if !isLive(o.task) {
+func (c change) observeEnd(o proc.Ref, status *weirv1.TaskStatus) error {
+	if !proc.IsLive(o.Task) {
 		return nil
 	}
 	if status.Pid != 0 {
@@ -140,28 +95,28 @@ func (c change) observeEnd(o taskRef, status *weirv1.TaskStatus) error {
 			return err
 		}
 	}
-	desired := o.isCurrent()
-	exit := mergeExits(o.task.Exit, status.Exit)
-	o.task.State = weirv1.TaskState_TASK_STATE_ENDED
-	o.task.Exit = exit
-	o.task.EndedAt = c.timestamp()
+	desired := o.IsCurrent()
+	exit := proc.MergeExits(o.Task.Exit, status.Exit)
+	o.Task.State = weirv1.TaskState_TASK_STATE_ENDED
+	o.Task.Exit = exit
+	o.Task.EndedAt = c.timestamp()
 	if !desired {
-		if o.run != nil {
-			c.touch(o.run)
+		if o.Run != nil {
+			c.touch(o.Run)
 		}
-		removeReplaced(o)
+		topology.RemoveReplaced(o)
 		return nil
 	}
-	if o.deployment != nil {
+	if o.Deployment != nil {
 		return c.loseReplica(o)
 	}
-	return c.update(o.run, func() error {
+	return c.update(o.Run, func() error {
 		if cached := c.cacheHit(o, status); cached != nil {
-			o.step.ReusedFrom, o.step.Software = cached.From, proto.CloneOf(status.Software)
-			return workflow.SucceedStep(o.run, o.step.Name, cached.Outputs, c.now)
+			o.Step.ReusedFrom, o.Step.Software = cached.From, proto.CloneOf(status.Software)
+			return workflow.SucceedStep(o.Run, o.Step.Name, cached.Outputs, c.now)
 		}
 		if status.State == weirv1.TaskState_TASK_STATE_ENDED && !c.neverStarted(o) {
-			if o.id.Role == weirv1.Role_ROLE_COMMAND {
+			if o.ID.Role == weirv1.Role_ROLE_COMMAND {
 				return c.finishCommand(o, status.Outputs)
 			}
 			exit.Message = cmp.Or(exit.Message, "ended without outputs")
@@ -170,137 +125,124 @@ func (c change) observeEnd(o taskRef, status *weirv1.TaskStatus) error {
 	})
 }
 
-// mergeExits combines the failure that a task reported before it exited with the exit that its agent observed.
-func mergeExits(reported, seen *weirv1.Exit) *weirv1.Exit {
-	exit := new(weirv1.Exit)
-	if seen != nil {
-		exit = proto.CloneOf(seen)
-	}
-	exit.Message = cmp.Or(reported.GetMessage(), exit.Message)
-	exit.Permanent = exit.Permanent || reported.GetPermanent()
-	exit.Rejected = exit.Rejected || reported.GetRejected()
-	exit.NeededMemoryBytes = max(exit.NeededMemoryBytes, reported.GetNeededMemoryBytes())
-	return exit
-}
-
 // loseTask marks a task of a step as lost, and fails the attempt if it may not be replaced. Otherwise its slot is left
 // empty for the scheduler to fill.
-func (c change) loseTask(o taskRef) error {
-	o.task.State = weirv1.TaskState_TASK_STATE_LOST
+func (c change) loseTask(o proc.Ref) error {
+	o.Task.State = weirv1.TaskState_TASK_STATE_LOST
 	event := c.lostEvent(o)
-	event.Step = o.step.Name
-	if workflow.IsJob(o.run) && o.task.Exit.GetWithNode() && !c.neverStarted(o) {
+	event.Step = o.Step.Name
+	if workflow.IsJob(o.Run) && o.Task.Exit.GetWithNode() && !c.neverStarted(o) {
 		return c.loseJobNode(o, event)
 	}
-	if c.Has(RuleWear) {
+	if c.Has(rules.Wear) {
 		err := c.applyRestartPolicy(o, event)
-		c.abortRound(o.step, o.id)
-		if len(o.step.Assignment.GetCopies()) > 0 && isActive(o.step) {
-			err = errors.Join(err, c.assign(o.run, o.step))
+		c.abortRound(o.Step, o.ID)
+		if len(o.Step.Assignment.GetCopies()) > 0 && proc.IsActive(o.Step) {
+			err = errors.Join(err, c.assign(o.Run, o.Step))
 			c.backOffCrashLoop(o)
 		}
 		return err
 	}
-	c.emit(o.run, event)
-	if !o.task.Exit.GetPermanent() && o.step.Restarts < o.step.MaxRestarts {
-		o.step.Restarts++
+	c.emit(o.Run, event)
+	if !o.Task.Exit.GetPermanent() && o.Step.Restarts < o.Step.MaxRestarts {
+		o.Step.Restarts++
 		return nil
 	}
 	return c.failByTask(o, event.Message)
 }
 
 // lostEvent returns the event for a lost task.
-func (c change) lostEvent(o taskRef) *weirv1.Event {
+func (c change) lostEvent(o proc.Ref) *weirv1.Event {
 	return &weirv1.Event{
-		Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, TaskId: o.task.Id, Pid: o.task.Pid, Exit: proto.CloneOf(o.task.Exit),
-		Message: c.processPhrase(o) + c.phrase.Exit(o.task.Exit),
+		Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, TaskId: o.Task.Id, Pid: o.Task.Pid, Exit: proto.CloneOf(o.Task.Exit),
+		Message: c.processPhrase(o) + c.phrase.Exit(o.Task.Exit),
 	}
 }
 
 // processPhrase names a process and its node at the start of a message.
-func (c change) processPhrase(o taskRef) string {
-	return c.phrase(wording.Process, RoleName(o.id.Role), o.id.Index, o.task.Node)
+func (c change) processPhrase(o proc.Ref) string {
+	return c.phrase(wording.Process, taskid.RoleName(o.ID.Role), o.ID.Index, o.Task.Node)
 }
 
 // failByTask fails the attempt of a lost task.
-func (c change) failByTask(o taskRef, message string) error {
-	failure := &weirv1.Failure{Step: o.step.Name, Attempt: o.step.Attempt, Task: proto.CloneOf(o.task), Message: c.plain(message)}
-	return workflow.FailStep(o.run, o.step.Name, failure, c.now)
+func (c change) failByTask(o proc.Ref, message string) error {
+	failure := &weirv1.Failure{Step: o.Step.Name, Attempt: o.Step.Attempt, Task: proto.CloneOf(o.Task), Message: c.plain(message)}
+	return workflow.FailStep(o.Run, o.Step.Name, failure, c.now)
 }
 
 // releasePlaced ends the undesired tasks of a step that have not been seen running, because their agent may never start
 // them and would then report nothing. Running tasks stay RUNNING until their agent reports their exit.
 func (c change) releasePlaced(step *weirv1.Step) {
 	for _, task := range step.Tasks {
-		id, err := ParseTaskID(task.Id)
-		outdated := err != nil || !isActive(step) || !isCurrentSlot(step, id) || task.Preempted
+		id, err := taskid.Parse(task.Id)
+		outdated := err != nil || !proc.IsActive(step) || !proc.IsCurrentSlot(step, id) || task.Preempted
 		if outdated && task.State == weirv1.TaskState_TASK_STATE_PLACED {
 			task.State = weirv1.TaskState_TASK_STATE_ENDED
 			task.EndedAt = c.timestamp()
 		}
 	}
-	if c.Has(RuleNodesReturn) {
+	if c.Has(rules.NodesReturn) {
 		c.releaseDisconnected(step)
 	}
 }
 
 // joinTask records that a task has connected to the leader, and its address.
 func (c change) joinTask(hello *weirv1.TaskHello) error {
-	o, err := c.currentTask(hello.GetTaskId())
+	o, err := c.CurrentTask(hello.GetTaskId())
 	if err != nil {
 		return err
 	}
-	if o.id.Role == weirv1.Role_ROLE_PS && hello.Address == "" {
-		return fmt.Errorf("%w: parameter server %s has no address", ErrInvalid, hello.TaskId)
+	if o.ID.Role == weirv1.Role_ROLE_PS && hello.Address == "" {
+		return fmt.Errorf("%w: parameter server %s has no address", rules.ErrInvalid, hello.TaskId)
 	}
 	if err := c.observeRunning(o, hello.Pid); err != nil {
 		return err
 	}
-	o.task.Address, o.task.Certificate, o.task.Frames = hello.Address, hello.Certificate, hello.Frames && c.Has(RulePools)
+	o.Task.Address, o.Task.Certificate, o.Task.Frames = hello.Address, hello.Certificate, hello.Frames && c.Has(rules.Pools)
 	// A nonempty CPU class also marks the task as joined.
-	o.task.CpuClass = cmp.Or(hello.CpuClass, "unknown")
-	o.task.Copies = hello.Copies && c.Has(RuleCopies)
-	if o.deployment != nil {
+	o.Task.CpuClass = cmp.Or(hello.CpuClass, "unknown")
+	o.Task.Copies = hello.Copies && c.Has(rules.Copies)
+	if o.Deployment != nil {
 		return nil
 	}
 	defer c.noteStartup(o)
-	return c.update(o.run, func() error {
-		if o.startAwaits(isJoining) {
+	return c.update(o.Run, func() error {
+		if o.StartAwaits(proc.IsJoining) {
 			return nil
 		}
-		return c.assign(o.run, o.step)
+		return c.assign(o.Run, o.Step)
 	})
 }
 
 // deliver applies a result that a task has reported. Only tasks that are still desired count.
 func (c change) deliver(delivery *weirv1.TaskDelivery) error {
-	o, err := c.currentTask(delivery.GetTaskId())
+	o, err := c.CurrentTask(delivery.GetTaskId())
 	if err != nil {
 		return err
 	}
 	switch reported := delivery.Delivery.(type) {
 	case *weirv1.TaskDelivery_Failure:
 		// The failure takes effect when the agent reports the exit.
-		o.task.Exit = &weirv1.Exit{Message: reported.Failure.GetMessage(), Permanent: reported.Failure.GetPermanent() && mayFailPermanently(o, reported.Failure)}
-		o.task.Exit.Rejected = reported.Failure.GetRejected() && c.Has(RuleNodeHealth)
-		if c.Has(RuleMemory) {
-			o.task.Exit.NeededMemoryBytes = reported.Failure.GetNeededMemoryBytes()
+		o.Task.Exit = &weirv1.Exit{Message: reported.Failure.GetMessage(), Permanent: reported.Failure.GetPermanent() && topology.MayFailPermanently(o, reported.Failure)}
+		o.Task.Exit.Rejected = reported.Failure.GetRejected() && c.Has(rules.NodeHealth)
+		if c.Has(rules.Memory) {
+			o.Task.Exit.NeededMemoryBytes = reported.Failure.GetNeededMemoryBytes()
 		}
 		return nil
 	case *weirv1.TaskDelivery_Serving:
-		if o.deployment == nil {
-			return fmt.Errorf("%w: task %s is not a serving task", ErrInvalid, delivery.TaskId)
+		if o.Deployment == nil {
+			return fmt.Errorf("%w: task %s is not a serving task", rules.ErrInvalid, delivery.TaskId)
 		}
 		return c.recordServing(o, reported.Serving)
 	case *weirv1.TaskDelivery_Outputs:
-		if o.step == nil {
-			return fmt.Errorf("%w: task %s does not belong to a step", ErrInvalid, delivery.TaskId)
+		if o.Step == nil {
+			return fmt.Errorf("%w: task %s does not belong to a step", rules.ErrInvalid, delivery.TaskId)
 		}
-		return c.update(o.run, func() error { return c.succeed(o.run, o.step, reported.Outputs.GetOutputs()) })
+		return c.update(o.Run, func() error { return c.succeed(o.Run, o.Step, reported.Outputs.GetOutputs()) })
 	case *weirv1.TaskDelivery_Yielded:
 		return c.completeYield(o, reported.Yielded)
 	}
-	return fmt.Errorf("%w: unknown delivery of task %s", ErrInvalid, delivery.TaskId)
+	return fmt.Errorf("%w: unknown delivery of task %s", rules.ErrInvalid, delivery.TaskId)
 }
 
 // succeed finishes a step with its outputs, and registers the model of an export step.
@@ -315,4 +257,69 @@ func (c change) succeed(run *weirv1.Run, step *weirv1.Step, outputs map[string]s
 	return workflow.SucceedStep(run, step.Name, outputs, c.now)
 }
 
-func describeSlot(id TaskID) string { return fmt.Sprintf("%s %d", RoleName(id.Role), id.Index) }
+// A training job of n processes starts with up to 2n entries, which report that a process is running or has joined.
+// Only the last of each kind affects more than its own task, so the others must not cost O(n) (K6). The functions here
+// recognize them. They never change the effect of an entry.
+
+// startup is an entry that has changed one task of a training job, but nothing that the index derives from the run.
+type startup struct {
+	owner *owner
+	node  string
+}
+
+// noteStartup exempts the run of o from reindexing if its job still waits for a process to join. The caller has
+// recorded no more than that o is running or has joined.
+func (c change) noteStartup(o proc.Ref) {
+	hasOtherEffects := slices.ContainsFunc(c.events, func(e RunEvent) bool { return e.Event.Kind != weirv1.EventKind_EVENT_KIND_TASK_STARTED })
+	if hasOtherEffects || o.Run.GetJob() != nil || !o.StartAwaits(proc.IsJoining) {
+		return
+	}
+	// If the entry has copied the run (K4), the index points to the tasks of the snapshot and must be rebuilt.
+	if owner := c.lookup.runs[o.Run.Id]; slices.Contains(owner.usageByNode[o.Task.Node].tasks, o.Task) {
+		c.lookup.startup = startup{owner, o.Task.Node}
+	}
+}
+
+// The result of a step that runs the user's code also depends on what its node has installed, which is known only when the
+// step has a node. The leader thus attaches the cached results to the queued step, each with its software digest.
+// The agent of the first process compares them with the node's software, and reports a cache hit instead of starting.
+
+// offerCached attaches a cached result to a step.
+func (c change) offerCached(run *weirv1.Run, step *weirv1.Step, r *weirv1.Reuse) {
+	step.Cached = slices.DeleteFunc(step.Cached, func(cached *weirv1.CachedResult) bool { return cached.Software == r.Software })
+	step.Cached = append(step.Cached, &weirv1.CachedResult{Software: r.Software, Outputs: r.Outputs, From: r.From})
+	c.touch(run)
+}
+
+// reportsNewSoftware reports whether the software of a task changes what its step has recorded.
+func (m *Machine) reportsNewSoftware(o proc.Ref, reported *weirv1.Software) bool {
+	if reported == nil || o.Step == nil || !m.Has(rules.Flow) || !o.IsCurrent() {
+		return false
+	}
+	known := o.Step.Software
+	return known == nil || known.Digest != reported.Digest && !known.Mixed
+}
+
+// recordSoftware records the software of a task. A single command without a checkpoint starts from scratch, so only its
+// last process counts.
+func (c change) recordSoftware(o proc.Ref, reported *weirv1.Software) {
+	if !c.reportsNewSoftware(o, reported) {
+		return
+	}
+	if o.Step.Software == nil || o.ID.Role == weirv1.Role_ROLE_COMMAND && o.Step.Gang == nil && o.Step.Checkpoint == nil {
+		o.Step.Software = proto.CloneOf(reported)
+	} else {
+		o.Step.Software.Mixed = true
+	}
+	c.touch(o.Run)
+}
+
+// cacheHit returns the cached result that the status of a task selects, or nil.
+func (c change) cacheHit(o proc.Ref, status *weirv1.TaskStatus) *weirv1.CachedResult {
+	for _, cached := range o.Step.Cached {
+		if status.CacheHit && cached.Software == status.Software.GetDigest() && c.Has(rules.Flow) {
+			return cached
+		}
+	}
+	return nil
+}

@@ -1,14 +1,19 @@
 package state
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/intervals"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -16,105 +21,10 @@ import (
 // proposed for one team cannot modify the objects of another: they appear not to exist, except that their names are
 // taken.
 
-// teamName returns the effective name of a team. Objects that predate teams belong to the default team.
-func teamName(team string) string { return cmp.Or(team, rbac.DefaultTeam) }
-
-// Kinds of team-owned objects, in addition to KindModel, KindData and KindWorkflow.
-const (
-	KindRun        = "run"
-	KindDeployment = "deployment"
-	KindSchedule   = "schedule"
-)
-
-// Object identifies something that belongs to a team.
-type Object struct {
-	Kind string
-	// Name is the object's name, or the id of a run.
-	Name string
-	// Create is set if the entry creates the object when it does not exist.
-	Create bool
-	// Version is set if the entry refers to a specific version.
-	Version uint64
-}
-
-// Objects returns the team-owned objects that an entry modifies.
-func Objects(entry *weirv1.Entry) (objects []Object) {
-	changes := func(kind, name string) { objects = append(objects, Object{Kind: kind, Name: name}) }
-	creates := func(kind, name string) { objects = append(objects, Object{Kind: kind, Name: name, Create: true}) }
-	switch command := entry.GetCommand().(type) {
-	case *weirv1.Entry_Submit:
-		if parent, _, _ := strings.Cut(command.Submit.GetParent(), "/"); parent != "" {
-			changes(KindRun, parent)
-		}
-	case *weirv1.Entry_Cancel:
-		changes(KindRun, command.Cancel)
-	case *weirv1.Entry_ChangeJobs:
-		for _, target := range command.ChangeJobs.GetTargets() {
-			changes(KindRun, target.GetRunId())
-		}
-	case *weirv1.Entry_Retry:
-		changes(KindRun, command.Retry.GetRunId())
-	case *weirv1.Entry_DecideApproval:
-		changes(KindRun, command.DecideApproval.GetRunId())
-	case *weirv1.Entry_Scale:
-		changes(KindRun, command.Scale.GetRunId())
-	case *weirv1.Entry_EndStream:
-		changes(KindRun, command.EndStream.GetRunId())
-	case *weirv1.Entry_SetPriority:
-		changes(KindRun, command.SetPriority.GetRun())
-	case *weirv1.Entry_Labels:
-		changes(KindRun, command.Labels.GetRunId())
-	case *weirv1.Entry_LogRun:
-		changes(KindRun, command.LogRun.GetRunId())
-		if parent, _, _ := strings.Cut(command.LogRun.GetParent(), "/"); parent != "" {
-			changes(KindRun, parent)
-		}
-	case *weirv1.Entry_DeleteDeployment:
-		changes(KindDeployment, command.DeleteDeployment)
-	case *weirv1.Entry_ChangeDeployments:
-		for _, request := range command.ChangeDeployments.GetChanges() {
-			changes(KindDeployment, request.GetName())
-		}
-	case *weirv1.Entry_ScaleDeployments:
-		for _, scale := range command.ScaleDeployments.GetScales() {
-			changes(KindDeployment, scale.GetDeployment())
-		}
-	case *weirv1.Entry_Deploys:
-		for _, d := range command.Deploys.GetDeployments() {
-			var req deployRequest
-			if json.Unmarshal([]byte(d.GetConfig()), &req.config) == nil {
-				creates(KindDeployment, req.name())
-			}
-		}
-	case *weirv1.Entry_AddVersion:
-		creates(command.AddVersion.GetKind(), command.AddVersion.GetName())
-	case *weirv1.Entry_RemoveVersion:
-		objects = append(objects, Object{Kind: command.RemoveVersion.GetKind(), Name: command.RemoveVersion.GetName(), Version: command.RemoveVersion.GetVersion()})
-	case *weirv1.Entry_SetAlias:
-		changes(command.SetAlias.GetKind(), command.SetAlias.GetName())
-	case *weirv1.Entry_ShareName:
-		changes(command.ShareName.GetKind(), command.ShareName.GetName())
-	case *weirv1.Entry_PutSchedule:
-		creates(KindSchedule, command.PutSchedule.GetName())
-	case *weirv1.Entry_ChangeSchedule:
-		changes(KindSchedule, command.ChangeSchedule.GetName())
-	case *weirv1.Entry_ChangeBackfill:
-		changes(KindSchedule, command.ChangeBackfill.GetSchedule())
-	}
-	return objects
-}
-
-// Owner identifies the owner of an object. Team is empty if the object does not exist.
-type Owner struct {
-	Team string
-	// User is the user who created a run or schedule.
-	User string
-}
-
 // Owner returns the owner of an object. It also finds an archived run that entry restores. entry may be nil.
-func (m *Machine) Owner(object Object, entry *weirv1.Entry) Owner {
+func (m *Machine) Owner(object access.Object, entry *weirv1.Entry) access.Owner {
 	switch object.Kind {
-	case KindRun:
+	case access.KindRun:
 		var run *weirv1.Run
 		if o := m.lookup.runs[object.Name]; o != nil {
 			run = o.run
@@ -125,31 +35,31 @@ func (m *Machine) Owner(object Object, entry *weirv1.Entry) Owner {
 			}
 		}
 		if run != nil {
-			return Owner{teamName(run.Team), run.User}
+			return access.Owner{Team: access.TeamName(run.Team), User: run.User}
 		}
-	case KindDeployment:
+	case access.KindDeployment:
 		if o := m.lookup.deployments[object.Name]; o != nil {
-			return Owner{Team: teamName(o.deployment.Team)}
+			return access.Owner{Team: access.TeamName(o.deployment.Team)}
 		}
-	case KindSchedule:
+	case access.KindSchedule:
 		if s := m.schedule(object.Name); s != nil {
-			return Owner{teamName(s.Team), s.User}
+			return access.Owner{Team: access.TeamName(s.Team), User: s.User}
 		}
 	default:
-		base := m.nameRecord(object.Kind, object.Name)
-		if base != nil || object.Kind == KindModel && len(m.lookup.models[object.Name]) > 0 {
-			return Owner{Team: teamName(base.GetTeam())}
+		base := m.NameRecord(object.Kind, object.Name)
+		if base != nil || object.Kind == access.KindModel && len(m.lookup.models[object.Name]) > 0 {
+			return access.Owner{Team: access.TeamName(base.GetTeam())}
 		}
 	}
-	return Owner{}
+	return access.Owner{}
 }
 
 // checkTeam rejects an entry that would modify an object of a team other than the entry's.
 func (c change) checkTeam(entry *weirv1.Entry) error {
-	if entry.GetTeam() == "" || !c.Has(RuleTeams) {
+	if entry.GetTeam() == "" || !c.Has(rules.Teams) {
 		return nil
 	}
-	for _, object := range Objects(entry) {
+	for _, object := range access.Objects(entry) {
 		if err := c.checkOwner(object, entry.Team); err != nil {
 			return err
 		}
@@ -158,47 +68,28 @@ func (c change) checkTeam(entry *weirv1.Entry) error {
 }
 
 // checkOwner returns an error if an object belongs to a team other than team.
-func (m *Machine) checkOwner(object Object, team string) error {
+func (m *Machine) checkOwner(object access.Object, team string) error {
 	if owner := m.Owner(object, nil).Team; owner == "" || owner == team {
 		return nil
 	}
-	return CrossTeamError(object)
-}
-
-// CrossTeamError returns the error for an attempt to modify another team's object. It reads like ErrNotFound, so that
-// it reveals nothing, unless the attempt would create the object.
-func CrossTeamError(object Object) error {
-	switch {
-	case object.Create:
-		return fmt.Errorf("%w: %s", ErrInvalid, NameTaken(object))
-	case object.Version > 0:
-		return fmt.Errorf("%w: %s %s@%d", ErrNotFound, kindNouns[object.Kind], object.Name, object.Version)
-	case kindNouns[object.Kind] != "":
-		return fmt.Errorf("%w: there is no %s %q", ErrNotFound, kindNouns[object.Kind], object.Name)
-	}
-	return fmt.Errorf("%w: %s %q", ErrNotFound, object.Kind, object.Name)
-}
-
-// NameTaken returns the message for a name that belongs to another team.
-func NameTaken(object Object) string {
-	return fmt.Sprintf("the name %s is taken: another team has a %s that is called so", object.Name, cmp.Or(kindNouns[object.Kind], object.Kind))
+	return access.CrossTeamError(object)
 }
 
 // shareName shares a name with another team, or revokes the share.
 func (c change) shareName(request *weirv1.ShareNameRequest) error {
 	kind, name := request.GetKind(), request.GetName()
-	if kindNouns[kind] == "" || request.GetTeam() == "" {
-		return fmt.Errorf("%w: cannot share %q with team %q", ErrInvalid, kind, request.GetTeam())
+	if access.KindNouns[kind] == "" || request.GetTeam() == "" {
+		return fmt.Errorf("%w: cannot share %q with team %q", rules.ErrInvalid, kind, request.GetTeam())
 	}
-	if c.Owner(Object{Kind: kind, Name: name}, nil).Team == "" {
-		return fmt.Errorf("%w: there is no %s %q", ErrNotFound, kindNouns[kind], name)
+	if c.Owner(access.Object{Kind: kind, Name: name}, nil).Team == "" {
+		return fmt.Errorf("%w: there is no %s %q", rules.ErrNotFound, access.KindNouns[kind], name)
 	}
 	base := c.ensureBase(kind, name)
 	i, found := slices.BinarySearch(base.SharedWith, request.Team)
 	switch {
 	case request.Ended && found:
 		base.SharedWith = slices.Delete(base.SharedWith, i, i+1)
-	case !request.Ended && !found && request.Team != teamName(base.Team):
+	case !request.Ended && !found && request.Team != access.TeamName(base.Team):
 		base.SharedWith = slices.Insert(base.SharedWith, i, request.Team)
 	}
 	c.lookup.markNameChanged(kind, name)
@@ -208,34 +99,34 @@ func (c change) shareName(request *weirv1.ShareNameRequest) error {
 // teamForNewObject returns the team that will own a new object: that of run, or that of the entry if run is nil. It
 // fails if another team owns the name.
 func (c change) teamForNewObject(kind, name string, run *weirv1.Run) (team string, err error) {
-	if !c.Has(RuleTeams) {
+	if !c.Has(rules.Teams) {
 		return "", nil
 	}
 	if team = c.team; run != nil {
-		team = teamName(run.Team)
+		team = access.TeamName(run.Team)
 	}
 	if team == "" { // The coordinators' own entries may modify any team's objects.
 		return "", nil
 	}
-	if kind == KindDeployment && c.Has(RuleScopes) && c.lookup.deployments[name] == nil && !c.mayUse(KindModel, name, rbac.Teams{team}) {
+	if kind == access.KindDeployment && c.Has(rules.Scopes) && c.lookup.deployments[name] == nil && !c.mayUse(access.KindModel, name, rbac.Teams{team}) {
 		// Gateways serve models and deployments under the same path, so the deployment would hide that team's model.
-		if err := c.checkOwner(Object{Kind: KindModel, Name: name, Create: true}, team); err != nil {
+		if err := c.checkOwner(access.Object{Kind: access.KindModel, Name: name, Create: true}, team); err != nil {
 			return "", err
 		}
 	}
-	return team, c.checkOwner(Object{Kind: kind, Name: name, Create: true}, team)
+	return team, c.checkOwner(access.Object{Kind: kind, Name: name, Create: true}, team)
 }
 
 // CheckClaims returns an error if steps would deploy or export under another team's name, so that the run is rejected
 // before it does any work.
 func (m *Machine) CheckClaims(steps []*weirv1.Step, team string) error {
 	for _, step := range steps {
-		object := Object{Create: true}
+		object := access.Object{Create: true}
 		switch traits := workflow.TraitsOf(step.Operator); {
 		case traits.Deploys:
-			object.Kind = KindDeployment
+			object.Kind = access.KindDeployment
 		case traits.Exports:
-			object.Kind = KindModel
+			object.Kind = access.KindModel
 		default:
 			continue
 		}
@@ -246,7 +137,7 @@ func (m *Machine) CheckClaims(steps []*weirv1.Step, team string) error {
 		}
 		object.Name = config.Name
 		if m.checkOwner(object, team) != nil {
-			return fmt.Errorf("step %s: %s", step.Name, NameTaken(object))
+			return fmt.Errorf("step %s: %s", step.Name, access.NameTaken(object))
 		}
 	}
 	return nil
@@ -254,7 +145,7 @@ func (m *Machine) CheckClaims(steps []*weirv1.Step, team string) error {
 
 // teamOf returns the team of a new run: that of its parent run or its schedule, or else that of the entry.
 func (c change) teamOf(run *weirv1.Run) string {
-	if !c.Has(RuleTeams) {
+	if !c.Has(rules.Teams) {
 		return ""
 	}
 	if parent, _, _ := strings.Cut(run.Parent, "/"); parent != "" {
@@ -268,27 +159,27 @@ func (c change) teamOf(run *weirv1.Run) string {
 
 // isTriggerVisible reports whether the team of a schedule may see a trigger. cause is the run that produced the
 // trigger, or nil.
-func (c change) isTriggerVisible(o trigger, cause *weirv1.Run, s *weirv1.Schedule) bool {
-	team := rbac.Teams{teamName(s.Team)}
-	if o.kind == kindRun {
+func (c change) isTriggerVisible(o intervals.Trigger, cause *weirv1.Run, s *weirv1.Schedule) bool {
+	team := rbac.Teams{access.TeamName(s.Team)}
+	if o.Kind == intervals.KindRun {
 		return team.Has(cause.GetTeam())
 	}
-	return c.mayUse(o.kind, o.name, team)
+	return c.mayUse(o.Kind, o.Name, team)
 }
 
 // teamOfServer returns the team whose work may be named in the wait reasons of a serving process, or "" if several
 // teams share the process.
 func (m *Machine) teamOfServer(d *weirv1.Deployment) string {
-	if isPool(d) && SeveralTeams(m.state.Access) {
+	if deploy.IsPool(d) && access.SeveralTeams(m.state.Access) {
 		return ""
 	}
-	return teamName(d.Team)
+	return access.TeamName(d.Team)
 }
 
 // NearestTeam returns the team that a mistyped name most likely means, among those that the caller may see, or "".
 func (m *Machine) NearestTeam(name string, caller rbac.Caller) string {
 	var visible []string
-	for _, team := range m.Teams() {
+	for _, team := range m.Directory().Teams() {
 		if team.Name != rbac.Cluster && caller.CanView(team.Name) {
 			visible = append(visible, team.Name)
 		}
@@ -296,20 +187,75 @@ func (m *Machine) NearestTeam(name string, caller rbac.Caller) string {
 	return workflow.Closest(name, visible)
 }
 
-// UnknownTeamError is the ErrNotFound for a team.
-type UnknownTeamError struct {
-	Name string
-	// Nearest is a similar name, or empty. Transitions leave it empty, because it depends on what the caller may see.
-	Nearest string
-}
+var digestPattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`[0-9a-f]{64}`) })
 
-func (e *UnknownTeamError) Error() string {
-	hint := ""
-	if e.Nearest != "" {
-		hint = fmt.Sprintf(" (did you mean %q?)", e.Nearest)
+// Scope returns which objects a run may read: those of its team, and those of the names that other teams share with it.
+// The run need not be in the state. The caller adds key prefixes and buckets.
+func (m *Machine) Scope(run *weirv1.Run) *weirv1.TaskScope {
+	team := access.TeamName(run.GetTeam())
+	scope := &weirv1.TaskScope{Team: team, OnlyTeam: team == rbac.DefaultTeam && !access.SeveralTeams(m.state.Access)}
+	if scope.OnlyTeam {
+		return scope
 	}
-	return fmt.Sprintf("team %q does not exist%s; 'weir team ls' lists the teams, and 'weir team add %s' creates it", e.Name, hint, e.Name)
+	teams := m.state.GetAccess().GetTeams()
+	i, found := access.FindTeam(teams, team)
+	scope.UnownedObjects = !m.FoundedWith(rules.Scopes) && (!found || !teams[i].OwnershipRecorded)
+	for _, use := range m.namesOf(run) {
+		owner := m.Owner(access.Object{Kind: use.Kind, Name: use.Name}, nil).Team
+		if digests := digestPattern().FindAllString(use.Value, -1); owner != "" && owner != team && len(digests) > 0 {
+			scope.Shared = append(scope.Shared, &weirv1.SharedObjects{Team: owner, Digests: digests})
+		}
+	}
+	return scope
 }
 
-// Unwrap returns ErrNotFound.
-func (e *UnknownTeamError) Unwrap() error { return ErrNotFound }
+// ScopeOfTask is Scope for the run of a task. It returns nil for a serving process.
+func (m *Machine) ScopeOfTask(taskID string) *weirv1.TaskScope {
+	id, _, _ := strings.Cut(taskID, "/")
+	if o := m.lookup.runs[id]; o != nil {
+		return m.Scope(o.run)
+	}
+	return nil
+}
+
+// namesOf returns the names that a run and its ancestors resolved when they were submitted.
+func (m *Machine) namesOf(run *weirv1.Run) (uses []*weirv1.NameUse) {
+	for {
+		uses = append(uses, run.GetNames()...)
+		parent, _, _ := strings.Cut(run.GetParent(), "/")
+		o := m.lookup.runs[parent]
+		if o == nil {
+			return uses
+		}
+		run = o.run
+	}
+}
+
+// RunMayUseModel reports whether a model belongs to the team of a run, is shared with it, or was shared with it when the
+// run was submitted.
+func (m *Machine) RunMayUseModel(runID, name string) bool {
+	o := m.lookup.runs[runID]
+	if o == nil || name == "" {
+		return false
+	}
+	isModel := func(use *weirv1.NameUse) bool { return use.Kind == access.KindModel && use.Name == name }
+	return slices.ContainsFunc(m.namesOf(o.run), isModel) || m.mayUse(access.KindModel, name, rbac.Teams{access.TeamName(o.run.Team)})
+}
+
+// CheckDeployedModel rejects a deploy whose files do not belong to a model that the run may use or, without a run, that
+// is visible to m. The check is needed because the model setting is an ordinary value, in which a user can write any
+// prefix or checkpoint.
+func (m *Machine) CheckDeployedModel(runID string, config *workflow.DeployConfig) error {
+	if !access.SeveralTeams(m.state.Access) || runID == "" && (m.teams == nil || config.Training != "") {
+		return nil // The leader has looked up the training job among the caller's runs.
+	}
+	name := config.Model.Name
+	usable := m.RunMayUseModel(runID, name) || runID == "" && m.isNameVisible(access.KindModel, name)
+	if usable && access.ModelOfPrefix(config.Model.Prefix) == name && config.Model.Point == "" && config.Training == "" {
+		return nil
+	}
+	if config.Model.Prefix+config.Model.Point+config.Training == "" {
+		return nil // It references no files, and is rejected later for that reason.
+	}
+	return fmt.Errorf("model %s@%d: not found; pass the output of an export step, or a name such as digits@3", name, config.Model.Version)
+}

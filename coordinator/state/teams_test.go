@@ -6,8 +6,9 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -31,13 +32,13 @@ func TestEntriesCannotModifyOtherTeams(t *testing.T) {
 		wantErr error
 		message string
 	}{
-		"a run":        {&weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}}, state.ErrNotFound, "run"},
-		"an alias":     {setAlias("data", "clicks", "best", 1), state.ErrNotFound, `there is no data set "clicks"`},
-		"a version":    {removeVersion("data", "clicks", 1), state.ErrNotFound, "data set clicks@1"},
-		"a taken name": {addVersion("data", "clicks", "tuesday"), state.ErrInvalid, "another team has a data set"},
-		"a schedule":   {changeSchedule("nightly", weirv1.ScheduleAction_SCHEDULE_ACTION_REMOVE), state.ErrNotFound, "schedule"},
-		"its name":     {putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 4 * * *"}), state.ErrInvalid, "another team has a schedule"},
-		"a share":      {shareName("data", "clicks", "speech"), state.ErrNotFound, "there is no data set"},
+		"a run":        {&weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: "A"}}, rules.ErrNotFound, "run"},
+		"an alias":     {setAlias("data", "clicks", "best", 1), rules.ErrNotFound, `there is no data set "clicks"`},
+		"a version":    {removeVersion("data", "clicks", 1), rules.ErrNotFound, "data set clicks@1"},
+		"a taken name": {addVersion("data", "clicks", "tuesday"), rules.ErrInvalid, "another team has a data set"},
+		"a schedule":   {changeSchedule("nightly", weirv1.ScheduleAction_SCHEDULE_ACTION_REMOVE), rules.ErrNotFound, "schedule"},
+		"its name":     {putSchedule("nightly", "queue", &weirv1.Start{Cron: "0 4 * * *"}), rules.ErrInvalid, "another team has a schedule"},
+		"a share":      {shareName("data", "clicks", "speech"), rules.ErrNotFound, "there is no data set"},
 	} {
 		if result := l.apply(forTeam("speech", c.entry)); !errors.Is(result.Err, c.wantErr) || !strings.Contains(result.Err.Error(), c.message) {
 			t.Errorf("%s: %v, want %q", name, result.Err, c.message)
@@ -47,7 +48,7 @@ func TestEntriesCannotModifyOtherTeams(t *testing.T) {
 		t.Errorf("run of %q: %v", run.Team, run.State)
 	}
 	speech := l.For(rbac.Teams{"speech"})
-	if _, err := speech.FindRun("A"); !errors.Is(err, state.ErrNotFound) || len(speech.Runs(9))+len(speech.Versions("", ""))+len(speech.Schedules("")) > 0 {
+	if _, err := speech.FindRun("A"); !errors.Is(err, rules.ErrNotFound) || len(stateview.Runs(speech, 9))+len(speech.Versions("", ""))+len(stateview.Schedules(speech, "")) > 0 {
 		t.Errorf("another team sees something: %v", err)
 	}
 }

@@ -9,58 +9,43 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/gangplan"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/retain"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/topology"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
 
-// findTraining returns the run and step of a training job id, "<run>/<step>".
-func (m *Machine) findTraining(id string) (*weirv1.Run, *weirv1.Step, error) {
+// FindTraining returns the run and step of a training job id, "<run>/<step>".
+func (m *Machine) FindTraining(id string) (*weirv1.Run, *weirv1.Step, error) {
 	runID, stepName, _ := strings.Cut(id, "/")
 	run := m.run(runID)
-	step := findStep(run, stepName)
+	step := proc.FindStep(run, stepName)
 	if step == nil {
-		return nil, nil, fmt.Errorf("%w: training %q", ErrNotFound, id)
+		return nil, nil, fmt.Errorf("%w: training %q", rules.ErrNotFound, id)
 	}
 	return run, step, nil
-}
-
-// Training returns what a checkpoint of a training job must match: the number of partitions, which is 0 before the
-// first assignment, and the numerics class.
-func (m *Machine) Training(id string) (partitions uint32, numerics string) {
-	run, step, err := m.findTraining(id)
-	if err != nil {
-		return 0, ""
-	}
-	return step.Assignment.GetPartitions(), run.Numerics
-}
-
-// CheckpointSettled reports whether a checkpoint no longer needs to be committed: it or a newer one is committed, the
-// job has rolled back to a new lineage, or the job is no longer active.
-func (m *Machine) CheckpointSettled(trainingID string, lineage uint32, version uint64) bool {
-	_, step, err := m.findTraining(trainingID)
-	if err != nil || !isActive(step) || step.Assignment.GetLineage() > lineage {
-		return true
-	}
-	return step.Checkpoint != nil && step.Checkpoint.Version >= version
 }
 
 // commitCheckpoint records a checkpoint whose manifest is written, and drops the checkpoints that it makes obsolete. It
 // ignores a checkpoint that is not the newest: that comes from a deposed leader, and the chunks that it shares with
 // others may already be deleted.
 func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
-	run, step, err := c.findTraining(checkpoint.GetTraining())
+	run, step, err := c.FindTraining(checkpoint.GetTraining())
 	if err != nil {
 		return err
 	}
 	if step.Checkpoint != nil && checkpoint.Version <= step.Checkpoint.Version {
 		return nil
 	}
-	if c.Has(RuleDamage) && checkpoint.Lineage < step.Assignment.GetLineage() {
+	if c.Has(rules.Damage) && checkpoint.Lineage < step.Assignment.GetLineage() {
 		return nil
 	}
 	losses := checkpoint.Losses
 	checkpoint.CommittedAt, checkpoint.Losses = c.timestamp(), nil
-	checkpoint.Best = checkpoint.Best && c.Has(RuleBest)
+	checkpoint.Best = checkpoint.Best && c.Has(rules.Best)
 	if checkpoint.Best {
 		for _, existing := range c.state.Checkpoints {
 			existing.Best = existing.Best && existing.Training != checkpoint.Training
@@ -68,7 +53,7 @@ func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
 	}
 	c.state.Checkpoints = append(c.state.Checkpoints, checkpoint)
 	c.dropCheckpoints(step, checkpoint.Training)
-	c.state.Checkpoints = keepLast(c.state.Checkpoints, maxCheckpoints)
+	c.state.Checkpoints = rules.KeepLast(c.state.Checkpoints, maxCheckpoints)
 	return c.update(run, func() error {
 		step.Checkpoint = proto.CloneOf(checkpoint)
 		c.emit(run, &weirv1.Event{
@@ -86,7 +71,7 @@ func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
 // dropDamaged permanently discards a corrupt checkpoint in favor of the previous one. A job that was restoring the
 // corrupt checkpoint rolls back immediately.
 func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
-	run, step, err := c.findTraining(damage.GetTraining())
+	run, step, err := c.FindTraining(damage.GetTraining())
 	if err != nil {
 		return err
 	}
@@ -99,7 +84,7 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 	c.state.Checkpoints = slices.Delete(c.state.Checkpoints, i, i+1)
 	if isDamaged(step.Checkpoint) {
 		step.Checkpoint = nil
-		if intact := cloneMatching(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == damage.Training }); len(intact) > 0 {
+		if intact := rules.CloneMatching(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == damage.Training }); len(intact) > 0 {
 			step.Checkpoint = proto.CloneOf(intact[len(intact)-1])
 		}
 	}
@@ -108,7 +93,7 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 			Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: step.Name, Version: step.Checkpoint.GetVersion(),
 			Message: c.phrase(wording.CheckpointCorrupt, version, step.Name, step.Checkpoint.GetVersion(), damage.Reason),
 		})
-		if isActive(step) && isDamaged(step.Assignment.GetRestore()) {
+		if proc.IsActive(step) && isDamaged(step.Assignment.GetRestore()) {
 			return c.rollBack(run, step)
 		}
 		return nil
@@ -125,31 +110,19 @@ func (c change) dropCheckpoints(step *weirv1.Step, trainingID string) {
 		return
 	}
 	ofTraining := func(c *weirv1.Checkpoint) bool { return c.Training == trainingID }
-	kept := KeepCheckpoints(cloneMatching(c.state.Checkpoints, ofTraining), config.Keep)
+	kept := retain.KeepCheckpoints(rules.CloneMatching(c.state.Checkpoints, ofTraining), config.Keep)
 	served := c.servedCheckpoints(trainingID)
 	if step.Stream != nil {
-		maps.Copy(served, spacedVersions(cloneMatching(c.state.Checkpoints, ofTraining)))
+		maps.Copy(served, retain.SpacedVersions(rules.CloneMatching(c.state.Checkpoints, ofTraining)))
 	}
 	c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool {
 		return ofTraining(c) && c.Version < kept[0].Version && !c.Best && !served[c.Version]
 	})
 }
 
-// KeepCheckpoints returns the checkpoints of a training job to retain: the newest keep, and all from the base of the
-// newest on, because the next checkpoint may share chunks with them. checkpoints must be sorted by version and not
-// empty.
-func KeepCheckpoints(checkpoints []*weirv1.Checkpoint, keep int) []*weirv1.Checkpoint {
-	base := checkpoints[len(checkpoints)-1].Base
-	first := max(0, len(checkpoints)-keep)
-	for first > 0 && checkpoints[first-1].Version >= base {
-		first--
-	}
-	return checkpoints[first:]
-}
-
 // failTraining permanently fails a training job whose results cannot be trusted.
 func (c change) failTraining(failure *weirv1.TrainingFailure) error {
-	run, step, err := c.findTraining(failure.GetTraining())
+	run, step, err := c.FindTraining(failure.GetTraining())
 	if err != nil {
 		return err
 	}
@@ -169,4 +142,56 @@ func (m *Machine) RunIDs() []string {
 		ids[i] = run.Id
 	}
 	return ids
+}
+
+// scale changes the number of workers or servers of a training job. Processes that lose their slots stop. New ones are
+// scheduled normally, and the old assignment stays in force until they join. Without replication, partitions cannot
+// move, so changing the servers rolls the job back to its newest checkpoint.
+func (c change) scale(scale *weirv1.RunScale) error {
+	run := c.run(scale.GetRunId())
+	if run == nil {
+		return fmt.Errorf("%w: run %s", rules.ErrNotFound, scale.GetRunId())
+	}
+	step, err := gangplan.TrainingToScale(run, scale.Step)
+	if err != nil {
+		return err
+	}
+	topo, err := topology.Of(step)
+	if err != nil {
+		return err
+	}
+	if scale.MostWorkers > 0 && (scale.Workers == 0 || scale.MostWorkers < scale.Workers) {
+		return fmt.Errorf("%w: worker range %d..%d: the minimum must be at least 1 and must not exceed the maximum", rules.ErrInvalid, scale.Workers, scale.MostWorkers)
+	}
+	if max(scale.Workers, scale.MostWorkers) > topo.NumUnits() || scale.Servers > topo.Partitions {
+		return fmt.Errorf("%w: step %s can have at most %d workers (one per replica or replica shard) and at most %d parameter servers (one per partition)",
+			rules.ErrInvalid, step.Name, topo.NumUnits(), topo.Partitions)
+	}
+	return c.update(run, func() error {
+		for _, group := range step.Groups {
+			count, maxWorkers := scale.Workers, scale.MostWorkers
+			if group.Role == weirv1.Role_ROLE_PS {
+				count, maxWorkers = scale.Servers, 0
+			}
+			if count > 0 {
+				group.Count = count
+			}
+			if count > 0 && c.Has(rules.Preempt) {
+				group.Most = maxWorkers
+			}
+		}
+		c.releasePlaced(step)
+		if err := c.startIfReady(run, step); err != nil {
+			return err
+		}
+		return c.assign(run, step)
+	})
+}
+
+// startIfReady starts a queued step once its gang is complete, or large enough for a training job that may start short.
+func (c change) startIfReady(run *weirv1.Run, step *weirv1.Step) error {
+	if step.State != weirv1.StepState_STEP_STATE_QUEUED || !proc.IsComplete(step) && !gangplan.CanStartShort(step) {
+		return nil
+	}
+	return workflow.StartStep(run, step.Name, c.now)
 }

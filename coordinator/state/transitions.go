@@ -3,86 +3,86 @@ package state
 import (
 	"cmp"
 	"fmt"
-	"strconv"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"strconv"
 )
 
 type entry = weirv1.Entry
 
 // transitions maps each field of the oneof Entry.command to the rule that introduced it and the function that applies it.
 var transitions = map[protoreflect.Name]struct {
-	since Rule
+	since rules.Rule
 	apply func(change, *entry) error
 }{
-	"submit":             {RuleFirst, call(change.submit, (*entry).GetSubmit)},
-	"cancel":             {RuleFirst, call(change.cancel, (*entry).GetCancel)},
-	"delete_deployment":  {RuleFirst, call(change.deleteDeployment, (*entry).GetDeleteDeployment)},
-	"node_joined":        {RuleFirst, call(change.joinNode, (*entry).GetNodeJoined)},
-	"node_lost":          {RuleFirst, call(change.markNodeLost, (*entry).GetNodeLost)},
-	"placements":         {RuleFirst, func(c change, e *entry) error { return c.place(e.GetPlacements().GetPlacements()) }},
-	"task_status":        {RuleFirst, call(change.observe, (*entry).GetTaskStatus)},
-	"task_joined":        {RuleFirst, call(change.joinTask, (*entry).GetTaskJoined)},
-	"delivery":           {RuleFirst, call(change.deliver, (*entry).GetDelivery)},
-	"checkpoint":         {RuleFirst, call(change.commitCheckpoint, (*entry).GetCheckpoint)},
-	"training_failure":   {RuleFirst, call(change.failTraining, (*entry).GetTrainingFailure)},
-	"coordinators":       {RuleFirst, call(change.setCoordinators, (*entry).GetCoordinators)},
-	"remove_coordinator": {RuleFirst, call(change.removeCoordinator, (*entry).GetRemoveCoordinator)},
-	"retry":              {RuleFirst, call(change.retry, (*entry).GetRetry)},
-	"scale":              {RuleFirst, call(change.scale, (*entry).GetScale)},
-	"damage":             {RuleDamage, call(change.dropDamaged, (*entry).GetDamage)},
-	"reservation":        {RuleReservation, call(change.reserve, (*entry).GetReservation)},
-	"child_runs":         {RuleChildren, func(c change, e *entry) error { return c.startChildren(e.GetChildRuns().GetRuns()) }},
-	"tick":               {RuleChildren, call(change.tick, (*entry).GetTick)},
-	"departure":          {RuleArchive, call(change.archiveRuns, (*entry).GetDeparture)},
-	"expiry":             {RuleArchive, call(change.expire, (*entry).GetExpiry)},
-	"labels":             {RuleArchive, call(change.label, (*entry).GetLabels)},
-	"reuses":             {RuleReuse, func(c change, e *entry) error { return c.reuseCached(e.GetReuses().GetSteps()) }},
-	"add_version":        {RuleNames, call(change.addVersion, (*entry).GetAddVersion)},
-	"remove_version":     {RuleNames, call(change.removeVersion, (*entry).GetRemoveVersion)},
-	"set_alias":          {RuleNames, call(change.setAlias, (*entry).GetSetAlias)},
-	"share_name":         {RuleNames, call(change.shareName, (*entry).GetShareName)},
-	"put_schedule":       {RuleNames, call(change.putSchedule, (*entry).GetPutSchedule)},
-	"change_schedule":    {RuleNames, call(change.changeSchedule, (*entry).GetChangeSchedule)},
-	"schedule_instant":   {RuleNames, call(change.fireAtInstant, (*entry).GetScheduleInstant)},
-	"schedule_failure":   {RuleNames, call(change.failFiring, (*entry).GetScheduleFailure)},
-	"scale_deployments":  {RulePools, func(c change, e *entry) error { return c.scaleDeployments(e.GetScaleDeployments().GetScales()) }},
-	"served":             {RulePools, func(c change, e *entry) error { return c.applyLoadResults(e.GetServed().GetOutcomes()) }},
-	"pool_size":          {RulePools, call(change.resize, (*entry).GetPoolSize)},
-	"deploys":            {RuleTrials, call(change.deployAll, (*entry).GetDeploys)},
-	"change_deployments": {RuleTrials, call(change.changeDeployments, (*entry).GetChangeDeployments)},
-	"log_run":            {RuleLogged, call(change.logRun, (*entry).GetLogRun)},
-	"change_node":        {RuleDrain, call(change.changeNode, (*entry).GetChangeNode)},
-	"add_join_token":     {RuleAccess, call(change.addJoinToken, (*entry).GetAddJoinToken)},
-	"machine_joined":     {RuleAccess, func(c change, e *entry) error { return c.joinMachine(e.GetMachineJoined().GetMachine()) }},
-	"change_access":      {RuleAccess, call(change.changeAccess, (*entry).GetChangeAccess)},
-	"recovery":           {RuleRecovery, call(change.recover, (*entry).GetRecovery)},
-	"change_secrets":     {RuleSecrets, call(change.changeSecrets, (*entry).GetChangeSecrets)},
-	"trust":              {RuleTLS, call(change.changeTrust, (*entry).GetTrust)},
-	"copy":               {RuleCopies, call(change.applyCopyReport, (*entry).GetCopy)},
-	"late":               {RuleLate, call(change.setLate, (*entry).GetLate)},
-	"change_jobs":        {RuleJobs, call(change.changeJobs, (*entry).GetChangeJobs)},
-	"preempt":            {RulePreempt, func(c change, e *entry) error { return c.preempt(e.GetPreempt().GetPreemptions()) }},
-	"queue_settings":     {RuleQueue, func(c change, e *entry) error { c.setQueueSettings(e.GetQueueSettings()); return nil }},
-	"usage":              {RuleQueue, func(c change, e *entry) error { c.state.Usage = e.GetUsage(); return nil }},
-	"heads":              {RuleQueue, func(c change, e *entry) error { c.state.Heads = e.GetHeads(); return nil }},
-	"set_priority":       {RuleQueue, call(change.setPriority, (*entry).GetSetPriority)},
-	"reserve_numbers":    {RuleLogArchive, call(change.reserveNumbers, (*entry).GetReserveNumbers)},
-	"audit_backlog":      {RuleLogArchive, func(c change, e *entry) error { c.mergeAuditBacklog(e.GetAuditBacklog()); return nil }},
-	"rejoin_node":        {RuleLogArchive, call(change.rejoinNode, (*entry).GetRejoinNode)},
-	"remove_runs":        {RuleStore, call(change.applyRemoval, (*entry).GetRemoveRuns)},
-	"runs_purged":        {RuleStore, call(change.forgetPurged, (*entry).GetRunsPurged)},
-	"set_store_quota":    {RuleStore, call(change.setStoreQuota, (*entry).GetSetStoreQuota)},
-	"schedule_owner":     {RuleScheduleOwners, call(change.setScheduleOwner, (*entry).GetScheduleOwner)},
-	"change_loop":        {RuleLargeLoops, call(change.changeLoop, (*entry).GetChangeLoop)},
-	"update_search":      {RuleSearch, call(change.updateSearch, (*entry).GetUpdateSearch)},
-	"decide_approval":    {RuleApprovals, func(c change, e *entry) error { return c.decideApproval(e.GetDecideApproval(), e.RequestId) }},
-	"notify":             {RuleNotify, call(change.changeNotify, (*entry).GetNotify)},
-	"append_segments":    {RuleStreams, call(change.appendSegments, (*entry).GetAppendSegments)},
-	"end_stream":         {RuleStreams, call(change.endStream, (*entry).GetEndStream)},
-	"change_backfill":    {RuleLogicalTime, call(change.changeBackfill, (*entry).GetChangeBackfill)},
-	"straggler":          {RuleStragglers, call(change.changeStraggler, (*entry).GetStraggler)},
+	"submit":             {rules.First, call(change.submit, (*entry).GetSubmit)},
+	"cancel":             {rules.First, call(change.cancel, (*entry).GetCancel)},
+	"delete_deployment":  {rules.First, call(change.deleteDeployment, (*entry).GetDeleteDeployment)},
+	"node_joined":        {rules.First, call(change.joinNode, (*entry).GetNodeJoined)},
+	"node_lost":          {rules.First, call(change.markNodeLost, (*entry).GetNodeLost)},
+	"placements":         {rules.First, func(c change, e *entry) error { return c.place(e.GetPlacements().GetPlacements()) }},
+	"task_status":        {rules.First, call(change.observe, (*entry).GetTaskStatus)},
+	"task_joined":        {rules.First, call(change.joinTask, (*entry).GetTaskJoined)},
+	"delivery":           {rules.First, call(change.deliver, (*entry).GetDelivery)},
+	"checkpoint":         {rules.First, call(change.commitCheckpoint, (*entry).GetCheckpoint)},
+	"training_failure":   {rules.First, call(change.failTraining, (*entry).GetTrainingFailure)},
+	"coordinators":       {rules.First, call(change.setCoordinators, (*entry).GetCoordinators)},
+	"remove_coordinator": {rules.First, call(change.removeCoordinator, (*entry).GetRemoveCoordinator)},
+	"retry":              {rules.First, call(change.retry, (*entry).GetRetry)},
+	"scale":              {rules.First, call(change.scale, (*entry).GetScale)},
+	"damage":             {rules.Damage, call(change.dropDamaged, (*entry).GetDamage)},
+	"reservation":        {rules.Reservation, call(change.reserve, (*entry).GetReservation)},
+	"child_runs":         {rules.Children, func(c change, e *entry) error { return c.startChildren(e.GetChildRuns().GetRuns()) }},
+	"tick":               {rules.Children, call(change.tick, (*entry).GetTick)},
+	"departure":          {rules.Archive, call(change.archiveRuns, (*entry).GetDeparture)},
+	"expiry":             {rules.Archive, call(change.expire, (*entry).GetExpiry)},
+	"labels":             {rules.Archive, call(change.label, (*entry).GetLabels)},
+	"reuses":             {rules.Reuse, func(c change, e *entry) error { return c.reuseCached(e.GetReuses().GetSteps()) }},
+	"add_version":        {rules.Names, call(change.addVersion, (*entry).GetAddVersion)},
+	"remove_version":     {rules.Names, call(change.removeVersion, (*entry).GetRemoveVersion)},
+	"set_alias":          {rules.Names, call(change.setAlias, (*entry).GetSetAlias)},
+	"share_name":         {rules.Names, call(change.shareName, (*entry).GetShareName)},
+	"put_schedule":       {rules.Names, call(change.putSchedule, (*entry).GetPutSchedule)},
+	"change_schedule":    {rules.Names, call(change.changeSchedule, (*entry).GetChangeSchedule)},
+	"schedule_instant":   {rules.Names, call(change.fireAtInstant, (*entry).GetScheduleInstant)},
+	"schedule_failure":   {rules.Names, call(change.failFiring, (*entry).GetScheduleFailure)},
+	"scale_deployments":  {rules.Pools, func(c change, e *entry) error { return c.scaleDeployments(e.GetScaleDeployments().GetScales()) }},
+	"served":             {rules.Pools, func(c change, e *entry) error { return c.applyLoadResults(e.GetServed().GetOutcomes()) }},
+	"pool_size":          {rules.Pools, call(change.resize, (*entry).GetPoolSize)},
+	"deploys":            {rules.Rollouts, call(change.deployAll, (*entry).GetDeploys)},
+	"change_deployments": {rules.Rollouts, call(change.changeDeployments, (*entry).GetChangeDeployments)},
+	"log_run":            {rules.Logged, call(change.logRun, (*entry).GetLogRun)},
+	"change_node":        {rules.Drain, call(change.changeNode, (*entry).GetChangeNode)},
+	"add_join_token":     {rules.Access, func(c change, e *entry) error { return c.editAccess().AddJoinToken(e.GetAddJoinToken()) }},
+	"machine_joined":     {rules.Access, func(c change, e *entry) error { return c.editAccess().JoinMachine(e.GetMachineJoined().GetMachine()) }},
+	"change_access":      {rules.Access, func(c change, e *entry) error { return c.editAccess().Apply(e.GetChangeAccess()) }},
+	"recovery":           {rules.Recovery, call(change.recover, (*entry).GetRecovery)},
+	"change_secrets":     {rules.Secrets, func(c change, e *entry) error { return c.editAccess().ChangeSecrets(e.GetChangeSecrets()) }},
+	"trust":              {rules.TLS, func(c change, e *entry) error { return c.editAccess().ChangeTrust(e.GetTrust()) }},
+	"copy":               {rules.Copies, call(change.applyCopyReport, (*entry).GetCopy)},
+	"late":               {rules.Late, call(change.setLate, (*entry).GetLate)},
+	"change_jobs":        {rules.Jobs, call(change.changeJobs, (*entry).GetChangeJobs)},
+	"preempt":            {rules.Preempt, func(c change, e *entry) error { return c.preempt(e.GetPreempt().GetPreemptions()) }},
+	"queue_settings":     {rules.Queue, func(c change, e *entry) error { c.setQueueSettings(e.GetQueueSettings()); return nil }},
+	"usage":              {rules.Queue, func(c change, e *entry) error { c.state.Usage = e.GetUsage(); return nil }},
+	"heads":              {rules.Queue, func(c change, e *entry) error { c.state.Heads = e.GetHeads(); return nil }},
+	"set_priority":       {rules.Queue, call(change.setPriority, (*entry).GetSetPriority)},
+	"reserve_numbers":    {rules.LogArchive, call(change.reserveNumbers, (*entry).GetReserveNumbers)},
+	"audit_backlog":      {rules.LogArchive, func(c change, e *entry) error { c.mergeAuditBacklog(e.GetAuditBacklog()); return nil }},
+	"rejoin_node":        {rules.LogArchive, func(c change, e *entry) error { return c.editAccess().RejoinNode(e.GetRejoinNode()) }},
+	"remove_runs":        {rules.Store, call(change.applyRemoval, (*entry).GetRemoveRuns)},
+	"runs_purged":        {rules.Store, call(change.forgetPurged, (*entry).GetRunsPurged)},
+	"set_store_quota":    {rules.Store, call(change.setStoreQuota, (*entry).GetSetStoreQuota)},
+	"schedule_owner":     {rules.ScheduleOwners, call(change.setScheduleOwner, (*entry).GetScheduleOwner)},
+	"change_loop":        {rules.LargeLoops, call(change.changeLoop, (*entry).GetChangeLoop)},
+	"update_search":      {rules.Search, call(change.updateSearch, (*entry).GetUpdateSearch)},
+	"decide_approval":    {rules.Approvals, func(c change, e *entry) error { return c.decideApproval(e.GetDecideApproval(), e.RequestId) }},
+	"notify":             {rules.Notify, call(change.changeNotify, (*entry).GetNotify)},
+	"append_segments":    {rules.Streams, call(change.appendSegments, (*entry).GetAppendSegments)},
+	"end_stream":         {rules.Streams, call(change.endStream, (*entry).GetEndStream)},
+	"change_backfill":    {rules.LogicalTime, call(change.changeBackfill, (*entry).GetChangeBackfill)},
+	"straggler":          {rules.Stragglers, call(change.changeStraggler, (*entry).GetStraggler)},
 }
 
 // call adapts a transition that takes the command of an entry.
@@ -93,7 +93,7 @@ func call[T any](transition func(change, T) error, command func(*entry) T) func(
 // execute dispatches an entry to its transition. An entry type whose rule is not in force is rejected as unknown, as
 // it would be by a release that lacks the rule.
 func (c change) execute(e *entry) (runID string, err error) {
-	if c.Has(RuleArchive) {
+	if c.Has(rules.Archive) {
 		for _, returning := range e.GetReturning() {
 			if err := c.unarchive(returning); err != nil {
 				return "", err
@@ -109,7 +109,7 @@ func (c change) execute(e *entry) (runID string, err error) {
 			return c.subjectOf(e), t.apply(c, e)
 		}
 	}
-	return "", fmt.Errorf("%w: unknown command", ErrInvalid)
+	return "", fmt.Errorf("%w: unknown command", rules.ErrInvalid)
 }
 
 // subjectOf returns the Result.RunID of an entry.

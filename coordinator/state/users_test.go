@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 func accessChanged(change *weirv1.AccessChange) *weirv1.Entry {
@@ -48,7 +48,9 @@ func wantRejected(t *testing.T, l *log, entry *weirv1.Entry, reason error, words
 	}
 }
 
-func (l *log) authenticate(id string) (rbac.Caller, bool) { return l.Caller(id, []byte(id), l.now) }
+func (l *log) authenticate(id string) (rbac.Caller, bool) {
+	return l.Directory().Caller(id, []byte(id), l.now)
+}
 
 func TestTokenAuthentication(t *testing.T) {
 	l := newLog()
@@ -57,15 +59,15 @@ func TestTokenAuthentication(t *testing.T) {
 	if anna, ok := l.authenticate("anna1"); !ok || anna.RoleIn("vision") != rbac.Operator || anna.CanView(rbac.DefaultTeam) || anna.ClusterRole != rbac.None {
 		t.Errorf("anna authenticates as %+v, %v", anna, ok)
 	}
-	if _, ok := l.Caller("anna1", []byte("another"), l.now); ok {
+	if _, ok := l.Directory().Caller("anna1", []byte("another"), l.now); ok {
 		t.Error("a wrong secret was accepted")
 	}
-	if _, ok := l.Caller("anna1", nil, l.now); ok {
+	if _, ok := l.Directory().Caller("anna1", nil, l.now); ok {
 		t.Error("an empty secret was accepted")
 	}
-	wantRejected(t, l, addUser("anna", "vision", rbac.Admin), state.ErrInvalid, "unique id")
-	wantRejected(t, l, addUser("bob", "speech", rbac.Viewer), state.ErrNotFound, "weir team add speech")
-	if l.HasUser("bob") {
+	wantRejected(t, l, addUser("anna", "vision", rbac.Admin), rules.ErrInvalid, "unique id")
+	wantRejected(t, l, addUser("bob", "speech", rbac.Viewer), rules.ErrNotFound, "weir team add speech")
+	if l.Directory().HasUser("bob") {
 		t.Error("a rejected entry created a user")
 	}
 	l.mustApply(t, tokenFor(&weirv1.PersonToken{Id: "small", Hash: []byte("small"), Person: "anna", AtMost: weirv1.Right_RIGHT_VIEWER, ExpiresAt: timestamppb.New(l.now.Add(time.Hour))}))
@@ -76,7 +78,7 @@ func TestTokenAuthentication(t *testing.T) {
 	if _, ok := l.authenticate("small"); ok {
 		t.Error("an expired token was accepted")
 	}
-	wantRejected(t, l, tokenFor(&weirv1.PersonToken{Id: "x", Hash: []byte("x"), Person: "eve"}), state.ErrNotFound, `"eve"`)
+	wantRejected(t, l, tokenFor(&weirv1.PersonToken{Id: "x", Hash: []byte("x"), Person: "eve"}), rules.ErrNotFound, `"eve"`)
 	l.mustApply(t, accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: "anna1"}}))
 	if _, ok := l.authenticate("anna1"); ok {
 		t.Error("a revoked token was accepted")
@@ -86,15 +88,15 @@ func TestTokenAuthentication(t *testing.T) {
 func TestLastAdminCannotBeRemoved(t *testing.T) {
 	l := newLog()
 	l.mustApply(t, addUser("anna", rbac.Cluster, rbac.Admin))
-	wantRejected(t, l, userRemoved("anna"), state.ErrInvalid, "last admin")
-	wantRejected(t, l, teamChanged(rbac.Cluster, "anna", rbac.Viewer), state.ErrInvalid, "last admin")
-	wantRejected(t, l, memberRemoved(rbac.Cluster, "anna"), state.ErrInvalid, "last admin")
+	wantRejected(t, l, userRemoved("anna"), rules.ErrInvalid, "last admin")
+	wantRejected(t, l, teamChanged(rbac.Cluster, "anna", rbac.Viewer), rules.ErrInvalid, "last admin")
+	wantRejected(t, l, memberRemoved(rbac.Cluster, "anna"), rules.ErrInvalid, "last admin")
 	l.mustApply(t, addUser("bob", "", 0))
 	l.mustApply(t, teamChanged(rbac.Cluster, "bob", rbac.Admin))
 	l.mustApply(t, teamChanged(rbac.DefaultTeam, "anna", rbac.Viewer))
 	l.mustApply(t, userRemoved("anna"))
-	if _, ok := l.authenticate("anna1"); ok || l.HasUser("anna") || len(l.Teams()) != 2 || len(l.Teams()[0].Members) != 0 {
-		t.Errorf("after her removal anna is still in %v", l.Teams())
+	if _, ok := l.authenticate("anna1"); ok || l.Directory().HasUser("anna") || len(l.Directory().Teams()) != 2 || len(l.Directory().Teams()[0].Members) != 0 {
+		t.Errorf("after her removal anna is still in %v", l.Directory().Teams())
 	}
 }
 
@@ -106,40 +108,40 @@ func TestClaimsGrantTeamRoles(t *testing.T) {
 	signIn := func(id, subject string, claims ...string) *weirv1.Entry {
 		return accessChanged(&weirv1.AccessChange{Change: &weirv1.AccessChange_Grant{Grant: &weirv1.TokenGrant{
 			Token:  &weirv1.PersonToken{Id: id, Person: "anna@example.com"},
-			Person: &weirv1.Person{Name: "anna@example.com", Issuer: "https://example.com", Subject: subject, Claims: l.KnownClaims(claims)},
+			Person: &weirv1.Person{Name: "anna@example.com", Issuer: "https://example.com", Subject: subject, Claims: l.Directory().KnownClaims(claims)},
 		}}})
 	}
 	l.mustApply(t, signIn("first", "7", "groups=ml", "groups=it", "locale=de"))
-	if anna := l.Person("anna@example.com"); anna.RoleIn("vision") != rbac.Operator || anna.Roles["vision"] != rbac.Submitter || !anna.HasClusterRole(rbac.Operator) {
+	if anna := l.Directory().Person("anna@example.com"); anna.RoleIn("vision") != rbac.Operator || anna.Roles["vision"] != rbac.Submitter || !anna.HasClusterRole(rbac.Operator) {
 		t.Errorf("with both groups: %+v", anna)
 	}
-	if _, ok := l.Caller("first", nil, l.now); ok {
+	if _, ok := l.Directory().Caller("first", nil, l.now); ok {
 		t.Error("a token without a secret was accepted outside a browser session")
 	}
 	l.mustApply(t, signIn("second", "7", "groups=ml"))
-	if anna := l.Person("anna@example.com"); anna.HasClusterRole(rbac.Viewer) || !anna.HasRole(rbac.Submitter, "vision") {
+	if anna := l.Directory().Person("anna@example.com"); anna.HasClusterRole(rbac.Viewer) || !anna.HasRole(rbac.Submitter, "vision") {
 		t.Errorf("without the second group: %+v", anna)
 	}
-	wantRejected(t, l, signIn("third", "8"), state.ErrInvalid, "different identity")
+	wantRejected(t, l, signIn("third", "8"), rules.ErrInvalid, "different identity")
 }
 
 func TestUserAndTeamNamesAreValidated(t *testing.T) {
 	l := newLog()
 	for _, name := range []string{"", "groups=ml", strings.Repeat("a", 101)} {
-		wantRejected(t, l, addUser(name, "", 0), state.ErrInvalid, "not a valid user name")
+		wantRejected(t, l, addUser(name, "", 0), rules.ErrInvalid, "not a valid user name")
 	}
 	for _, name := range []string{"", "anna smith", "--admin", "groups=ml", "anna\n", strings.Repeat("a", 101)} {
-		if state.CheckUserName(name) == "" {
+		if access.CheckUserName(name) == "" {
 			t.Errorf("the user name %q was accepted", name)
 		}
 	}
-	if problem := state.CheckUserName("josé+ci@example.com"); problem != "" {
+	if problem := access.CheckUserName("josé+ci@example.com"); problem != "" {
 		t.Error(problem)
 	}
 	for _, team := range []string{"", "a b", "../x"} {
-		wantRejected(t, l, teamChanged(team, "", 0), state.ErrInvalid, "team")
+		wantRejected(t, l, teamChanged(team, "", 0), rules.ErrInvalid, "team")
 	}
-	wantRejected(t, l, teamChanged(rbac.Cluster, "", 0), state.ErrInvalid, "built in")
-	wantRejected(t, l, memberRemoved(rbac.DefaultTeam, ""), state.ErrInvalid, "built in")
-	wantRejected(t, l, teamChanged(rbac.DefaultTeam, "eve", 0), state.ErrNotFound, "weir token create --user eve")
+	wantRejected(t, l, teamChanged(rbac.Cluster, "", 0), rules.ErrInvalid, "built in")
+	wantRejected(t, l, memberRemoved(rbac.DefaultTeam, ""), rules.ErrInvalid, "built in")
+	wantRejected(t, l, teamChanged(rbac.DefaultTeam, "eve", 0), rules.ErrNotFound, "weir token create --user eve")
 }

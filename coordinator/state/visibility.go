@@ -1,10 +1,14 @@
 package state
 
 import (
-	"slices"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"iter"
+	"maps"
+	"slices"
 )
 
 // Requests on behalf of a user read the state through Machine.For, which hides the objects of other teams. Every method
@@ -36,11 +40,11 @@ func (m *Machine) isNameVisible(kind, name string) bool {
 // reports whether m may use the name.
 func (m *Machine) IsVisible(kind, name string) bool {
 	switch kind {
-	case KindRun:
+	case access.KindRun:
 		return m.run(name) != nil
-	case KindDeployment:
+	case access.KindDeployment:
 		return m.deploymentRecord(name) != nil
-	case KindSchedule:
+	case access.KindSchedule:
 		return m.schedule(name) != nil
 	}
 	return m.isNameVisible(kind, name)
@@ -61,7 +65,7 @@ func (o *owner) visibleTo(m *Machine) bool {
 	switch {
 	case o.run != nil:
 		return m.isRunVisible(o.run)
-	case isPool(o.deployment):
+	case deploy.IsPool(o.deployment):
 		return true // All teams use the shared pool.
 	}
 	return m.isDeploymentVisible(o.deployment)
@@ -76,22 +80,22 @@ func (m *Machine) deploymentRecord(name string) *owner {
 	return nil
 }
 
-// visibleDeployments returns the visible deployments, sorted by name. They are read-only.
-func (m *Machine) visibleDeployments() []*weirv1.Deployment {
+// VisibleDeployments returns the visible deployments, sorted by name. They are read-only.
+func (m *Machine) VisibleDeployments() []*weirv1.Deployment {
 	return filterVisible(m, m.state.Deployments, m.isDeploymentVisible)
 }
 
-// visibleRuns returns the visible runs, sorted by number. They are read-only.
-func (m *Machine) visibleRuns() []*weirv1.Run { return filterVisible(m, m.state.Runs, m.isRunVisible) }
+// VisibleRuns returns the visible runs, sorted by number. They are read-only.
+func (m *Machine) VisibleRuns() []*weirv1.Run { return filterVisible(m, m.state.Runs, m.isRunVisible) }
 
 // visibleVersions returns the visible versions of datasets and workflows. They are read-only.
 func (m *Machine) visibleVersions() []*weirv1.NamedVersion {
 	return filterVisible(m, m.state.Versions, func(v *weirv1.NamedVersion) bool { return m.isNameVisible(v.Kind, v.Name) })
 }
 
-// modelVersions returns the versions of a visible model. They are read-only.
-func (m *Machine) modelVersions(name string) []*weirv1.ModelVersion {
-	if !m.isNameVisible(KindModel, name) {
+// ModelVersions returns the versions of a visible model. They are read-only.
+func (m *Machine) ModelVersions(name string) []*weirv1.ModelVersion {
+	if !m.isNameVisible(access.KindModel, name) {
 		return nil
 	}
 	return m.lookup.models[name]
@@ -109,3 +113,56 @@ func filterVisible[T any](m *Machine, list []T, visible func(T) bool) []T {
 	}
 	return seen
 }
+
+// Sees reports whether the objects of a team are visible.
+func (m *Machine) Sees(team string) bool { return m.teams.Has(team) }
+
+// VisibleSchedules returns the visible schedules, sorted by name. They are read-only.
+func (m *Machine) VisibleSchedules() []*weirv1.Schedule {
+	return filterVisible(m, m.state.Schedules, m.isScheduleVisible)
+}
+
+// UnfinishedRuns yields the visible runs that have not ended, by number. They are read-only.
+func (m *Machine) UnfinishedRuns() iter.Seq[*weirv1.Run] {
+	return func(yield func(*weirv1.Run) bool) {
+		for _, o := range m.currentIndex().unfinished {
+			if m.isRunVisible(o.run) && !yield(o.run) {
+				return
+			}
+		}
+	}
+}
+
+// Servers yields the visible pools and deployments with dedicated processes, in scheduling order. They are read-only.
+func (m *Machine) Servers() iter.Seq[*weirv1.Deployment] {
+	return func(yield func(*weirv1.Deployment) bool) {
+		for _, o := range m.currentIndex().servers {
+			if o.visibleTo(m) && !yield(o.deployment) {
+				return
+			}
+		}
+	}
+}
+
+// CommandsOn yields the live tasks of visible commands on a node.
+func (m *Machine) CommandsOn(node string) iter.Seq[proc.Ref] {
+	return func(yield func(proc.Ref) bool) {
+		runs, _ := m.currentIndex().ownersOn(node)
+		for _, owner := range runs {
+			for _, task := range owner.usageByNode[node].tasks {
+				if task.Role != weirv1.Role_ROLE_COMMAND {
+					continue
+				}
+				if o, err := m.FindTask(task.Id); err == nil && !yield(o) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// AwaitingChildren returns the ids of the runs whose loops wait for the leader, sorted.
+func (m *Machine) AwaitingChildren() []string { return slices.Sorted(maps.Keys(m.awaitingChildren)) }
+
+// DeploymentByName returns a visible deployment, or nil. It is read-only.
+func (m *Machine) DeploymentByName(name string) *weirv1.Deployment { return m.deployment(name) }

@@ -8,7 +8,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/training"
 	"google.golang.org/protobuf/proto"
 )
@@ -50,21 +52,21 @@ func (l *workload) nextEntry() *weirv1.Entry {
 		return nodeLost(fmt.Sprint("n", l.rand.IntN(3)))
 	case roll < 12:
 		return nodeJoined(fmt.Sprint("n", l.rand.IntN(3)))
-	case roll < 15 && l.Has(state.RuleArchive):
+	case roll < 15 && l.Has(rules.Archive):
 		return l.archive()
 	case roll < 18 && len(l.archived) > 0:
 		return l.retryArchived()
-	case roll >= 94 && l.Has(state.RulePreempt) && len(l.Desired()) > 0:
+	case roll >= 94 && l.Has(rules.Preempt) && len(stateview.Desired(l.Machine)) > 0:
 		return l.preempt()
 	}
 	active := 0
-	for _, run := range l.Runs(100) {
+	for _, run := range stateview.Runs(l.Machine, 100) {
 		if run.State == weirv1.RunState_RUN_STATE_RUNNING {
 			active++
 		}
 		for _, step := range run.Steps {
 			for _, task := range step.Tasks {
-				if _, err := l.Task(task.Id); err != nil && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
+				if _, err := stateview.TaskOf(l.Machine, task.Id); err != nil && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
 					return taskStatus(task.Id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil) // It was stopped.
 				}
 			}
@@ -74,14 +76,14 @@ func (l *workload) nextEntry() *weirv1.Entry {
 		return l.submit()
 	}
 	gangs, _ := l.Waiting(l.now)
-	if l.Has(state.RuleNodesReturn) {
+	if l.Has(rules.NodesReturn) {
 		evacuations, _ := l.Evacuations(l.now, func(string) bool { return l.rand.IntN(2) == 0 })
 		gangs = append(evacuations, gangs...)
 	}
 	if plan := schedule.PlaceOnFree(l.SchedulableNodes(), gangs); len(plan.Placements) > 0 {
 		return placements(plan.Placements...)
 	}
-	specs := l.Desired()
+	specs := stateview.Desired(l.Machine)
 	if len(specs) == 0 {
 		return l.userRequest()
 	}
@@ -92,7 +94,7 @@ func (l *workload) nextEntry() *weirv1.Entry {
 	}
 	for _, spec := range specs {
 		hello := taskJoined(spec.TaskId, "host:"+spec.TaskId)
-		if spec.Role != weirv1.Role_ROLE_COMMAND && !l.Joined(hello.GetTaskJoined()) && l.rand.IntN(10) > 0 {
+		if spec.Role != weirv1.Role_ROLE_COMMAND && !stateview.Joined(l.Machine, hello.GetTaskJoined()) && l.rand.IntN(10) > 0 {
 			return hello
 		}
 	}
@@ -101,9 +103,9 @@ func (l *workload) nextEntry() *weirv1.Entry {
 
 // preempt preempts a random desired task, or its step.
 func (l *workload) preempt() *weirv1.Entry {
-	specs := l.Desired()
+	specs := stateview.Desired(l.Machine)
 	task := specs[l.rand.IntN(len(specs))].TaskId
-	id, _ := state.ParseTaskID(task) // The id comes from the state.
+	id, _ := taskid.Parse(task) // The id comes from the state.
 	p := &weirv1.Preemption{RunId: id.Run, Step: id.Step, Attempt: id.Attempt}
 	if l.rand.IntN(2) == 0 {
 		p.TaskId = task
@@ -113,7 +115,7 @@ func (l *workload) preempt() *weirv1.Entry {
 
 // copyReport reports that a copy has joined or is lost. It returns nil if it finds no suitable partition.
 func (l *workload) copyReport() *weirv1.Entry {
-	for _, run := range l.Runs(100) {
+	for _, run := range stateview.Runs(l.Machine, 100) {
 		for _, step := range run.Steps {
 			a := step.Assignment
 			if run.State != weirv1.RunState_RUN_STATE_RUNNING || len(a.GetCopies()) == 0 {
@@ -139,7 +141,7 @@ func (l *workload) copyReport() *weirv1.Entry {
 // archive archives a random set of runs, including unfinished ones, which must stay.
 func (l *workload) archive() *weirv1.Entry {
 	var records []*weirv1.RunRecord
-	for _, run := range l.Runs(100) {
+	for _, run := range stateview.Runs(l.Machine, 100) {
 		if l.rand.IntN(2) == 0 {
 			records = append(records, &weirv1.RunRecord{Run: run, Checkpoints: l.Checkpoints(run.Id)})
 		}
@@ -167,7 +169,7 @@ func (l *workload) submit() *weirv1.Entry {
 	training.Config = `{"replicas": 4, "partitions": 6, "checkpoint_keep": 2}`
 	training.Faults = []*weirv1.Fault{{Step: "train", Role: weirv1.Role_ROLE_WORKER, Version: 5}}
 	id, first := fmt.Sprint("R", l.runs), commandStep("first")
-	if l.Has(state.RulePreempt) && l.runs%2 == 0 {
+	if l.Has(rules.Preempt) && l.runs%2 == 0 {
 		training.Groups[0].Most, first.Preemptible = 4, proto.Bool(true)
 	}
 	switch l.rand.IntN(4) {
@@ -204,13 +206,13 @@ func (l *workload) userRequest() *weirv1.Entry {
 		}
 		return &weirv1.Entry{Command: &weirv1.Entry_Damage{Damage: damage}}
 	default:
-		return retry(id, []string{"", "train", "first", "export"}[l.rand.IntN(4)], l.Runs(100))
+		return retry(id, []string{"", "train", "first", "export"}[l.rand.IntN(4)], stateview.Runs(l.Machine, 100))
 	}
 }
 
 // taskEvent returns a random report or failure of a task.
 func (l *workload) taskEvent(spec *weirv1.TaskSpec) *weirv1.Entry {
-	task, err := l.Task(spec.TaskId)
+	task, err := stateview.TaskOf(l.Machine, spec.TaskId)
 	switch roll := l.rand.IntN(100); {
 	case err != nil:
 		return l.userRequest()
@@ -260,18 +262,18 @@ func (l *workload) settle(t testing.TB) {
 	}
 	for idle, round := 0, 0; idle < 3 && round < 1000; idle, round = idle+1, round+1 { // A replica joins in one round and serves in the next.
 		l.now = l.now.Add(time.Minute)
-		for _, run := range l.Runs(100) {
+		for _, run := range stateview.Runs(l.Machine, 100) {
 			for _, step := range run.Steps {
 				for _, task := range step.Tasks {
-					if _, err := l.Task(task.Id); err != nil && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
+					if _, err := stateview.TaskOf(l.Machine, task.Id); err != nil && task.State == weirv1.TaskState_TASK_STATE_RUNNING {
 						l.mustApply(t, taskStatus(task.Id, weirv1.TaskState_TASK_STATE_ENDED, nil, nil))
 					}
 				}
 			}
 		}
 		l.place(t)
-		for _, spec := range l.Desired() {
-			task, err := l.Task(spec.TaskId)
+		for _, spec := range stateview.Desired(l.Machine) {
+			task, err := stateview.TaskOf(l.Machine, spec.TaskId)
 			if err != nil {
 				continue // An earlier entry of this round has ended it.
 			}
@@ -281,7 +283,7 @@ func (l *workload) settle(t testing.TB) {
 			switch hello := taskJoined(spec.TaskId, "host:"+spec.TaskId); {
 			case spec.Role == weirv1.Role_ROLE_COMMAND:
 				l.mustApply(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_ENDED, nil, map[string]string{"x": "1"}))
-			case !l.Joined(hello.GetTaskJoined()):
+			case !stateview.Joined(l.Machine, hello.GetTaskJoined()):
 				l.mustApply(t, hello)
 			case task.Deployment != nil:
 				l.mustApply(t, servingEntry(spec.TaskId, task.Deployment.Version, ""))

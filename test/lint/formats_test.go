@@ -12,7 +12,7 @@ var releasedRules = []struct {
 	kind, dir string
 	counts    []int // by number, from 1
 }{
-	{"Rule", "coordinator/state/", []int{0, 6, 13, 7, 6, 26}},
+	{"Rule", "internal/state/rules/", []int{1, 6, 13, 7, 6, 26}},
 	{"Edition", "internal/edition/", []int{1, 25, 52}},
 }
 

@@ -19,7 +19,7 @@ type area struct {
 // areas is the architecture, from the bottom up.
 var areas = []area{
 	// Libraries that depend on no other area, the generated API and embedded files.
-	{"base", `api python web examples internal/apijson internal/edition internal/humanize internal/kernel internal/run
+	{"base", `api python web examples internal/edition internal/humanize internal/kernel internal/run
 		internal/test internal/text internal/wait`, ""},
 	// Storage, the operating system, the network and security.
 	{"platform", `internal/blob internal/control internal/fault internal/host internal/plugin internal/security
@@ -34,7 +34,7 @@ var areas = []area{
 	{"inference", "internal/serve serve/door serve/protocol serve/traffic", "platform model"},
 	{"workflow", "workflow", "model data training slurm inference"},
 	{"runtime", "internal/runtime", "platform model data checkpoint training inference workflow"},
-	{"state", "coordinator/state coordinator/schedule coordinator/runs coordinator/internal/rules internal/run/explain internal/slurm/format",
+	{"state", "coordinator/state coordinator/schedule coordinator/runs internal/state internal/run/explain internal/slurm/format",
 		"platform model training slurm inference workflow"},
 
 	// Libraries for users' programs.

@@ -18,18 +18,23 @@ const (
 	maxFileLines    = 600
 	maxPackageLines = 7000 // without comments and blank lines
 	maxMethods      = 120
+	maxFuncLines    = 150
 	maxCommandLines = 1000 // of cmd/weir, which only calls cmd/weir/internal/cli
 )
 
-// stateMachine is exempt from the package and method limits: every log entry can affect every part of the state.
-const stateMachine = "coordinator/state"
+// Every log entry can affect every part of the state, so the state machine has no limit on methods, and a limit of its own
+// on all its lines.
+const (
+	stateMachine         = "coordinator/state"
+	maxStateMachineLines = 11_000
+)
 
 func TestPackagesAreSmallAndDocumented(t *testing.T) {
 	for name, p := range load(t, packages.NeedSyntax, "...") {
 		if slices.Contains([]string{"util", "utils", "common", "helpers", "types"}, path.Base(name)) {
 			t.Errorf("%s: name the package after its responsibility", name)
 		}
-		documented, lines, methods := false, 0, make(map[string]int)
+		documented, lines, allLines, methods := false, 0, 0, make(map[string]int)
 		for _, file := range p.Syntax {
 			documented = documented || file.Doc != nil || strings.HasPrefix(name, "api/")
 			if ast.IsGenerated(file) {
@@ -39,9 +44,16 @@ func TestPackagesAreSmallAndDocumented(t *testing.T) {
 			if source.LineCount() > maxFileLines {
 				t.Errorf("%s has %d lines, the limit is %d", source.Name(), source.LineCount(), maxFileLines)
 			}
-			lines += countCodeLines(t, source.Name())
+			lines, allLines = lines+countCodeLines(t, source.Name()), allLines+source.LineCount()
 			for _, declaration := range file.Decls {
-				if f, ok := declaration.(*ast.FuncDecl); ok && f.Recv != nil {
+				f, ok := declaration.(*ast.FuncDecl)
+				if !ok {
+					continue
+				}
+				if n := source.Line(f.End()) - source.Line(f.Pos()) + 1; n > maxFuncLines {
+					t.Errorf("%s: %s has %d lines, the limit is %d", source.Name(), f.Name, n, maxFuncLines)
+				}
+				if f.Recv != nil {
 					methods[strings.TrimPrefix(types.ExprString(f.Recv.List[0].Type), "*")]++
 				}
 			}
@@ -50,6 +62,9 @@ func TestPackagesAreSmallAndDocumented(t *testing.T) {
 			t.Errorf("%s has no package comment", name)
 		}
 		if name == stateMachine {
+			if allLines > maxStateMachineLines {
+				t.Errorf("%s has %d lines, the limit is %d; move what needs no Machine to internal/state", name, allLines, maxStateMachineLines)
+			}
 			continue
 		}
 		limit := maxPackageLines

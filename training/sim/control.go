@@ -8,6 +8,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/transport/linkfail"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
@@ -221,10 +223,10 @@ func (c *control) place() {
 // start starts a process and joins it to the job.
 func (c *control) start(task, node string) {
 	delete(c.starting, task)
-	if _, err := c.machine.Task(task); err != nil {
+	if _, err := stateview.TaskOf(c.machine, task); err != nil {
 		return // The task is no longer desired.
 	}
-	id, err := state.ParseTaskID(task)
+	id, err := taskid.Parse(task)
 	if err != nil {
 		panic(err)
 	}
@@ -246,7 +248,7 @@ func (c *control) stopUnwanted() {
 		return
 	}
 	wanted := make(map[string]bool)
-	for _, spec := range c.machine.Desired() {
+	for _, spec := range stateview.Desired(c.machine) {
 		wanted[spec.TaskId] = true
 	}
 	for _, p := range slices.Clone(c.tasks) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/transport/linkfail"
 )
 
@@ -71,7 +72,7 @@ func (l *link) reportStall(until time.Duration) {
 // routeAround proposes the verdict of the real decision code after a delay, in which the state may change. Sometimes it
 // also proposes the opposite verdict, as a leader with an outdated view would. The state machine must withstand both.
 func (c *control) routeAround() {
-	watched, _ := c.machine.Watch(trainingName)
+	watched, _ := stateview.StatusOf(c.machine, trainingName)
 	v := c.failedLinks.Decide(watched.Processes(func(task string) bool {
 		p := c.member(task)
 		return p != nil && !p.dead && p.frozen == 0

@@ -53,7 +53,7 @@ func (r *sharedState) elect(t *testing.T) *leader {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	l.Log = audit.New(l, r.machine.AuditMark(), func(_ context.Context, end *weirv1.AuditMark) error {
+	l.Log = audit.New(l, r.machine.Directory().AuditMark(), func(_ context.Context, end *weirv1.AuditMark) error {
 		change := &weirv1.AccessChange{Change: &weirv1.AccessChange_Audited{Audited: end}}
 		return commit(&weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: change}})
 	}, slog.New(slog.DiscardHandler))

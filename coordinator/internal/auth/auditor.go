@@ -12,12 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/audit"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
@@ -27,6 +21,13 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // Auditor records mutating and denied calls in the audit log.
@@ -50,9 +51,9 @@ const (
 func NewAuditor(t *leader.Term) *Auditor {
 	var end *weirv1.AuditMark
 	var backlog *weirv1.AuditBacklog
-	t.View(func(m *state.Machine) { end, backlog = m.AuditMark(), m.AuditBacklog() })
+	t.View(func(m *state.Machine) { end, backlog = m.Directory().AuditMark(), m.AuditBacklog() })
 	mark := func(ctx context.Context, end *weirv1.AuditMark) error {
-		if !t.Has(state.RuleAccess) {
+		if !t.Has(rules.Access) {
 			return nil
 		}
 		return ChangeAccess(ctx, t, &weirv1.AccessChange{Change: &weirv1.AccessChange_Audited{Audited: proto.CloneOf(end)}})
@@ -61,7 +62,7 @@ func NewAuditor(t *leader.Term) *Auditor {
 	if t.Blobs().Store != nil { // nil in some tests
 		auditor.Log = audit.New(t.Blobs(), end, mark, t.Logger())
 		auditor.Replicate(backlog, func(ctx context.Context, update *weirv1.AuditBacklog) error {
-			if !t.Has(state.RuleLogArchive) {
+			if !t.Has(rules.LogArchive) {
 				return errors.New("not all coordinators are upgraded")
 			}
 			_, err := t.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_AuditBacklog{AuditBacklog: update}})
@@ -270,7 +271,7 @@ func jobSubject(request, response any) string {
 // ChangeAccess commits a change of users, teams, tokens or the audit mark.
 func ChangeAccess(ctx context.Context, t *leader.Term, change *weirv1.AccessChange) error {
 	if user := change.GetGrant().GetPerson(); user != nil {
-		if problem := state.CheckUserName(user.Name); problem != "" {
+		if problem := access.CheckUserName(user.Name); problem != "" {
 			return status.Error(codes.InvalidArgument, problem)
 		}
 	}

@@ -17,11 +17,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
@@ -32,7 +27,13 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // Authenticator identifies callers and checks their permissions. It is safe for concurrent use.
@@ -100,7 +101,7 @@ func (a *Authenticator) Identify(token string, now time.Time) (Identity, bool) {
 	if parsed, err := pki.ParseToken(token); err == nil {
 		var caller rbac.Caller
 		var ok bool
-		a.store.View(func(m *state.Machine) { caller, ok = m.Caller(parsed.ID, parsed.Hash(), now) })
+		a.store.View(func(m *state.Machine) { caller, ok = m.Directory().Caller(parsed.ID, parsed.Hash(), now) })
 		if joinToken := a.findJoinToken(parsed, now); !ok && joinToken != nil {
 			return Identity{Role: RoleJoining, JoinToken: joinToken}, true
 		}
@@ -110,9 +111,9 @@ func (a *Authenticator) Identify(token string, now time.Time) (Identity, bool) {
 		if tokenID, ok := keyring.ParseBrowserToken(secret, token, now); ok {
 			id := Identity{Role: RoleUser, Token: tokenID}
 			a.store.View(func(m *state.Machine) {
-				found := m.Token(tokenID, now)
+				found := m.Directory().Token(tokenID, now)
 				if ok = found != nil; ok {
-					id.Caller = m.Bearer(found)
+					id.Caller = m.Directory().Bearer(found)
 				}
 			})
 			return id, ok
@@ -147,7 +148,7 @@ func (a *Authenticator) Authorize(ctx context.Context, method string) (Identity,
 	if err != nil {
 		return Identity{}, Rule{}, err
 	}
-	r := rules[method]
+	r := ruleByMethod[method]
 	switch {
 	case id.expired && method != weirv1.MachineService_Enter_FullMethodName:
 		// Not Unauthenticated, which an agent interprets as its removal and exits.
@@ -190,7 +191,7 @@ func (a *Authenticator) identifyCertificate(conn portmux.ConnInfo) (Identity, er
 		return Identity{Role: RoleCoordinator, expired: conn.Peer.Expired}, nil
 	case pki.Node:
 		var member *weirv1.JoinedMachine
-		a.store.View(func(m *state.Machine) { member = m.Member(string(pki.Node), conn.Peer.Name) })
+		a.store.View(func(m *state.Machine) { member = m.Directory().Member(string(pki.Node), conn.Peer.Name) })
 		if member.GetKey() != string(conn.Peer.Key) {
 			if readmitted, err := a.readmit(conn.Peer); err != nil {
 				return Identity{}, err
@@ -212,14 +213,14 @@ func (a *Authenticator) identifyJob(token string) (id Identity, ok bool) {
 	}
 	id = Identity{Role: RoleUser, IsJob: true}
 	a.store.View(func(m *state.Machine) {
-		id.Caller, id.Vouched, ok = m.JobCaller(token[len(keyring.JobTokenPrefix):end])
+		id.Caller, id.Vouched, ok = stateview.JobCaller(m, token[len(keyring.JobTokenPrefix):end])
 	})
 	return id, ok
 }
 
 // findJoinToken returns the stored join token that matches token, or nil if there is no valid one.
 func (a *Authenticator) findJoinToken(token pki.Token, now time.Time) (found *weirv1.JoinToken) {
-	a.store.View(func(m *state.Machine) { found = m.JoinToken(token.ID, now) })
+	a.store.View(func(m *state.Machine) { found = m.Directory().JoinToken(token.ID, now) })
 	if found == nil || subtle.ConstantTimeCompare(found.Hash, token.Hash()) != 1 {
 		return nil
 	}
@@ -238,7 +239,7 @@ func (a *Authenticator) actFor(caller rbac.Caller, team, method string, r Rule) 
 	var nearest, hint string
 	if team != "" {
 		a.store.View(func(m *state.Machine) {
-			if missing = scoped && !m.HasTeam(team); !missing && denyErr == nil {
+			if missing = scoped && !m.Directory().HasTeam(team); !missing && denyErr == nil {
 				return
 			}
 			if nearest = m.NearestTeam(team, caller); nearest != "" {
@@ -250,7 +251,7 @@ func (a *Authenticator) actFor(caller rbac.Caller, team, method string, r Rule) 
 	case denyErr != nil:
 		return caller, status.Error(codes.PermissionDenied, denyErr.Error()+hint)
 	case missing:
-		return caller, status.Error(codes.NotFound, (&state.UnknownTeamError{Name: team, Nearest: nearest}).Error())
+		return caller, status.Error(codes.NotFound, (&access.UnknownTeamError{Name: team, Nearest: nearest}).Error())
 	}
 	if err := r.checkRole(caller); err != nil {
 		return caller, status.Error(codes.PermissionDenied, err.Error())
@@ -262,13 +263,13 @@ func (a *Authenticator) actFor(caller rbac.Caller, team, method string, r Rule) 
 // should retry: it must not conclude that it was removed.
 func (a *Authenticator) readmit(node pki.Identity) (bool, error) {
 	t, eligible := a.currentTerm(), false
-	a.store.View(func(m *state.Machine) { eligible = m.MayRejoin(node.Name, node.Issued, time.Now()) })
+	a.store.View(func(m *state.Machine) { eligible = m.Directory().MayRejoin(node.Name, node.Issued, time.Now()) })
 	if t == nil || !eligible {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), consensus.RPCTimeout)
 	defer cancel()
-	member := &weirv1.JoinedMachine{Role: state.RoleNode, Name: node.Name, Key: string(node.Key), JoinedAt: timestamppb.New(node.Issued)}
+	member := &weirv1.JoinedMachine{Role: access.RoleNode, Name: node.Name, Key: string(node.Key), JoinedAt: timestamppb.New(node.Issued)}
 	result, err := a.node.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_RejoinNode{RejoinNode: member}})
 	if err != nil {
 		return false, a.node.NotLeaderError(a.currentTerm() != nil)
@@ -305,12 +306,12 @@ func (a *Authenticator) WatchPermissions(ctx context.Context) (context.Context, 
 		for ctx.Err() == nil {
 			var expiry time.Time
 			changed := a.store.Watch(fsm.TopicAccess, func(m *state.Machine) {
-				token := m.Token(id.Token, time.Now())
+				token := m.Directory().Token(id.Token, time.Now())
 				if token == nil {
 					cancel(ErrPermissionsChanged)
 					return
 				}
-				if now, err := m.Bearer(token).ForTeam(requestedTeam(ctx)); err != nil || !reflect.DeepEqual(now, id.Caller) {
+				if now, err := m.Directory().Bearer(token).ForTeam(requestedTeam(ctx)); err != nil || !reflect.DeepEqual(now, id.Caller) {
 					cancel(ErrPermissionsChanged)
 				}
 				if token.ExpiresAt != nil {

@@ -4,10 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
@@ -17,6 +13,10 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/portmux"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/state/access"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 func TestIdentifyCertificate(t *testing.T) {
@@ -24,8 +24,8 @@ func TestIdentifyCertificate(t *testing.T) {
 	a := NewAuthenticator(new(consensus.Node), store, keyring.New("s"), nil, func() *leader.Term { return nil })
 	now := time.Now()
 	for i, entry := range []*weirv1.Entry{
-		{Command: &weirv1.Entry_AddJoinToken{AddJoinToken: &weirv1.JoinToken{Id: "x", Hash: []byte("h"), Role: state.RoleNode, ExpiresAt: timestamppb.New(now.Add(time.Hour))}}},
-		{Command: &weirv1.Entry_MachineJoined{MachineJoined: &weirv1.MachineEntry{Machine: &weirv1.JoinedMachine{Role: state.RoleNode, Name: "n1", Key: "k1", Token: "x"}}}},
+		{Command: &weirv1.Entry_AddJoinToken{AddJoinToken: &weirv1.JoinToken{Id: "x", Hash: []byte("h"), Role: access.RoleNode, ExpiresAt: timestamppb.New(now.Add(time.Hour))}}},
+		{Command: &weirv1.Entry_MachineJoined{MachineJoined: &weirv1.MachineEntry{Machine: &weirv1.JoinedMachine{Role: access.RoleNode, Name: "n1", Key: "k1", Token: "x"}}}},
 	} {
 		entry.Format, entry.Time = state.Format, timestamppb.New(now)
 		store.Exclusive(func(m *state.Machine) {

@@ -7,6 +7,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // loggingMethods lists the only methods that a command's MLflow token may call: those that the MLflow proxy uses. The
@@ -24,6 +25,6 @@ func (a *Authenticator) identifyLogger(token string) (id Identity, ok bool) {
 		return Identity{}, false
 	}
 	id.Role = RoleUser
-	a.store.View(func(m *state.Machine) { id.Caller, id.OwnRun, ok = m.LoggingCaller(taskID) })
+	a.store.View(func(m *state.Machine) { id.Caller, id.OwnRun, ok = stateview.LoggingCaller(m, taskID) })
 	return id, ok
 }

@@ -86,8 +86,8 @@ func (r Rule) checkRole(id rbac.Caller) error {
 	}
 }
 
-// rules holds the rule of every method. A method without a rule is denied.
-var rules = map[string]Rule{
+// ruleByMethod holds the rule of every method. A method without a rule is denied.
+var ruleByMethod = map[string]Rule{
 	weirv1.Control_SubmitRun_FullMethodName:        createRule(rbac.Submitter),
 	weirv1.Control_FindNeeds_FullMethodName:        prepareRule,
 	weirv1.Control_GetRun_FullMethodName:           readRule,
@@ -236,7 +236,7 @@ var jobMethods = []string{
 }
 
 // Rules returns a copy of the rule table, by full method name.
-func Rules() map[string]Rule { return maps.Clone(rules) }
+func Rules() map[string]Rule { return maps.Clone(ruleByMethod) }
 
 // AllowsUser reports whether the rule admits a user with these roles.
 func (r Rule) AllowsUser(id rbac.Caller) bool {

@@ -14,10 +14,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
@@ -25,7 +21,12 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/metrics"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // Committer collects the reports for each checkpoint and commits it once it is complete. Its state need not survive a
@@ -97,7 +98,9 @@ func (c *Committer) AddDigest(report *weirv1.CheckpointDigest) {
 func (c *Committer) add(report Report, f func(p *pendingCheckpoint)) {
 	id := checkpointID{report.GetTraining(), report.GetLineage(), report.GetVersion()}
 	settled := false
-	c.term.View(func(m *state.Machine) { settled = m.CheckpointSettled(id.trainingID, id.lineage, id.version) })
+	c.term.View(func(m *state.Machine) {
+		settled = stateview.CheckpointSettled(m, id.trainingID, id.lineage, id.version)
+	})
 	if settled {
 		return
 	}
@@ -119,8 +122,8 @@ func (c *Committer) Run(ctx context.Context) {
 			var numerics string
 			settled := false
 			c.term.View(func(m *state.Machine) {
-				partitions, numerics = m.Training(id.trainingID)
-				settled = m.CheckpointSettled(id.trainingID, id.lineage, id.version)
+				partitions, numerics = stateview.Training(m, id.trainingID)
+				settled = stateview.CheckpointSettled(m, id.trainingID, id.lineage, id.version)
 			})
 			if settled {
 				c.remove(id)
@@ -206,7 +209,7 @@ func (c *Committer) commit(
 	var key string
 	if conflict == "" {
 		var err error
-		if c.term.View(func(m *state.Machine) { manifest.Stream, err = proto.Marshal(m.StreamOf(id.trainingID)) }); err != nil {
+		if c.term.View(func(m *state.Machine) { manifest.Stream, err = proto.Marshal(stateview.StreamOf(m, id.trainingID)) }); err != nil {
 			return err
 		}
 		key, err = checkpoint.Commit(ctx, c.term.Blobs(), *manifest)
@@ -217,11 +220,11 @@ func (c *Committer) commit(
 		}
 		c.term.Config().Faults.At(fault.ManifestWritten, id.version)
 	}
-	tracksBest := c.term.Has(state.RuleBest)
+	tracksBest := c.term.Has(rules.Best)
 	c.mu.Lock()
 	best, losses := tracksBest && c.pending[id].best, c.pending[id].losses
 	c.mu.Unlock()
-	if !c.term.Has(state.RuleStreamAccounts) {
+	if !c.term.Has(rules.StreamAccounts) {
 		losses = nil
 	}
 	var entry weirv1.Entry
@@ -253,7 +256,7 @@ func (c *Committer) commit(
 // ReportDamage retires a checkpoint that a parameter server could not restore. A checkpoint that the coordinator finds
 // intact is kept: the server then uses a different store or had a transient read error, and exits with an error.
 func ReportDamage(ctx context.Context, t *leader.Term, damage *weirv1.CheckpointDamage) error {
-	if !t.Has(state.RuleDamage) {
+	if !t.Has(rules.Damage) {
 		return nil
 	}
 	if err := checkpoint.Confirm(ctx, t.Blobs(), damage.GetManifest(), damage.GetChunk()); !errors.Is(err, checkpoint.ErrDamaged) {

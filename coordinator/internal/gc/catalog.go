@@ -8,13 +8,12 @@ import (
 	"time"
 	"unique"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/serve/feedback"
+	"github.com/weir-ml/weir/internal/state/access"
+	"google.golang.org/protobuf/proto"
 )
 
 // releasedTTL is how long a tombstone shortens the grace period of the objects that it lists. The general rule covers
@@ -125,7 +124,7 @@ func (c *catalog) addState(s *weirv1.ClusterState, g *graph) (err error) {
 		teams[[2]string{base.Kind, base.Name}] = base.Team
 	}
 	for _, version := range s.Models {
-		team := teams[[2]string{state.KindModel, version.Model}]
+		team := teams[[2]string{access.KindModel, version.Model}]
 		c.models[version.Prefix] = teamName(team)
 		addOwned(version, team)
 	}

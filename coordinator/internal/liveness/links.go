@@ -11,6 +11,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/transport/linkfail"
 )
 
@@ -58,7 +60,7 @@ func (mon *Monitor) ReportLinkFailure(reporter string, report *weirv1.Accusation
 	mon.term.Config().Faults.At(fault.AccusationHeard, fault.LatestVersion)
 	var assignment *weirv1.Assignment
 	mon.term.View(func(m *state.Machine) {
-		if task, err := m.Task(reporter); err == nil {
+		if task, err := stateview.TaskOf(m, reporter); err == nil {
 			assignment = task.Assignment
 		}
 	})
@@ -73,7 +75,7 @@ func (mon *Monitor) ReportLinkFailure(reporter string, report *weirv1.Accusation
 
 // routeAround applies the next verdict on the failed links of a job. It returns true if it has proposed an entry, after
 // which status is out of date.
-func (mon *Monitor) routeAround(ctx context.Context, status state.TrainingStatus, slack time.Duration, now time.Time) (proposed bool) {
+func (mon *Monitor) routeAround(ctx context.Context, status stateview.TrainingStatus, slack time.Duration, now time.Time) (proposed bool) {
 	processes := status.Processes(func(task string) bool { return mon.sessions.isConnected(task) && !mon.prober.isOverdue(task, now) })
 	var v linkfail.Verdict
 	mon.suspicions.withTracker(status.Training, func(links *linkfail.Tracker) {
@@ -84,10 +86,10 @@ func (mon *Monitor) routeAround(ctx context.Context, status state.TrainingStatus
 		mon.setLinkReason(status.Training, "")
 		return false
 	}
-	reason := fmt.Sprintf("has a failed link to %s (%s)", state.DescribeProcess(v.Peer), v.Reason)
+	reason := fmt.Sprintf("has a failed link to %s (%s)", stateview.DescribeProcess(v.Peer), v.Reason)
 	if v.Action == linkfail.Wait {
 		mon.setLinkReason(status.Training, fmt.Sprintf("%s %s, and the job needs both processes; check the network between their nodes",
-			state.DescribeProcess(v.Process), reason))
+			stateview.DescribeProcess(v.Process), reason))
 		return false
 	}
 	mon.term.Logger().Warn("routing around a failed link", "task", v.Process.ID, "peer", v.Peer.ID, "reason", v.Reason)
@@ -96,7 +98,7 @@ func (mon *Monitor) routeAround(ctx context.Context, status state.TrainingStatus
 		err = mon.replaceAtLink(ctx, v.Process.ID, reason, v.Process.Node, v.Peer.Node)
 	} else {
 		late := &weirv1.TaskLate{TaskId: v.Process.ID, Reason: reason}
-		if mon.term.Has(state.RuleLinks) {
+		if mon.term.Has(rules.Links) {
 			late.Peer = v.Peer.ID
 		}
 		_, err = mon.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Late{Late: late}})
@@ -118,14 +120,14 @@ func (mon *Monitor) setLinkReason(training, reason string) {
 // replaceAtLink restarts a process that holds no state, if possible away from the nodes of its failed link.
 func (mon *Monitor) replaceAtLink(ctx context.Context, task, reason string, nodes ...string) error {
 	exit := &weirv1.Exit{Message: "was replaced because it " + reason}
-	if mon.term.Has(state.RuleLinks) {
+	if mon.term.Has(rules.Links) {
 		exit.FailedLink = slices.Compact(nodes)
 	}
 	return RecordStatuses(ctx, mon.term, &weirv1.TaskStatus{TaskId: task, State: weirv1.TaskState_TASK_STATE_LOST, Exit: exit})
 }
 
 // replaceLate replaces a process that has been set aside for replaceLateAfter.
-func (mon *Monitor) replaceLate(ctx context.Context, training string, task state.TrainingTask, now time.Time) {
+func (mon *Monitor) replaceLate(ctx context.Context, training string, task stateview.TrainingTask, now time.Time) {
 	peerNode, penalized := mon.suspicions.penalized(training, task.ID, now)
 	if !penalized {
 		mon.replaceSilent(ctx, task.ID, now.Sub(task.LateSince))

@@ -22,6 +22,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -94,7 +96,7 @@ func (mon *Monitor) watchNodes(ctx context.Context) {
 func (mon *Monitor) removeOldNodes(ctx context.Context) {
 	var old []string
 	mon.term.View(func(m *state.Machine) {
-		if m.Has(state.RuleNodesReturn) {
+		if m.Has(rules.NodesReturn) {
 			old = m.ExpiredNodes(time.Now())
 		}
 	})
@@ -135,8 +137,8 @@ func (mon *Monitor) watchTasks(ctx context.Context) {
 	ticker := time.NewTicker(mon.term.Config().Lease / 10)
 	defer ticker.Stop()
 	for wait.Tick(ctx, ticker.C) {
-		var tasks map[string]state.SessionTask
-		mon.term.View(func(m *state.Machine) { tasks = m.SessionTasks() })
+		var tasks map[string]stateview.SessionTask
+		mon.term.View(func(m *state.Machine) { tasks = stateview.SessionTasks(m) })
 		mon.sessions.keepOnly(tasks)
 		slack := mon.term.Slack()
 		for id, task := range tasks {
@@ -193,7 +195,7 @@ func StoppedNode(name string) *weirv1.NodeLost {
 // MarkNodeLost commits the loss of a node.
 func MarkNodeLost(ctx context.Context, t *leader.Term, lost *weirv1.NodeLost) error {
 	t.Logger().Info("node leaving", "node", lost.Name, "reason", lost.Reason)
-	lost.Stopped = lost.Stopped && t.Has(state.RuleNodesReturn)
+	lost.Stopped = lost.Stopped && t.Has(rules.NodesReturn)
 	_, err := t.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_NodeLost{NodeLost: lost}})
 	return err
 }
@@ -220,13 +222,13 @@ func RecordStatuses(ctx context.Context, t *leader.Term, statuses ...*weirv1.Tas
 	entries := make([]*weirv1.Entry, len(statuses))
 	for i, s := range statuses {
 		if s.GetExit().GetWithNode() {
-			s.Exit.WithNode = t.Has(state.RuleNodesReturn)
+			s.Exit.WithNode = t.Has(rules.NodesReturn)
 		}
 		entries[i] = &weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: s}}
 	}
 	results, err := t.ProposeAll(ctx, entries)
 	for i, result := range results {
-		if result.Err != nil && !errors.Is(result.Err, state.ErrStale) {
+		if result.Err != nil && !errors.Is(result.Err, rules.ErrStale) {
 			t.Logger().Warn("task status rejected", "task", statuses[i].GetTaskId(), "error", result.Err)
 		}
 		if result.Err == nil && statuses[i].GetState() == weirv1.TaskState_TASK_STATE_ENDED { // It may be a cacheable command.

@@ -12,6 +12,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/control/overload"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -73,7 +75,7 @@ func (l *probeLog) forget(task string) {
 
 // slack returns the time by which the timeouts of a job are extended: for the stalls of the leader, and for the slow
 // responses of the job's slowest process. Other jobs may run on healthy nodes, and are not affected.
-func (l *probeLog) slack(status state.TrainingStatus, stalls time.Duration, now time.Time) time.Duration {
+func (l *probeLog) slack(status stateview.TrainingStatus, stalls time.Duration, now time.Time) time.Duration {
 	var slowest time.Duration
 	for _, task := range status.Tasks {
 		slowest = max(slowest, l.slow[task.ID].Slack(now))
@@ -91,7 +93,7 @@ func (l *probeLog) extendDeadlines(pause time.Duration) {
 // unresponsive returns the processes of a job whose probe has timed out, with the age of each probe. stepTime is the
 // usual time between two versions. If no process has responded, it returns nil: either the leader is partitioned, or a
 // machine that runs all of them is (L6).
-func (l *probeLog) unresponsive(status state.TrainingStatus, stepTime, slack time.Duration, now time.Time) map[string]time.Duration {
+func (l *probeLog) unresponsive(status stateview.TrainingStatus, stepTime, slack time.Duration, now time.Time) map[string]time.Duration {
 	late, othersResponded := make(map[string]time.Duration), false
 	for _, task := range status.Tasks {
 		probedAt, open := l.probedAt[task.ID]
@@ -110,7 +112,7 @@ func (l *probeLog) unresponsive(status state.TrainingStatus, stepTime, slack tim
 }
 
 // timeoutFor returns the probe timeout of a process, which is roughly the cost of continuing without it.
-func timeoutFor(task state.TrainingTask, w state.TrainingStatus, stepTime time.Duration, now time.Time) time.Duration {
+func timeoutFor(task stateview.TrainingTask, w stateview.TrainingStatus, stepTime time.Duration, now time.Time) time.Duration {
 	timeout := max(probeTimeout<<min(task.Lapses, maxLapses), stepTime/2)
 	if !task.Redundant { // No other process can take over, so it would be replaced.
 		timeout *= 2
@@ -123,7 +125,7 @@ func timeoutFor(task state.TrainingTask, w state.TrainingStatus, stepTime time.D
 
 // timeoutAfterDisconnect is timeoutFor for a process that has closed its stream together with its agent. If it lived it would be back at once, however
 // long its training steps are. So it gets more time only if its state would be lost.
-func timeoutAfterDisconnect(task state.TrainingTask, w state.TrainingStatus, stepTime time.Duration, now time.Time) time.Duration {
+func timeoutAfterDisconnect(task stateview.TrainingTask, w stateview.TrainingStatus, stepTime time.Duration, now time.Time) time.Duration {
 	if task.LastCopy {
 		return timeoutFor(task, w, stepTime, now)
 	}
@@ -227,7 +229,7 @@ func (p *Prober) isOverdue(task string, now time.Time) bool {
 }
 
 // slack is probeLog.slack.
-func (p *Prober) slack(w state.TrainingStatus, stalls time.Duration, now time.Time) time.Duration {
+func (p *Prober) slack(w stateview.TrainingStatus, stalls time.Duration, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.log.slack(w, stalls, now)
@@ -235,7 +237,7 @@ func (p *Prober) slack(w state.TrainingStatus, stalls time.Duration, now time.Ti
 
 // probe triggers the probes that are due for a job. It returns the processes that have timed out, and the late ones
 // that have responded again.
-func (p *Prober) probe(w state.TrainingStatus, stepTime, slack time.Duration, now time.Time) (late map[string]time.Duration, recovered []string) {
+func (p *Prober) probe(w stateview.TrainingStatus, stepTime, slack time.Duration, now time.Time) (late map[string]time.Duration, recovered []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	late = p.log.unresponsive(w, stepTime, slack, now)
@@ -308,9 +310,9 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 		mon.setLinkReason(training, "")
 		return job
 	}
-	var w state.TrainingStatus
+	var w stateview.TrainingStatus
 	var running bool
-	mon.term.View(func(m *state.Machine) { w, running = m.Watch(training) })
+	mon.term.View(func(m *state.Machine) { w, running = stateview.StatusOf(m, training) })
 	if !running {
 		return job
 	}
@@ -333,7 +335,7 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 			working[task.Role]++
 		}
 	}
-	setAside := func(task state.TrainingTask, exit *weirv1.Exit) {
+	setAside := func(task stateview.TrainingTask, exit *weirv1.Exit) {
 		job.hasUnresponsive = true
 		if task.Redundant && working[task.Role] == 1 {
 			return // Its substitutes were just set aside. The next check sees the updated state.
@@ -377,18 +379,18 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 // disconnectedWithNode reports whether a process and its agent have both closed their streams while other processes of
 // the job are still connected. That indicates a dead machine or agent rather than a search for the leader. It returns
 // false just after the leader started listening, when the two cannot be distinguished.
-func (mon *Monitor) disconnectedWithNode(task state.TrainingTask, status state.TrainingStatus, disconnectedAt time.Time) bool {
+func (mon *Monitor) disconnectedWithNode(task stateview.TrainingTask, status stateview.TrainingStatus, disconnectedAt time.Time) bool {
 	if _, nodeAlive := mon.heartbeats.aliveSince(task.Node); nodeAlive || disconnectedAt.Sub(mon.heartbeats.listeningSince()) < probeTimeout {
 		return false
 	}
-	return slices.ContainsFunc(status.Tasks, func(other state.TrainingTask) bool { return mon.sessions.isConnected(other.ID) })
+	return slices.ContainsFunc(status.Tasks, func(other stateview.TrainingTask) bool { return mon.sessions.isConnected(other.ID) })
 }
 
 // setAside marks a process as late, so that others take over its work. If none can, it has the process replaced.
-func (mon *Monitor) setAside(ctx context.Context, task state.TrainingTask, exit *weirv1.Exit) {
+func (mon *Monitor) setAside(ctx context.Context, task stateview.TrainingTask, exit *weirv1.Exit) {
 	mon.heartbeats.suspect(task.Node)
 	if task.Redundant {
-		mon.proposeLate(ctx, &weirv1.TaskLate{TaskId: task.ID, Reason: exit.Message, LastCopy: task.LastCopy && mon.term.Has(state.RuleLinks)})
+		mon.proposeLate(ctx, &weirv1.TaskLate{TaskId: task.ID, Reason: exit.Message, LastCopy: task.LastCopy && mon.term.Has(rules.Links)})
 		return
 	}
 	mon.term.Logger().Warn("task replaced", "task", task.ID, "reason", exit.Message)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 func TestUnresponsiveTasks(t *testing.T) {
@@ -15,7 +15,7 @@ func TestUnresponsiveTasks(t *testing.T) {
 	at := func(ms int) time.Time { return start.Add(time.Duration(ms) * time.Millisecond) }
 	for _, c := range []struct {
 		name         string
-		tasks        []state.TrainingTask
+		tasks        []stateview.TrainingTask
 		saved        time.Time
 		stepTime     time.Duration
 		probed       []string // at the start
@@ -32,20 +32,20 @@ func TestUnresponsiveTasks(t *testing.T) {
 		{name: "no responses means that the leader is partitioned", probed: []string{"w0", "w1", "ps0"}, atMS: 60000},
 		{name: "an unprobed process is not late", probed: []string{"w1"}, responded: []string{"w1"}, atMS: 5000},
 		{name: "the leader itself stalled", probed: []string{"w0", "w1"}, responded: []string{"w1"}, leaderStall: 5 * time.Second, atMS: 5300},
-		{name: "earlier lapses extend the timeout", tasks: []state.TrainingTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, atMS: 1999},
-		{name: "the extended timeout expires", tasks: []state.TrainingTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, atMS: 2000, want: "w0"},
+		{name: "earlier lapses extend the timeout", tasks: []stateview.TrainingTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, atMS: 1999},
+		{name: "the extended timeout expires", tasks: []stateview.TrainingTask{{ID: "w0", Lapses: 2}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, atMS: 2000, want: "w0"},
 		{name: "long training steps extend the timeout", stepTime: 20 * time.Second, probed: []string{"w0", "w1"}, responded: []string{"w1"}, atMS: 5000},
 		{
-			name: "the last copy of a partition gets longer", tasks: []state.TrainingTask{{ID: "ps0", LastCopy: true}, {ID: "w0"}, {ID: "w1"}},
+			name: "the last copy of a partition gets longer", tasks: []stateview.TrainingTask{{ID: "ps0", LastCopy: true}, {ID: "w0"}, {ID: "w1"}},
 			saved: start.Add(-20 * time.Second), probed: []string{"ps0", "w0", "w1"}, responded: []string{"w1"}, atMS: 5000, want: "w0",
 		},
-		{name: "already late", tasks: []state.TrainingTask{{ID: "w0", LateSince: start}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, atMS: 5000},
+		{name: "already late", tasks: []stateview.TrainingTask{{ID: "w0", LateSince: start}, {ID: "w1"}}, probed: []string{"w0", "w1"}, responded: []string{"w1"}, atMS: 5000},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			probes := newProbeLog()
-			status := state.TrainingStatus{Tasks: c.tasks, Saved: c.saved}
+			status := stateview.TrainingStatus{Tasks: c.tasks, Saved: c.saved}
 			if c.tasks == nil {
-				status.Tasks = []state.TrainingTask{{ID: "ps0"}, {ID: "w0"}, {ID: "w1"}}
+				status.Tasks = []stateview.TrainingTask{{ID: "ps0"}, {ID: "w0"}, {ID: "w1"}}
 			}
 			for i := range status.Tasks {
 				status.Tasks[i].Redundant = !c.noSubstitute
@@ -68,7 +68,7 @@ func TestUnresponsiveTasks(t *testing.T) {
 
 func TestOverloadExtendsProbeTimeouts(t *testing.T) {
 	at := func(ms int) time.Time { return time.Unix(1000, 0).Add(time.Duration(ms) * time.Millisecond) }
-	job := state.TrainingStatus{Tasks: []state.TrainingTask{{ID: "w0", Redundant: true}, {ID: "w1", Redundant: true}, {ID: "w2", Redundant: true}}}
+	job := stateview.TrainingStatus{Tasks: []stateview.TrainingTask{{ID: "w0", Redundant: true}, {ID: "w1", Redundant: true}, {ID: "w2", Redundant: true}}}
 	for _, c := range []struct {
 		name            string
 		slow            []string // each responds once, after 300 ms

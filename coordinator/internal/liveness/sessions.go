@@ -6,7 +6,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // Sessions tracks which tasks are connected to this leader.
@@ -79,7 +79,7 @@ func (s *Sessions) MarkUnreachable(deployment *weirv1.Deployment) {
 }
 
 // keepOnly drops the disconnect times of all other tasks.
-func (s *Sessions) keepOnly(tasks map[string]state.SessionTask) {
+func (s *Sessions) keepOnly(tasks map[string]stateview.SessionTask) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.disconnectedAt, func(id string, _ time.Time) bool { _, ok := tasks[id]; return !ok })

@@ -4,12 +4,12 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // PageBytes limits the summaries in a response, and separately the full runs. Their sum is well below the message
@@ -42,7 +42,7 @@ func (v View) SyncIndex(ctx context.Context) (warning string, err error) {
 		var indexed []*weirv1.Run
 		err := v.term.Archive().SyncLive(ctx, func(seen map[string]uint64) (live runs.Live) {
 			v.term.View(func(m *state.Machine) {
-				live.Changed, live.Revisions, live.Gone = m.ChangedRuns(seen, unindexed, syncBatch)
+				live.Changed, live.Revisions, live.Gone = stateview.ChangedRuns(m, seen, unindexed, syncBatch)
 				live.Head = ArchiveHead(m)
 			})
 			if err := v.AddLatestMetrics(ctx, live.Changed...); err != nil {

@@ -19,10 +19,6 @@ import (
 	"time"
 
 	"github.com/oklog/ulid/v2"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
@@ -33,6 +29,11 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/series/history"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // Finder holds what all lookups of a term share. It is safe for concurrent use.
@@ -105,7 +106,7 @@ func (v View) LoadAll(ctx context.Context, ids []string, errs []error) ([]*weirv
 		if id == "" {
 			continue
 		}
-		if found[i], _, errs[i] = v.Live(id); errors.Is(errs[i], state.ErrNotFound) {
+		if found[i], _, errs[i] = v.Live(id); errors.Is(errs[i], rules.ErrNotFound) {
 			archived = append(archived, id)
 		}
 	}
@@ -138,14 +139,14 @@ func (v View) Load(ctx context.Context, id string) (*weirv1.Run, error) {
 		if err == nil {
 			err = v.AddLatestMetrics(ctx, run)
 		}
-		if !errors.Is(err, state.ErrNotFound) {
+		if !errors.Is(err, rules.ErrNotFound) {
 			return run, err
 		}
 		record, err := v.Record(ctx, head, id)
 		if err == nil {
 			return record.Run, v.AddLatestMetrics(ctx, record.Run)
 		}
-		if _, now, _ := v.Live(id); !errors.Is(err, state.ErrNotFound) || now == head {
+		if _, now, _ := v.Live(id); !errors.Is(err, rules.ErrNotFound) || now == head {
 			return nil, err
 		}
 		// The run was archived or restored concurrently; retry.
@@ -167,7 +168,7 @@ func (v View) WithReasons(m *state.Machine, id string) (*weirv1.Run, error) {
 	if err == nil {
 		blocked := v.finder.blockedReasons.Current()
 		blocked.Store = v.term.Blobs().BlockedReason()
-		m.Explain(run, blocked)
+		stateview.Explain(m, run, blocked)
 	}
 	return run, err
 }
@@ -179,7 +180,7 @@ func (v View) Record(ctx context.Context, head runs.Head, id string) (*weirv1.Ru
 	}
 	record, err := v.term.Archive().Record(ctx, id)
 	if errors.Is(err, runs.ErrNotFound) {
-		err = fmt.Errorf("%w: run %s", state.ErrNotFound, id)
+		err = fmt.Errorf("%w: run %s", rules.ErrNotFound, id)
 	}
 	return record, err
 }
@@ -218,7 +219,7 @@ func (v View) resolve(ctx context.Context, name, user string) (string, error) {
 	case name == "last":
 		id, number, err := v.term.Archive().Last(ctx, user)
 		if errors.Is(err, runs.ErrNotFound) && len(live) == 0 {
-			return "", fmt.Errorf("%w: %s", state.ErrNotFound, noRunYet(user))
+			return "", fmt.Errorf("%w: %s", rules.ErrNotFound, noRunYet(user))
 		}
 		if newest > number || errors.Is(err, runs.ErrNotFound) {
 			return live[0], nil
@@ -227,7 +228,7 @@ func (v View) resolve(ctx context.Context, name, user string) (string, error) {
 	case isNumber(name):
 		number, err := strconv.ParseUint(name, 10, 63)
 		if err != nil {
-			return "", fmt.Errorf("%w: run %q", state.ErrNotFound, name)
+			return "", fmt.Errorf("%w: run %q", rules.ErrNotFound, name)
 		}
 		id, err := v.term.Archive().ID(ctx, number)
 		if !errors.Is(err, runs.ErrNotFound) {
@@ -244,9 +245,9 @@ func (v View) resolve(ctx context.Context, name, user string) (string, error) {
 	}
 	switch {
 	case name == "" || len(found) == 0:
-		return "", fmt.Errorf("%w: run %q", state.ErrNotFound, name)
+		return "", fmt.Errorf("%w: run %q", rules.ErrNotFound, name)
 	case len(found) > 1 && !found[name]:
-		return "", fmt.Errorf("%w: run %q: the id prefix matches several runs", state.ErrNotFound, name)
+		return "", fmt.Errorf("%w: run %q: the id prefix matches several runs", rules.ErrNotFound, name)
 	case found[name]:
 		return name, nil
 	}
@@ -287,7 +288,7 @@ func (v View) ChangeAll(ctx context.Context, ids []string, entry *weirv1.Entry, 
 		}
 		entry.Returning = r.runs
 		result, err := v.term.Execute(ctx, entry)
-		moved := errors.Is(err, state.ErrStale) && len(r.runs) > 0 || errors.Is(err, state.ErrNotFound)
+		moved := errors.Is(err, rules.ErrStale) && len(r.runs) > 0 || errors.Is(err, rules.ErrNotFound)
 		if !moved || attempt == maxAttempts {
 			return result, err
 		}
@@ -315,7 +316,7 @@ func (r *unarchiver) visit(id string, up, down bool) error {
 	}
 	r.seen[id] = true
 	run, head, err := r.view.Live(id)
-	if errors.Is(err, state.ErrNotFound) {
+	if errors.Is(err, rules.ErrNotFound) {
 		record, err := r.view.Record(r.ctx, head, id)
 		if err != nil {
 			return err
@@ -391,7 +392,7 @@ func (v View) TeamOf(ctx context.Context, name string) (string, error) {
 	if err == nil {
 		run, err = all.Load(ctx, id)
 	}
-	if errors.Is(err, state.ErrNotFound) {
+	if errors.Is(err, rules.ErrNotFound) {
 		return "", nil
 	}
 	if err != nil || run.Team != "" {
@@ -403,7 +404,7 @@ func (v View) TeamOf(ctx context.Context, name string) (string, error) {
 // LoadBare is Load without the latest logged metrics.
 func (v View) LoadBare(ctx context.Context, id string) (*weirv1.Run, error) {
 	run, head, err := v.Live(id)
-	if errors.Is(err, state.ErrNotFound) {
+	if errors.Is(err, rules.ErrNotFound) {
 		record, err := v.Record(ctx, head, id)
 		return record.GetRun(), err
 	}

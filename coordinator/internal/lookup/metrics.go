@@ -7,13 +7,12 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/series/history"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // AddLatestMetrics overlays on runs the logged values that have not been committed to the state yet.
@@ -88,7 +87,7 @@ func (v View) MetricSources(ctx context.Context, run *weirv1.Run) (map[string]Me
 			continue
 		}
 		sourceRun, err := v.Find(ctx, number)
-		if status.Code(err) == codes.NotFound || errors.Is(err, state.ErrNotFound) {
+		if status.Code(err) == codes.NotFound || errors.Is(err, rules.ErrNotFound) {
 			continue // The original run was deleted with its metrics.
 		} else if err != nil {
 			return nil, err

@@ -13,14 +13,13 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 )
 
 // maxListBytes bounds the list that a loop iterates over, and the total of its joined lists. The leader holds them in
@@ -48,7 +47,7 @@ func classify(err error) error {
 
 // Next returns the change that a loop is waiting for. An error is temporary; a permanent problem is a change that fails
 // the step.
-func (s Store) Next(ctx context.Context, w state.WaitingLoop) (*weirv1.LoopChange, error) {
+func (s Store) Next(ctx context.Context, w stateview.WaitingLoop) (*weirv1.LoopChange, error) {
 	children := w.Step.Children
 	change := &weirv1.LoopChange{
 		RunId: w.Run.Id, Step: w.Step.Name, Attempt: w.Step.Attempt, Revision: children.Pages.Revision,
@@ -139,7 +138,7 @@ func (s Store) load(ctx context.Context, children *weirv1.Children, change *weir
 }
 
 // evict writes the evictable rows to their pages.
-func (s Store) evict(ctx context.Context, w state.WaitingLoop, change *weirv1.LoopChange) error {
+func (s Store) evict(ctx context.Context, w stateview.WaitingLoop, change *weirv1.LoopChange) error {
 	for remaining := w.Evictable; len(remaining) > 0; {
 		position := remaining[0].Index / loops.PageRows
 		rows, err := s.read(ctx, w.Step.Children.Pages, position)
@@ -159,7 +158,7 @@ func (s Store) evict(ctx context.Context, w state.WaitingLoop, change *weirv1.Lo
 }
 
 // join computes the outputs of a complete loop. They go to the blob store like those of any step (O2).
-func (s Store) join(ctx context.Context, w state.WaitingLoop, change *weirv1.LoopChange) error {
+func (s Store) join(ctx context.Context, w stateview.WaitingLoop, change *weirv1.LoopChange) error {
 	children := w.Step.Children
 	joiners := make(map[string]*loops.Joiner)
 	for _, output := range children.Wanted {

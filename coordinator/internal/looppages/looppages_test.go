@@ -12,15 +12,15 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/looppages"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -73,10 +73,10 @@ func (s *simulation) must(err error) {
 	}
 }
 
-func (s *simulation) waiting() state.WaitingLoop {
+func (s *simulation) waiting() stateview.WaitingLoop {
 	run := proto.CloneOf(s.run)
 	step := run.Steps[0]
-	return state.WaitingLoop{Run: run, Step: step, Evictable: loops.Evictable(step.Children, workflow.BestChild(step.Children))}
+	return stateview.WaitingLoop{Run: run, Step: step, Evictable: loops.Evictable(step.Children, workflow.BestChild(step.Children))}
 }
 
 // drive runs the loop until it ends, or for the given number of rounds. Item 0 is a straggler that finishes last.

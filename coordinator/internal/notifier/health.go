@@ -6,9 +6,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/explain/health"
+	"github.com/weir-ml/weir/internal/state/outbox"
 )
 
 // A notification is reported once it has been pending for overdueAfter, and for lostFor after it failed or was dropped.
@@ -18,7 +18,7 @@ const (
 )
 
 // Findings returns one warning if any notifications are overdue or were recently lost, and otherwise none.
-func Findings(statuses []state.OutboxStatus, now time.Time) []*weirv1.Finding {
+func Findings(statuses []outbox.Status, now time.Time) []*weirv1.Finding {
 	var problems []string
 	for _, s := range statuses {
 		switch {

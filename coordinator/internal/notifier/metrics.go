@@ -34,8 +34,8 @@ func Collect(ch chan<- prometheus.Metric, t *leader.Term) {
 	var unroutable uint64
 	lag := make(map[string]time.Duration)
 	t.View(func(m *state.Machine) {
-		destinations, unroutable = m.Destinations(), m.NumUnroutable()
-		for _, s := range m.OutboxStatuses() {
+		destinations, unroutable = m.Outboxes().Destinations(), m.Outboxes().NumUnroutable()
+		for _, s := range m.Outboxes().Statuses() {
 			if s.Oldest != nil {
 				lag[s.Destination] = time.Since(s.Oldest.Time.AsTime())
 			}

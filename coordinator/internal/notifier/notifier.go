@@ -17,6 +17,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/notify"
+	"github.com/weir-ml/weir/internal/state/outbox"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -42,9 +44,9 @@ func (n *Notifier) Run(ctx context.Context) {
 	busy := make(map[string]bool)
 	finished := make(chan string)
 	for {
-		var due []state.Delivery
+		var due []outbox.Delivery
 		var next time.Time
-		changed := n.term.Watch(fsm.TopicOutboxes, func(m *state.Machine) { due, next = m.DueDeliveries(time.Now(), busy) })
+		changed := n.term.Watch(fsm.TopicOutboxes, func(m *state.Machine) { due, next = m.Outboxes().DueDeliveries(time.Now(), busy) })
 		for _, d := range due {
 			busy[d.Destination.Name] = true
 			senders.Go(func() {
@@ -71,7 +73,7 @@ func (n *Notifier) Run(ctx context.Context) {
 }
 
 // deliver makes one attempt and commits its result.
-func (n *Notifier) deliver(ctx context.Context, d state.Delivery) {
+func (n *Notifier) deliver(ctx context.Context, d outbox.Delivery) {
 	n.addRootCause(ctx, d.Notification)
 	attempt := Send(ctx, n.term, d.Destination, d.Notification)
 	if ctx.Err() != nil {
@@ -83,7 +85,7 @@ func (n *Notifier) deliver(ctx context.Context, d state.Delivery) {
 	// Only the commit is repeated, so a log that cannot be written does not flood the receiver with duplicates.
 	for {
 		err := Commit(ctx, n.term, "", &weirv1.NotifyChange{Change: &weirv1.NotifyChange_Attempt{Attempt: attempt}})
-		if err == nil || errors.Is(err, state.ErrStale) || !wait.Sleep(ctx, consensus.RetryInterval) {
+		if err == nil || errors.Is(err, rules.ErrStale) || !wait.Sleep(ctx, consensus.RetryInterval) {
 			return
 		}
 	}

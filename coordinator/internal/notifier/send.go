@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/run/notify"
 	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
 )
 
 const (
@@ -37,7 +38,7 @@ func Seal(t *leader.Term, destination string, e notify.Endpoint) ([]byte, error)
 		return nil, err
 	}
 	content, err := json.Marshal(e)
-	return v.Seal(rbac.Cluster, state.DestinationSecret(destination), content), err
+	return v.Seal(rbac.Cluster, access.DestinationSecret(destination), content), err
 }
 
 // open decrypts the endpoint of a destination. It fails if d is no longer current, because the new URL may be meant
@@ -45,8 +46,8 @@ func Seal(t *leader.Term, destination string, e notify.Endpoint) ([]byte, error)
 func open(t *leader.Term, d *weirv1.Destination) (e notify.Endpoint, err error) {
 	var secret *weirv1.Secret
 	t.ViewAll(func(m *state.Machine) {
-		if current, err := m.Destination(d.Name); err == nil && current.ChangedAt.AsTime().Equal(d.ChangedAt.AsTime()) {
-			secret = m.Secret(rbac.Cluster, state.DestinationSecret(d.Name))
+		if current, err := m.Outboxes().Destination(d.Name); err == nil && current.ChangedAt.AsTime().Equal(d.ChangedAt.AsTime()) {
+			secret = m.Directory().Secret(rbac.Cluster, access.DestinationSecret(d.Name))
 		}
 	})
 	switch {

@@ -18,11 +18,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
@@ -36,7 +31,15 @@ import (
 	"github.com/weir-ml/weir/internal/runtime/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	teamscope "github.com/weir-ml/weir/internal/security/scope"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/wait"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // Registry records which teams own which content. It is safe for concurrent use.
@@ -258,12 +261,12 @@ func (v View) RecordOutputs(ctx context.Context, taskID string, outputs map[stri
 	if !HasSeveralTeams(v.term) {
 		return
 	}
-	id, err := state.ParseTaskID(taskID)
+	id, err := taskid.Parse(taskID)
 	if err != nil {
 		return
 	}
-	var owner state.Owner
-	v.term.View(func(m *state.Machine) { owner = m.Owner(state.Object{Kind: state.KindRun, Name: id.Run}, nil) })
+	var owner access.Owner
+	v.term.View(func(m *state.Machine) { owner = m.Owner(access.Object{Kind: access.KindRun, Name: id.Run}, nil) })
 	for _, value := range outputs {
 		digests, _ := cas.References(value) // An unparsable value references nothing.
 		for _, digest := range digests {
@@ -360,7 +363,7 @@ func StoreOfRun(t *leader.Term, run *weirv1.Run) *teamscope.Store {
 // CompleteRuns is cas.Store.ResolveRuns, limited to the scope of each run.
 func CompleteRuns(ctx context.Context, t *leader.Term, runs []*weirv1.Run, limit int) error {
 	several := false
-	t.ViewAll(func(m *state.Machine) { several = state.SeveralTeams(m.Access()) })
+	t.ViewAll(func(m *state.Machine) { several = access.SeveralTeams(m.Access()) })
 	if !several {
 		return cas.New(t.Blobs()).ResolveRuns(ctx, runs, limit)
 	}
@@ -391,12 +394,12 @@ func AccessOfRun(t *leader.Term, run *weirv1.Run) source.Access {
 
 // BucketAccess returns the policy in effect for the teams that m shows, and whether it is open only because of an upgrade.
 func BucketAccess(t *leader.Term, m *state.Machine) (policy *weirv1.BucketAccess, inherited bool) {
-	policy = m.BucketAccess()
+	policy = m.Directory().BucketAccess()
 	switch {
 	case policy.Mode != weirv1.BucketMode_BUCKET_MODE_UNSPECIFIED:
 	case t.Config().Development:
 		policy.Mode = weirv1.BucketMode_BUCKET_MODE_ANY_ENDPOINT
-	case m.FoundedWith(state.RuleScopes):
+	case m.FoundedWith(rules.Scopes):
 		policy.Mode = weirv1.BucketMode_BUCKET_MODE_RESTRICTED
 	default:
 		policy.Mode, inherited = weirv1.BucketMode_BUCKET_MODE_OPEN, true
@@ -406,11 +409,11 @@ func BucketAccess(t *leader.Term, m *state.Machine) (policy *weirv1.BucketAccess
 
 // AddBuckets adds the bucket policy and the credentials of its team to a scope.
 func AddBuckets(t *leader.Term, limits *weirv1.TaskScope) {
-	key := state.Task{Team: limits.Team}
+	key := stateview.Task{Team: limits.Team}
 	t.ViewAll(func(m *state.Machine) {
 		limits.Buckets, _ = BucketAccess(t, m.For(rbac.Teams{limits.Team}))
 		for _, name := range []string{"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"} {
-			if m.Secret(limits.Team, name) != nil {
+			if m.Directory().Secret(limits.Team, name) != nil {
 				key.Secrets = append(key.Secrets, &weirv1.SecretUse{Variable: name, Name: name})
 			}
 		}
@@ -436,7 +439,7 @@ func (r *Registry) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var upgraded, several bool
 		changed := r.term.Watch(fsm.TopicAccess, func(m *state.Machine) {
-			upgraded, several = !m.FoundedWith(state.RuleScopes), state.SeveralTeams(m.Access())
+			upgraded, several = !m.FoundedWith(rules.Scopes), access.SeveralTeams(m.Access())
 		})
 		if !upgraded || !several {
 			wait.Until(ctx, changed, time.Time{})

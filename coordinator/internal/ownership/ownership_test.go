@@ -79,7 +79,7 @@ func TestBucketGrantsBelongToTheirTeam(t *testing.T) {
 	r := newAccessFixture(t)
 	r.team("vision", "", rbac.None)
 	r.apply(bucketEntry(&weirv1.ChangeBucketAccessRequest{Add: []*weirv1.BucketGrant{{Url: "s3://all"}, {Url: "s3://scans", Team: "vision"}}}))
-	count := func(team string) int { return len(r.For(rbac.Teams{team}).BucketAccess().GetGrants()) }
+	count := func(team string) int { return len(r.For(rbac.Teams{team}).Directory().BucketAccess().GetGrants()) }
 	if count("vision") != 2 || count(teamscope.DefaultTeam) != 1 || teamscope.DefaultTeam != rbac.DefaultTeam {
 		t.Errorf("vision has %d grants and the default team %d; want 2 and 1", count("vision"), count(rbac.DefaultTeam))
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training/profile"
@@ -62,7 +64,7 @@ func New(t *leader.Term) *Profiler {
 
 // Record adds a report of a task on a node. It does not block.
 func (p *Profiler) Record(taskID, node string, timing *weirv1.TimingReport) {
-	id, err := state.ParseTaskID(taskID)
+	id, err := taskid.Parse(taskID)
 	if err != nil {
 		return // unreachable: the task's token was issued for this id
 	}
@@ -138,7 +140,7 @@ func (p *Profiler) tend(ctx context.Context, id string, j *job) error {
 	var settings profile.Job
 	var members []profile.Member
 	isRunning := false
-	p.term.View(func(m *state.Machine) { settings, members, isRunning = m.ProfileMembers(id) })
+	p.term.View(func(m *state.Machine) { settings, members, isRunning = stateview.ProfileMembers(m, id) })
 
 	p.mu.Lock()
 	j.profile = loaded

@@ -47,7 +47,7 @@ func Gather(ctx context.Context, store blob.Store, m *state.Machine, stateTime t
 		return e, nil
 	}
 	// A call whose effect the state lacks is recorded after the state's audit mark.
-	problems, err := audit.Scan(ctx, store, m.AuditMark().GetBatch(), e.addRecord)
+	problems, err := audit.Scan(ctx, store, m.Directory().AuditMark().GetBatch(), e.addRecord)
 	if err != nil {
 		return nil, err
 	}

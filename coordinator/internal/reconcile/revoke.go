@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // IsRevocation reports whether a call can take access away, or rejects an approval.
@@ -48,7 +48,7 @@ func (e *Evidence) Revoke(m *state.Machine) (revoked []string) {
 		case "DecideApproval":
 			r.reject(record)
 		case "RequireTLS":
-			if !m.OnlyTLS() {
+			if !m.Directory().OnlyTLS() {
 				r.apply(&weirv1.Entry{Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{TlsOnly: true}}}, "unencrypted calls")
 			}
 		case "ChangeTeam":
@@ -104,7 +104,7 @@ func (r *revoker) isNewer(created *timestamppb.Timestamp) bool {
 }
 
 func (r *revoker) revokeToken(id string) {
-	if token := r.m.Token(id, time.Time{}); token != nil {
+	if token := r.m.Directory().Token(id, time.Time{}); token != nil {
 		description := fmt.Sprintf("token %s of %s", id, token.Person)
 		r.applyChange(&weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: id}}, description)
 	}
@@ -113,7 +113,7 @@ func (r *revoker) revokeToken(id string) {
 // revokeTokensOf revokes all tokens of a user. It is the fallback when the state refuses to remove its last admin,
 // because the entry that added another admin was lost.
 func (r *revoker) revokeTokensOf(user string) {
-	for _, token := range r.m.Tokens(time.Time{}) {
+	for _, token := range r.m.Directory().Tokens(time.Time{}) {
 		if token.Person == user {
 			r.revokeToken(token.Id)
 		}
@@ -141,7 +141,7 @@ func (r *revoker) removeTeam(change *weirv1.ChangeTeamRequest) {
 // lowerRole lowers or removes a member's role. It never raises one.
 func (r *revoker) lowerRole(change *weirv1.ChangeTeamRequest) {
 	var current weirv1.Right
-	for _, team := range r.m.Teams() {
+	for _, team := range r.m.Directory().Teams() {
 		if team.Name == change.Team {
 			current = team.Members[change.Member]
 		}
@@ -157,7 +157,7 @@ func (r *revoker) lowerRole(change *weirv1.ChangeTeamRequest) {
 
 // removeNode removes a node. It also bars a node that joined and was removed in the lost period from rejoining.
 func (r *revoker) removeNode(name string) {
-	if r.isNewer(r.m.Member(state.RoleNode, name).GetJoinedAt()) {
+	if r.isNewer(r.m.Directory().Member(access.RoleNode, name).GetJoinedAt()) {
 		return
 	}
 	entry := func(change *weirv1.NodeChange) *weirv1.Entry {
@@ -169,14 +169,14 @@ func (r *revoker) removeNode(name string) {
 }
 
 func (r *revoker) removeSecret(team, name string) {
-	if secret := r.m.Secret(team, name); secret != nil && !r.isNewer(secret.ChangedAt) {
+	if secret := r.m.Directory().Secret(team, name); secret != nil && !r.isNewer(secret.ChangedAt) {
 		removal := &weirv1.SecretsChange{Removed: []*weirv1.Secret{{Team: team, Name: name}}}
 		r.apply(&weirv1.Entry{Command: &weirv1.Entry_ChangeSecrets{ChangeSecrets: removal}}, "secret "+team+"/"+name)
 	}
 }
 
 func (r *revoker) removeDestination(name string) {
-	if d, err := r.m.Destination(name); err == nil && !r.isNewer(d.ChangedAt) {
+	if d, err := r.m.Outboxes().Destination(name); err == nil && !r.isNewer(d.ChangedAt) {
 		removal := &weirv1.NotifyChange{Change: &weirv1.NotifyChange_Remove{Remove: &weirv1.RemoveDestinationRequest{Name: name, Force: true}}}
 		r.apply(&weirv1.Entry{Command: &weirv1.Entry_Notify{Notify: removal}}, "destination "+name)
 	}

@@ -14,9 +14,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/coordinator/backup"
@@ -30,8 +27,12 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/runtime/checkpoint/command"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // Options selects the source of a restore and the coordinator to rebuild. No coordinator may be running.
@@ -202,7 +203,7 @@ func replay(machine *state.Machine, storage *consensus.Storage) (last logPositio
 
 // describe returns the coordinator to restore and a summary of the state.
 func (r *Options) describe(m *state.Machine) (*weirv1.Coordinator, *Result, error) {
-	restored := &Result{ID: r.ID, Models: len(m.Models("")), Deployments: len(m.Deployments("")), Schedules: len(m.Schedules(""))}
+	restored := &Result{ID: r.ID, Models: len(m.Models("")), Deployments: len(stateview.Deployments(m, "")), Schedules: len(stateview.Schedules(m, ""))}
 	for _, member := range m.Coordinators() {
 		restored.Before = append(restored.Before, member.Id)
 	}
@@ -225,8 +226,8 @@ func (r *Options) describe(m *state.Machine) (*weirv1.Coordinator, *Result, erro
 			restored.Going++
 		}
 	}
-	for _, secret := range m.Secrets("") {
-		if secret.Name != state.JobsKey { // The next job creates a new one.
+	for _, secret := range m.Directory().Secrets("") {
+		if secret.Name != access.JobsKey { // The next job creates a new one.
 			restored.Secrets = append(restored.Secrets, secret.Team+"/"+secret.Name)
 		}
 	}
@@ -419,7 +420,7 @@ const maxCountedFirings = 100_000
 
 // skippedFirings describes the schedule firings that a recovery drops because they may have run.
 func skippedFirings(m *state.Machine, now time.Time) (skipped []string) {
-	for _, s := range m.Schedules("") {
+	for _, s := range stateview.Schedules(m, "") {
 		count := uint64(len(s.Waiting))
 		if table, err := timetable.Of(s); err == nil && !s.Paused {
 			count += uint64(len(table.First(s.Decided.AsTime(), now, maxCountedFirings)))

@@ -16,12 +16,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
@@ -32,8 +26,15 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/runtime/checkpoint/command"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // Manager deletes what the cluster no longer needs.
@@ -142,7 +143,7 @@ func (mgr *Manager) archiveRuns(ctx context.Context) {
 		var records []*weirv1.RunRecord
 		var head runs.Head
 		mgr.term.View(func(m *state.Machine) {
-			if m.Has(state.RuleArchive) {
+			if m.Has(rules.Archive) {
 				records = m.ArchivableRuns(time.Now())
 			}
 			head.Number, head.Digest = m.Archive()
@@ -246,7 +247,7 @@ func catchUp(ctx context.Context, round func(context.Context) (more bool, err er
 
 // evictedRuns returns the runs that the state has evicted without a record. With an archive there are none.
 func (mgr *Manager) evictedRuns() []string {
-	if mgr.term.Has(state.RuleArchive) {
+	if mgr.term.Has(rules.Archive) {
 		return nil
 	}
 	return mgr.tracker.evicted(time.Now(), func() []string { return runIDs(mgr.store) })
@@ -318,7 +319,7 @@ const (
 // expireFiles deletes the logs and checkpoints of the oldest runs past the retention period, unless they are still
 // needed. It reports whether more such runs may remain.
 func (mgr *Manager) expireFiles(ctx context.Context) (more bool, err error) {
-	if !mgr.term.Has(state.RuleArchive) || mgr.term.Config().Keep < 0 {
+	if !mgr.term.Has(rules.Archive) || mgr.term.Config().Keep < 0 {
 		return false, nil
 	}
 	limit := time.Now().Add(-mgr.term.Config().Keep)
@@ -334,7 +335,7 @@ func (mgr *Manager) expireFiles(ctx context.Context) (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	mgr.term.View(func(m *state.Machine) { live = m.EndedBetween(from, until) })
+	mgr.term.View(func(m *state.Machine) { live = stateview.EndedBetween(m, from, until) })
 	candidates := slices.Concat(previouslySpared, ended, live)
 	slices.Sort(candidates)
 	var spared []string
@@ -369,7 +370,7 @@ func (mgr *Manager) expireRun(ctx context.Context, id string, run *weirv1.Run) (
 		return false, nil
 	}
 	if run == nil {
-		if run, err = mgr.runs.Load(ctx, id); err != nil && !errors.Is(err, state.ErrNotFound) {
+		if run, err = mgr.runs.Load(ctx, id); err != nil && !errors.Is(err, rules.ErrNotFound) {
 			return false, err
 		}
 	}

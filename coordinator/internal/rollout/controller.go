@@ -19,6 +19,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/routing"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/serve/feedback"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/serve/traffic"
 )
@@ -67,7 +69,7 @@ func (ctl *Controller) controlTraffic(ctx context.Context) {
 
 func (ctl *Controller) decideRollouts(ctx context.Context, now time.Time) {
 	var rollouts []*weirv1.Deployment
-	ctl.term.View(func(m *state.Machine) { rollouts = m.Rollouts() })
+	ctl.term.View(func(m *state.Machine) { rollouts = stateview.Rollouts(m) })
 	changes := new(weirv1.DeploymentChanges)
 	active := make(map[string]bool)
 	for _, d := range rollouts {
@@ -113,7 +115,7 @@ func (ctl *Controller) decideRollout(ctx context.Context, d *weirv1.Deployment, 
 	if err != nil {
 		return traffic.Decision{Why: err.Error()}, nil
 	}
-	since, control, treatment := ctl.loads.rolloutStats(d.Name, state.CurrentVersion(d), d.Trial, now)
+	since, control, treatment := ctl.loads.rolloutStats(d.Name, deploy.CurrentVersion(d), d.Trial, now)
 	canary := traffic.CanaryState{Share: d.Trial.Share, Since: since, Control: control, Treatment: treatment}
 	if plan.Canary == nil && !d.Trial.Shadow {
 		if decision := traffic.Guard(canary); decision.Action != traffic.Continue {
@@ -138,8 +140,8 @@ func (ctl *Controller) decideRollout(ctx context.Context, d *weirv1.Deployment, 
 
 // autoscale adjusts replica counts to the load.
 func (ctl *Controller) autoscale(ctx context.Context, now time.Time) {
-	var targets []state.Autoscaled
-	ctl.term.View(func(m *state.Machine) { targets = m.Autoscaled() })
+	var targets []deploy.Autoscaled
+	ctl.term.View(func(m *state.Machine) { targets = stateview.Autoscaled(m) })
 	scales := new(weirv1.DeploymentScales)
 	for _, target := range targets {
 		desired, reason := ctl.loads.scale(target.Name, traffic.Range{Min: target.Least, Max: target.Most}, target.Replicas, now)
@@ -260,8 +262,8 @@ func (ctl *Controller) deleteOldFeedback(ctx context.Context) {
 		}
 		var active []string
 		ctl.term.View(func(m *state.Machine) {
-			active = m.RolloutIDs()
-			for name := range m.CreationTimes() {
+			active = stateview.RolloutIDs(m)
+			for name := range stateview.CreationTimes(m) {
 				active = append(active, feedback.DeploymentID(name))
 			}
 		})
@@ -274,7 +276,9 @@ func (ctl *Controller) deleteOldFeedback(ctx context.Context) {
 // Describe returns the status of a deployment that routing.Manager.FillReplicas has completed.
 func (ctl *Controller) Describe(ctx context.Context, d *weirv1.Deployment, now time.Time) *weirv1.ShowDeploymentResponse {
 	response := &weirv1.ShowDeploymentResponse{Deployment: d, Summary: routing.Summarize(d)}
-	defer ctl.term.View(func(m *state.Machine) { response.Summary = strings.TrimSpace(response.Summary + " " + m.HoldReason(d)) })
+	defer ctl.term.View(func(m *state.Machine) {
+		response.Summary = strings.TrimSpace(response.Summary + " " + stateview.HoldReason(m, d))
+	})
 	share := 1.0
 	if trial := d.Trial; trial.GetReady() {
 		share = float64(trial.Share) / traffic.FullShare
@@ -289,7 +293,7 @@ func (ctl *Controller) Describe(ctx context.Context, d *weirv1.Deployment, now t
 			response.Summary = strings.TrimSuffix(response.Summary, ".") + ": " + traffic.Brief(c) + "."
 		}
 	}
-	if version := state.CurrentVersion(d); version != nil {
+	if version := deploy.CurrentVersion(d); version != nil {
 		stats := ctl.loads.stats(d.Name, version, false, now)
 		stats.Share = share
 		response.Versions = append([]*weirv1.VersionFigures{stats}, response.Versions...)
@@ -303,7 +307,7 @@ const feedbackTimeout = 2 * time.Second
 // describeRollout returns the state of a rollout and its pending decision, as text and as structured data.
 func (ctl *Controller) describeRollout(ctx context.Context, d *weirv1.Deployment, now time.Time) (string, *weirv1.TrialStatus) {
 	plan, _ := traffic.ParsePlan(d.Trial.Plan) // decideRollout reports an invalid plan.
-	since, control, treatment := ctl.loads.rolloutStats(d.Name, state.CurrentVersion(d), d.Trial, now)
+	since, control, treatment := ctl.loads.rolloutStats(d.Name, deploy.CurrentVersion(d), d.Trial, now)
 	canary := traffic.CanaryState{Share: d.Trial.Share, Since: since, Control: control, Treatment: treatment}
 	if d.Trial.Shadow {
 		result := ctl.latestFeedback(ctx, d, now, feedbackTimeout)

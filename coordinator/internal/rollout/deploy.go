@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
@@ -20,11 +18,15 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/serve/measure"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/workflow"
+	"golang.org/x/sync/errgroup"
 )
 
 // finishDeploySteps completes each deploy step once the gateways use its routes or its wait times out, until ctx is
@@ -56,10 +58,10 @@ func (ctl *Controller) releaseIdleCPU(ctx context.Context) {
 	explicit := make(map[string]bool) // deployments with an explicit reservation, by run and name
 	known := func(runID, deployment string) bool { return explicit[runID+"/"+deployment] }
 	for ctx.Err() == nil {
-		var candidates []state.Deployer
+		var candidates []stateview.Deployer
 		changed := ctl.term.Watch(fsm.TopicDeployments, func(m *state.Machine) {
-			if m.Has(state.RuleReservation) {
-				candidates = m.PossiblyIdle(known)
+			if m.Has(rules.Reservation) {
+				candidates = stateview.PossiblyIdle(m, known)
 			}
 		})
 		retryAt := time.Time{}
@@ -83,7 +85,7 @@ func (ctl *Controller) releaseIdleCPU(ctx context.Context) {
 
 // specifiesCPU reports whether the spec of a deployment reserves CPU explicitly. It returns true for a spec that no
 // longer compiles, which leaves the deployment unchanged.
-func specifiesCPU(d state.Deployer) bool {
+func specifiesCPU(d stateview.Deployer) bool {
 	compiled, err := workflow.Compile("", d.Run.Spec, workflow.Options{Inputs: d.Run.Inputs})
 	if err != nil {
 		return true
@@ -105,11 +107,11 @@ const followInterval = 10 * time.Second
 // startDeploySteps validates and starts pending deploy steps and alias updates until ctx is canceled.
 func (ctl *Controller) startDeploySteps(ctx context.Context) {
 	for ctx.Err() == nil {
-		var checks, followers []state.DeployCheck
+		var checks, followers []deploy.DeployCheck
 		var hasMore bool
 		changed := ctl.term.Watch(fsm.TopicDeploySteps, func(m *state.Machine) {
 			checks = m.DeployChecks()
-			followers, hasMore = m.FollowerUpdates()
+			followers, hasMore = stateview.FollowerUpdates(m)
 		})
 		if len(checks)+len(followers) == 0 {
 			var retryAt time.Time
@@ -137,7 +139,7 @@ func (ctl *Controller) startDeploySteps(ctx context.Context) {
 
 // CheckDeployments runs the checks that need the blob store, which the state machine cannot read, such as whether a new
 // version accepts the inputs of the current one. It records the result of checks[i] in deploys[i].
-func CheckDeployments(ctx context.Context, t *leader.Term, checks []state.DeployCheck, deploys []*weirv1.Deploying) {
+func CheckDeployments(ctx context.Context, t *leader.Term, checks []deploy.DeployCheck, deploys []*weirv1.Deploying) {
 	var readers errgroup.Group
 	readers.SetLimit(maxComparisons)
 	for i, check := range checks {
@@ -198,7 +200,7 @@ func unservableReason(ctx context.Context, t *leader.Term, exported model.Export
 
 // compareSignatures returns the layout in which the new version can serve the clients of the current one, or why it
 // cannot. An unreadable signature passes, because loading the version reports that error later.
-func compareSignatures(ctx context.Context, t *leader.Term, check state.DeployCheck) (layout *weirv1.Layout, problem string) {
+func compareSignatures(ctx context.Context, t *leader.Term, check deploy.DeployCheck) (layout *weirv1.Layout, problem string) {
 	inherited := check.Current.Layout
 	current, err := readSignature(ctx, t, check.Current.Prefix)
 	if err != nil {
@@ -212,7 +214,9 @@ func compareSignatures(ctx context.Context, t *leader.Term, check state.DeployCh
 	// Between two versions that Weir has trained, another order means that the data has changed, so it is reported.
 	// Users have little control over the order and the datatypes of an imported model.
 	canAdapt := inherited != nil || check.Current.Runtime != "" || check.Config.Model.Runtime != ""
-	t.View(func(m *state.Machine) { canAdapt = canAdapt && m.SupportsLayout(check.Current, t.OutdatedServers()...) })
+	t.View(func(m *state.Machine) {
+		canAdapt = canAdapt && stateview.SupportsLayout(m, check.Current, t.OutdatedServers()...)
+	})
 	difference := current.Difference(candidate)
 	if canAdapt {
 		if layout, err = protocol.InheritLayout(current, candidate, inherited, check.Config.Tried()); err == nil {
@@ -246,7 +250,7 @@ func checkRoutingKey(ctx context.Context, t *leader.Term, config *workflow.Deplo
 	case slices.Contains(names, config.By):
 	case similar != "":
 		return fmt.Sprintf("by: the model has no input %q; did you mean %q? For a further column of the requests, list it in 'keep' too", config.By, similar), ""
-	case t.Has(state.RuleDeployWarnings):
+	case t.Has(rules.DeployWarnings):
 		return "", fmt.Sprintf("by: %q is not an input of the model, so requests that do not send it are routed at random", config.By)
 	}
 	return "", ""

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 func TestSpecifiesCPU(t *testing.T) {
@@ -21,11 +21,11 @@ steps:
 `
 	run := &weirv1.Run{Spec: spec, Inputs: map[string]string{"data": `"a.csv"`}}
 	for step, want := range map[string]bool{"silent": false, "stated": true, "gone": true} {
-		if got := specifiesCPU(state.Deployer{Run: run, Step: step}); got != want {
+		if got := specifiesCPU(stateview.Deployer{Run: run, Step: step}); got != want {
 			t.Errorf("step %s: %v, want %v", step, got, want)
 		}
 	}
-	if !specifiesCPU(state.Deployer{Run: &weirv1.Run{Spec: "unreadable"}, Step: "silent"}) {
+	if !specifiesCPU(stateview.Deployer{Run: &weirv1.Run{Spec: "unreadable"}, Step: "silent"}) {
 		t.Error("an unreadable spec must keep its reservation")
 	}
 }

@@ -10,11 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/protobuf/proto"
 )
 
 // The gateways' load reports are aggregated into time series for charts. The leader keeps them in memory and writes
@@ -316,7 +315,7 @@ func (ctl *Controller) deleteOldLoad(ctx context.Context, now time.Time) error {
 
 // modelOf returns the model of a curve, and reports whether the deployment still lists its version.
 func modelOf(d *weirv1.Deployment, curve *weirv1.VersionLoads) (model string, isListed bool) {
-	for _, v := range append([]*weirv1.ServedVersion{state.CurrentVersion(d), d.GetTrial().GetVersion()}, d.Earlier...) {
+	for _, v := range append([]*weirv1.ServedVersion{deploy.CurrentVersion(d), d.GetTrial().GetVersion()}, d.Earlier...) {
 		if v.GetVersion() == curve.Version && v.GetDigest() == curve.Digest {
 			return v.GetModel(), true
 		}
@@ -342,7 +341,7 @@ func (ctl *Controller) LoadHistory(d *weirv1.Deployment, seconds uint32) *weirv1
 			response.Versions = append(response.Versions, curve)
 		}
 	}
-	current := state.CurrentVersion(d)
+	current := deploy.CurrentVersion(d)
 	slices.SortFunc(response.Versions, func(a, b *weirv1.VersionLoads) int {
 		isOther := func(v *weirv1.VersionLoads) int {
 			if v.Version == current.GetVersion() && v.Digest == current.GetDigest() && !v.Shadow {

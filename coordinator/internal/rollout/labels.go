@@ -5,6 +5,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // joinLabels turns logged requests and their feedback into training data until ctx is canceled.
@@ -16,7 +17,7 @@ func (ctl *Controller) joinLabels(ctx context.Context) {
 
 func (ctl *Controller) labeledDeployments() (found []*weirv1.Deployment, nodes []*weirv1.Node) {
 	ctl.term.View(func(m *state.Machine) {
-		if found = m.LabeledDeployments(); len(found) > 0 {
+		if found = stateview.LabeledDeployments(m); len(found) > 0 {
 			nodes = m.Nodes()
 		}
 	})
@@ -32,7 +33,7 @@ func (ctl *Controller) LabelStatus(d *weirv1.Deployment) *weirv1.LabelStatus {
 func (ctl *Controller) LabelStatuses() map[string]*weirv1.LabelStatus {
 	statuses := make(map[string]*weirv1.LabelStatus)
 	var labeled []*weirv1.Deployment
-	ctl.term.View(func(m *state.Machine) { labeled = m.LabeledDeployments() })
+	ctl.term.View(func(m *state.Machine) { labeled = stateview.LabeledDeployments(m) })
 	for _, d := range labeled {
 		if s := ctl.labels.Status(d); s != nil {
 			statuses[d.Name] = s

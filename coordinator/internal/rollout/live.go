@@ -4,11 +4,12 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/protobuf/proto"
 )
 
 // compactionInterval is the time between compactions of the predictions and feedback of all deployments.
@@ -18,7 +19,7 @@ const compactionInterval = 5 * time.Minute
 func (ctl *Controller) compactFeedback(ctx context.Context) {
 	for ctl.term.Blobs().Store != nil && wait.Sleep(ctx, compactionInterval) { // The store is nil in some tests.
 		var created map[string]time.Time
-		ctl.term.View(func(m *state.Machine) { created = m.CreationTimes() })
+		ctl.term.View(func(m *state.Machine) { created = stateview.CreationTimes(m) })
 		if err := ctl.feedback.Compact(ctx, created, time.Now()); err != nil && ctx.Err() == nil {
 			ctl.term.Logger().Warn("cannot compact the feedback of deployments", "error", err)
 		}
@@ -32,7 +33,7 @@ func (ctl *Controller) LiveFeedback(ctx context.Context, d *weirv1.Deployment, n
 		return nil
 	}
 	name, created, result := d.Name, d.CreatedAt.AsTime(), make(chan *weirv1.LiveFeedback, 1)
-	current, trial := proto.CloneOf(state.CurrentVersion(d)), proto.CloneOf(d.Trial)
+	current, trial := proto.CloneOf(deploy.CurrentVersion(d)), proto.CloneOf(d.Trial)
 	ctl.term.Go(func() {
 		readCtx, cancel := context.WithTimeout(ctl.term.Context(), compactionInterval)
 		defer cancel()

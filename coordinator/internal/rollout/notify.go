@@ -6,8 +6,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/notify"
+	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
@@ -17,7 +17,7 @@ func (ctl *Controller) notifyOfVerdict(ctx context.Context, d *weirv1.Deployment
 		return
 	}
 	alert := &weirv1.DeploymentCondition{Deployment: d.Name, Event: notify.Rollout, Subject: d.Trial.Id, Outcome: string(v.Outcome), Cause: cause}
-	if state.IsNewAlert(d, alert, now) {
+	if deploy.IsNewAlert(d, alert, now) {
 		notifier.Alert(ctx, ctl.term, alert)
 	}
 }

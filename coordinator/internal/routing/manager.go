@@ -13,15 +13,16 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/routesync"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/protobuf/proto"
 )
 
 // Manager holds the leader's in-memory serving state: the routing table, and the desired and loaded models of each
@@ -36,10 +37,10 @@ type Manager struct {
 
 	mu     sync.Mutex // guards the fields below
 	routes routeTable
-	pools  map[string]*state.ServingPool // by name
+	pools  map[string]*stateview.ServingPool // by name
 	// loadRequests has the load requests of each deployment, and assigned has the task ids of the processes that serve
 	// them.
-	loadRequests map[string][]state.LoadRequest
+	loadRequests map[string][]stateview.LoadRequest
 	assigned     map[string][]string
 	processes    map[string]*process      // by task id
 	changedPools map[string]bool          // pools whose processes have changed, for rebalance
@@ -53,8 +54,8 @@ type Manager struct {
 // New returns a manager that has no routes until Run has read the state.
 func New(t *leader.Term, store *fsm.Store) *Manager {
 	return &Manager{
-		term: t, store: store, wake: make(chan struct{}, 1), routes: newRouteTable(), pools: make(map[string]*state.ServingPool),
-		loadRequests: make(map[string][]state.LoadRequest), assigned: make(map[string][]string), processes: make(map[string]*process),
+		term: t, store: store, wake: make(chan struct{}, 1), routes: newRouteTable(), pools: make(map[string]*stateview.ServingPool),
+		loadRequests: make(map[string][]stateview.LoadRequest), assigned: make(map[string][]string), processes: make(map[string]*process),
 		changedPools: make(map[string]bool), crashes: make(map[modelKey]crashRecord), gateways: routesync.New(),
 	}
 }
@@ -72,7 +73,7 @@ func (s *Manager) Run(ctx context.Context) {
 		var has bool
 		var needed int
 		changed := s.term.Watch(fsm.TopicServing, func(m *state.Machine) {
-			if has = m.Has(state.RulePools); has {
+			if has = m.Has(rules.Pools); has {
 				s.applyChanges(m, changes.Take())
 				needed = m.MinSharedPoolSize()
 			}
@@ -133,7 +134,7 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if changes.All {
-		changes.Deployments, changes.Models, changes.Pools = setOf(m.DeploymentNames()), setOf(m.ModelNames()), setOf(m.PoolNames())
+		changes.Deployments, changes.Models, changes.Pools = setOf(stateview.DeploymentNames(m)), setOf(m.ModelNames()), setOf(stateview.PoolNames(m))
 	}
 	part := &weirv1.Routes{Index: m.Index(), Gone: new(weirv1.RoutesGone)}
 	if changes.All || changes.Access {
@@ -143,7 +144,7 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 		changes.Pools[route.DedicatedPool(name)] = true
 	}
 	for name := range changes.Pools {
-		prev, current := s.pools[name], m.Pool(name)
+		prev, current := s.pools[name], stateview.PoolOf(m, name)
 		if current == nil {
 			delete(s.pools, name)
 		} else {
@@ -159,10 +160,10 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 		s.routes.put(part, name, current)
 	}
 	for name := range changes.Models {
-		s.routes.putModel(part, name, m.ServedModel(name))
+		s.routes.putModel(part, name, stateview.ServedModel(m, name))
 	}
 	for name := range changes.Deployments {
-		served, _ := m.Served(name)
+		served, _ := stateview.ServedOf(m, name)
 		s.routes.putRoute(part, name, served.Route)
 		if s.loadRequests[name] = served.Loads; len(served.Loads) == 0 {
 			delete(s.loadRequests, name)
@@ -240,7 +241,7 @@ func (s *Manager) FillReplicas(d *weirv1.Deployment) {
 		d.Tasks, d.ReadyVersions = nil, nil
 		s.term.View(func(m *state.Machine) {
 			for _, id := range shared {
-				if task := m.ServingTask(id); task != nil {
+				if task := stateview.ServingTask(m, id); task != nil {
 					d.Tasks, d.ReadyVersions = append(d.Tasks, task), append(d.ReadyVersions, 0)
 				}
 			}
@@ -336,7 +337,7 @@ func (s *Manager) rebalance() {
 		return
 	}
 	for name, requests := range s.loadRequests {
-		if slices.ContainsFunc(requests, func(proc state.LoadRequest) bool { return s.changedPools[proc.Pool] }) {
+		if slices.ContainsFunc(requests, func(proc stateview.LoadRequest) bool { return s.changedPools[proc.Pool] }) {
 			s.place(name)
 		}
 	}

@@ -7,9 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
@@ -17,6 +14,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // harness drives a Manager and a state machine directly, without Raft.
@@ -139,7 +139,7 @@ func TestVersionIsRoutedOnceLoaded(t *testing.T) {
 	}
 	// A replacement process may find the files corrupted later.
 	s.report(sharedTask, "a", 1, 0, "weights are damaged")
-	d := s.machine.Deployments("a")[0]
+	d := stateview.Deployments(s.machine, "a")[0]
 	if s.FillReplicas(d); len(d.Tasks) != 1 || d.ReadyVersions[0] != 0 || !strings.Contains(Summarize(d), "is not serving m@1: weights are damaged") {
 		t.Errorf("summary is %q for %v", Summarize(d), d)
 	}
@@ -154,7 +154,7 @@ func TestProcessGrowsForItsModels(t *testing.T) {
 	s.settle()
 	s.report(sharedTask, "a", 1, 300<<20, "needs 300 MiB")
 	s.settle()
-	grown := s.machine.Pool(route.Shared).Resources.MemoryBytes
+	grown := stateview.PoolOf(s.machine, route.Shared).Resources.MemoryBytes
 	if grown < 375<<20 || s.Orders(sharedTask)[0].GetHeld().MemoryBytes < 300<<20 {
 		t.Fatalf("the process has %d MiB", grown>>20)
 	}
@@ -195,7 +195,7 @@ func TestVersionThatCrashesProcessesFails(t *testing.T) {
 		}}})
 		s.settle()
 	}
-	d := s.machine.Deployments("bad")[0]
+	d := stateview.Deployments(s.machine, "bad")[0]
 	if d.Next != nil || !strings.Contains(d.Problem, "3 serving processes exited while loading the model; the last one ran out of memory") {
 		t.Errorf("after three crashes: %v", d)
 	}
@@ -209,12 +209,12 @@ func TestDedicatedProcessGrowsAfterOOM(t *testing.T) {
 	s := newHarness(t, 4<<30)
 	s.deploy("large", 1, `, "isolated": true`)
 	s.settle()
-	prev := s.machine.Pool(route.DedicatedPool("large")).Resources.MemoryBytes
+	prev := stateview.PoolOf(s.machine, route.DedicatedPool("large")).Resources.MemoryBytes
 	s.apply(&weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: &weirv1.TaskStatus{
 		TaskId: "deployment/large/1/serve/0/1", State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{OutOfMemory: true},
 	}}})
 	s.settle()
-	if after := s.machine.Pool(route.DedicatedPool("large")).Resources.MemoryBytes; after != 2*prev {
+	if after := stateview.PoolOf(s.machine, route.DedicatedPool("large")).Resources.MemoryBytes; after != 2*prev {
 		t.Errorf("the next process has %d MiB, want twice %d", after>>20, prev>>20)
 	}
 	s.report("deployment/large/1/serve/0/2", "large", 1, 1<<20, "")
@@ -266,12 +266,12 @@ func TestPlacementFollowsPoolSize(t *testing.T) {
 	check := func(processes int) {
 		t.Helper()
 		counts := make(map[string]int)
-		for _, process := range s.machine.Pool(route.Shared).Processes {
+		for _, process := range stateview.PoolOf(s.machine, route.Shared).Processes {
 			for name := range s.processes[process.TaskId].desired {
 				counts[name]++
 			}
 		}
-		if got := len(s.machine.Pool(route.Shared).Processes); got != processes || counts["wide"] != processes || counts["d7"] != 1 || len(counts) != 21 {
+		if got := len(stateview.PoolOf(s.machine, route.Shared).Processes); got != processes || counts["wide"] != processes || counts["d7"] != 1 || len(counts) != 21 {
 			t.Errorf("%d processes hold %v", got, counts)
 		}
 	}

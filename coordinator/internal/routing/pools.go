@@ -7,9 +7,10 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/wait"
 	"google.golang.org/protobuf/proto"
 )
@@ -57,7 +58,7 @@ func (s *Manager) outcomes() (outcomes []*weirv1.Serving) {
 
 // readiness returns how many processes of a pool have loaded a version of a deployment, and any load error. A lack of
 // memory is not an error here; see sizes.
-func (s *Manager) readiness(deployment string, request state.LoadRequest, version *weirv1.ServedVersion) (ready int, problem string) {
+func (s *Manager) readiness(deployment string, request stateview.LoadRequest, version *weirv1.ServedVersion) (ready int, problem string) {
 	pool := s.pools[request.Pool]
 	if pool == nil {
 		return 0, ""
@@ -88,11 +89,11 @@ func (s *Manager) readiness(deployment string, request state.LoadRequest, versio
 }
 
 func describeProcess(taskID string) string {
-	id, err := state.ParseTaskID(taskID)
+	id, err := taskid.Parse(taskID)
 	if err != nil {
 		return taskID
 	}
-	return fmt.Sprintf("%s %d", state.RoleName(id.Role), id.Index)
+	return fmt.Sprintf("%s %d", taskid.RoleName(id.Role), id.Index)
 }
 
 // maxCrashes is how many processes may crash while loading a version before it fails. The limit protects other
@@ -108,7 +109,7 @@ type crashRecord struct {
 }
 
 // recordCrash counts the exit of a process against each awaited version that it was loading.
-func (s *Manager) recordCrash(taskID string, exit *weirv1.Exit, pool *state.ServingPool) {
+func (s *Manager) recordCrash(taskID string, exit *weirv1.Exit, pool *stateview.ServingPool) {
 	proc := s.processes[taskID]
 	if proc == nil {
 		return
@@ -136,7 +137,7 @@ type poolSize struct {
 	// failure is the outcome to commit if the fallback is rejected too.
 	failure *weirv1.Serving
 	// need is set if the version has a large embedding table, which more shards would divide.
-	need *state.ShardNeed
+	need *stateview.ShardNeed
 }
 
 // sizes returns the resizes that pools need.
@@ -172,7 +173,7 @@ func (s *Manager) sizes(needed int) (sizes []poolSize) {
 }
 
 // grow returns the resize for a process that has reported too little memory for an awaited version.
-func (s *Manager) grow(deployment string, request state.LoadRequest, pool *state.ServingPool, process *weirv1.ServingProcess) (size poolSize, needsResize bool) {
+func (s *Manager) grow(deployment string, request stateview.LoadRequest, pool *stateview.ServingPool, process *weirv1.ServingProcess) (size poolSize, needsResize bool) {
 	proc := s.processes[process.TaskId]
 	if proc == nil {
 		return size, false
@@ -205,7 +206,7 @@ func (s *Manager) grow(deployment string, request state.LoadRequest, pool *state
 
 // growAfterCrash returns the resize for a pool whose process ran out of memory while loading a version. The memory use
 // of third-party runtimes is not known in advance.
-func (s *Manager) growAfterCrash(deployment string, request state.LoadRequest, pool *state.ServingPool) (size poolSize, needsResize bool) {
+func (s *Manager) growAfterCrash(deployment string, request stateview.LoadRequest, pool *stateview.ServingPool) (size poolSize, needsResize bool) {
 	for _, version := range request.Awaited {
 		d := s.crashes[modelKeyOf(deployment, version)]
 		if d.count >= maxCrashes || d.memory <= pool.Resources.GetMemoryBytes() {

@@ -9,6 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -31,7 +32,7 @@ func (s *Manager) resize(ctx context.Context, size poolSize) error {
 func (size poolSize) alternatives(m *state.Machine) []*weirv1.PoolSize {
 	var plan *weirv1.PoolSize
 	if size.need != nil {
-		plan = m.PlanShards(*size.need)
+		plan = stateview.PlanShards(m, *size.need)
 	}
 	if plan != nil && size.Pool != route.Shared {
 		return []*weirv1.PoolSize{plan}
@@ -44,11 +45,11 @@ func (size poolSize) alternatives(m *state.Machine) []*weirv1.PoolSize {
 
 // shardNeed converts the report of a process that lacks the memory for a version. used is the memory of its other
 // models, which stay behind if the process belongs to the shared pool.
-func shardNeed(deployment string, version *weirv1.ServedVersion, status *weirv1.HeldStatus, used uint64, isShared bool) *state.ShardNeed {
+func shardNeed(deployment string, version *weirv1.ServedVersion, status *weirv1.HeldStatus, used uint64, isShared bool) *stateview.ShardNeed {
 	if isShared {
 		used = 0
 	}
-	return &state.ShardNeed{Deployment: deployment, Version: version, Memory: func(shards uint32) uint64 {
+	return &stateview.ShardNeed{Deployment: deployment, Version: version, Memory: func(shards uint32) uint64 {
 		if shards == max(version.Shards, 1) {
 			return memoryFor(used + status.MemoryBytes)
 		}

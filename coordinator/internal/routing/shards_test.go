@@ -6,8 +6,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 func TestTableThatFitsNoNodeIsSharded(t *testing.T) {
@@ -56,11 +56,11 @@ func TestTableThatFitsNoNodeIsSharded(t *testing.T) {
 			t.Errorf("settings %q: route %v, want two shards", settings, r)
 		}
 		s.deploy("a", 2, "")
-		if next := s.machine.Deployments("a")[0].Next; next.Shards != 2 {
+		if next := stateview.Deployments(s.machine, "a")[0].Next; next.Shards != 2 {
 			t.Errorf("settings %q: the next version has %d shards", settings, next.Shards)
 		}
-		tooLarge := state.ShardNeed{Deployment: "a", Version: s.machine.Deployments("a")[0].Next.Version, Memory: func(n uint32) uint64 { return 100 << 30 / uint64(n) }}
-		if plan := s.machine.PlanShards(tooLarge); plan != nil {
+		tooLarge := stateview.ShardNeed{Deployment: "a", Version: stateview.Deployments(s.machine, "a")[0].Next.Version, Memory: func(n uint32) uint64 { return 100 << 30 / uint64(n) }}
+		if plan := stateview.PlanShards(s.machine, tooLarge); plan != nil {
 			t.Errorf("settings %q: a table larger than the cluster gets the plan %v", settings, plan)
 		}
 	}

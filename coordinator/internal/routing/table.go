@@ -7,13 +7,15 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/serve/traffic"
+	"google.golang.org/protobuf/proto"
 )
 
 // routeTable is the current routing table for gateways, with its recent deltas.
@@ -33,7 +35,7 @@ const (
 
 func newRouteTable() routeTable { return routeTable{changed: make(chan struct{})} }
 
-func (r *routeTable) put(part *weirv1.Routes, name string, pool *state.ServingPool) {
+func (r *routeTable) put(part *weirv1.Routes, name string, pool *stateview.ServingPool) {
 	if pool == nil {
 		part.Gone.Pools = append(part.Gone.Pools, name)
 	} else {
@@ -132,15 +134,15 @@ func splitAtBudget[E proto.Message](list []E, budget *int) (part, rest []E) {
 // AccessRules returns the authentication policy for gateways. It omits expired tokens.
 func AccessRules(m *state.Machine, secrets []string, now time.Time) *weirv1.Doors {
 	known := m.Access()
-	policy := &weirv1.Doors{Closed: known.GetTlsOnly(), Secrets: secrets, OneTeam: !state.SeveralTeams(known)}
+	policy := &weirv1.Doors{Closed: known.GetTlsOnly(), Secrets: secrets, OneTeam: !access.SeveralTeams(known)}
 	if !policy.Closed {
 		return policy
 	}
 	for _, token := range known.GetTokens() {
-		if m.Token(token.Id, now) == nil {
+		if m.Directory().Token(token.Id, now) == nil {
 			continue
 		}
-		identity := m.Bearer(token)
+		identity := m.Directory().Bearer(token)
 		visitor := &weirv1.Visitor{Id: token.Id, Hash: token.Hash, ExpiresAt: token.ExpiresAt, Everywhere: identity.HasClusterRole(rbac.Viewer)}
 		if !visitor.Everywhere {
 			visitor.Teams = identity.Teams()
@@ -163,7 +165,7 @@ func Summarize(d *weirv1.Deployment) string {
 		}
 		return fmt.Sprintf("%s@%d", v.GetModel(), v.GetVersion())
 	}
-	current, next, trial := state.CurrentVersion(d), d.Next.GetVersion(), d.Trial
+	current, next, trial := deploy.CurrentVersion(d), d.Next.GetVersion(), d.Trial
 	switch {
 	case current == nil && next != nil:
 		return fmt.Sprintf("%s is not serving yet: %s is loading.", d.Name, version(next))

@@ -26,6 +26,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/gangplan"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -106,9 +109,9 @@ func (s *Scheduler) Run(ctx context.Context) {
 // runRound computes and commits one plan, and reports whether that changed the state. If not, the channel is closed
 // when the next round is due.
 func (s *Scheduler) runRound(ctx context.Context, now time.Time) (changed <-chan struct{}, acted bool) {
-	var update state.QueueUpdate
+	var update gangplan.QueueUpdate
 	var lost []*weirv1.TaskStatus
-	var cacheCandidates []state.StepResult
+	var cacheCandidates []stateview.StepResult
 	mayLive := s.liveness.MayLive()
 	s.waiters = append(s.waiters, s.snapshots.takeWaiters()...) // Take them before reading the state, so that the plan reflects their entries.
 	changed = s.term.Watch(fsm.TopicCapacity, func(m *state.Machine) {
@@ -145,7 +148,7 @@ func (s *Scheduler) wakeAt(t time.Time) {
 }
 
 // offerNodes updates the queue's nodes, and marks those whose agents are unresponsive.
-func (s *Scheduler) offerNodes(update state.QueueUpdate, now time.Time) {
+func (s *Scheduler) offerNodes(update gangplan.QueueUpdate, now time.Time) {
 	if update.NewNodes {
 		s.nodes = update.Nodes
 		s.queue.SetNodes(s.nodes)
@@ -217,7 +220,7 @@ func (s *Scheduler) commit(ctx context.Context, plan *schedule.Plan, now time.Ti
 		s.history.AddStarts(plan.Started, now)
 	}
 	if len(plan.Preemptions) > 0 {
-		if _, err := s.term.Execute(ctx, state.Preemptions(plan)); err != nil {
+		if _, err := s.term.Execute(ctx, gangplan.Preemptions(plan)); err != nil {
 			s.term.Logger().Info("preemptions rejected", "error", err)
 		}
 		s.wakeAt(now.Add(consensus.RetryInterval)) // The entry may be a no-op that triggers no round.
@@ -255,7 +258,7 @@ func (s *Scheduler) recordHeads(ctx context.Context, now time.Time) {
 }
 
 func (s *Scheduler) record(ctx context.Context, entry *weirv1.Entry) {
-	if !s.term.Has(state.RuleQueue) {
+	if !s.term.Has(rules.Queue) {
 		return
 	}
 	if _, err := s.term.Execute(ctx, entry); err != nil && ctx.Err() == nil {

@@ -11,9 +11,6 @@ import (
 	"fmt"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
@@ -26,7 +23,11 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/security/redact"
 	"github.com/weir-ml/weir/internal/security/vault"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // Change commits a change of stored secrets.
@@ -48,11 +49,11 @@ func CheckUsable(team, name string, found *weirv1.Secret) error {
 
 // Open decrypts the secrets of a task into environment variables. A secret that cannot be decrypted has Problem set,
 // and the agent then does not start the task.
-func Open(t *leader.Term, task state.Task) (decrypted []*weirv1.TaskSecret) {
+func Open(t *leader.Term, task stateview.Task) (decrypted []*weirv1.TaskSecret) {
 	sealed := make([]*weirv1.Secret, len(task.Secrets))
 	t.View(func(m *state.Machine) {
 		for i, use := range task.Secrets {
-			sealed[i] = m.Secret(task.Team, use.Name)
+			sealed[i] = m.Directory().Secret(task.Team, use.Name)
 		}
 	})
 	v, vaultErr := t.Keyring().Vault()
@@ -76,8 +77,8 @@ func Redact(t *leader.Term, delivery *weirv1.TaskDelivery) {
 	if delivery.GetFailure() == nil && delivery.GetOutputs() == nil {
 		return
 	}
-	var task state.Task
-	t.View(func(m *state.Machine) { task, _ = m.Task(delivery.TaskId) }) // The delivery of an unknown task is rejected later.
+	var task stateview.Task
+	t.View(func(m *state.Machine) { task, _ = stateview.TaskOf(m, delivery.TaskId) }) // The delivery of an unknown task is rejected later.
 	if len(task.Secrets) == 0 {
 		return
 	}
@@ -109,7 +110,7 @@ func EnsureJobsKey(ctx context.Context, t *leader.Term) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	secret := &weirv1.Secret{Team: rbac.Cluster, Name: state.JobsKey, Sealed: v.Seal(rbac.Cluster, state.JobsKey, []byte(rand.Text()+rand.Text()))}
+	secret := &weirv1.Secret{Team: rbac.Cluster, Name: access.JobsKey, Sealed: v.Seal(rbac.Cluster, access.JobsKey, []byte(rand.Text()+rand.Text()))}
 	// Use the term's context. If a canceled caller released the lock early, its entry could overwrite the next caller's
 	// key.
 	if err := Change(t.Context(), t.Unscoped(), "", &weirv1.SecretsChange{Set: []*weirv1.Secret{secret}}); err != nil {
@@ -127,7 +128,7 @@ func AddJobKeys(t *leader.Term, taskID string, spec *weirv1.JobPlace) {
 	}
 	spec.Key, spec.EnvironmentKey = keyring.StepKey(key, taskID), keyring.EnvironmentKey(key, spec.Spec.EnvironmentSalt)
 	t.View(func(m *state.Machine) {
-		if _, _, ok := m.JobCaller(taskID); ok {
+		if _, _, ok := stateview.JobCaller(m, taskID); ok {
 			spec.Token = keyring.JobToken(key, taskID)
 		}
 	})
@@ -153,7 +154,7 @@ func (r *Rotator) Run(ctx context.Context) {
 
 // CurrentRotation returns the last rotation of the cluster secret, or nil.
 func CurrentRotation(t *leader.Term) (rotation *weirv1.SecretRotation) {
-	t.ViewAll(func(m *state.Machine) { rotation = m.Rotation() })
+	t.ViewAll(func(m *state.Machine) { rotation = m.Directory().Rotation() })
 	return rotation
 }
 
@@ -164,7 +165,7 @@ func NextSecret(t *leader.Term, last *weirv1.SecretRotation) (*weirv1.SecretRota
 		return nil, status.Errorf(codes.FailedPrecondition, "%s is still running with keys from the previous cluster secret; wait until it finishes", old[0])
 	}
 	var adminHasToken bool
-	t.View(func(m *state.Machine) { adminHasToken = m.AdminCanEnter(time.Now()) })
+	t.View(func(m *state.Machine) { adminHasToken = m.Directory().AdminCanEnter(time.Now()) })
 	if !adminHasToken {
 		return nil, status.Error(codes.FailedPrecondition, "no admin has a token, so retiring the old secret would "+
 			"lock everyone out; create one with 'weir token create --user NAME --team everywhere --role admin' and log in with it")
@@ -180,7 +181,7 @@ func NextSecret(t *leader.Term, last *weirv1.SecretRotation) (*weirv1.SecretRota
 	}
 	to := string(newAuthority.Digest())
 	return &weirv1.SecretRotation{
-		From: string(oldAuthority.Digest()), To: to, Step: state.LearnSecret, Sealed: vault.New(oldAuthority).Seal("", to, []byte(secret)),
+		From: string(oldAuthority.Digest()), To: to, Step: access.LearnSecret, Sealed: vault.New(oldAuthority).Seal("", to, []byte(secret)),
 	}, nil
 }
 
@@ -190,7 +191,7 @@ func oldRuns(t *leader.Term, last *weirv1.SecretRotation) (names []string) {
 		return nil
 	}
 	t.View(func(m *state.Machine) {
-		for _, run := range m.Runs(-1) {
+		for _, run := range stateview.Runs(m, -1) {
 			if run.Number <= last.LastRunNumber && run.EndedAt == nil {
 				names = append(names, fmt.Sprintf("run %d", run.Number))
 			}
@@ -209,8 +210,8 @@ func CommitRotation(ctx context.Context, t *leader.Term, requestID string, next 
 func (r *Rotator) rotate(ctx context.Context) {
 	for ctx.Err() == nil {
 		var rotation *weirv1.SecretRotation
-		changed := r.term.Watch(fsm.TopicAccess, func(m *state.Machine) { rotation = m.Rotation() })
-		if rotation == nil || rotation.Step == state.ForgetSecret {
+		changed := r.term.Watch(fsm.TopicAccess, func(m *state.Machine) { rotation = m.Directory().Rotation() })
+		if rotation == nil || rotation.Step == access.ForgetSecret {
 			wait.Until(ctx, changed, time.Time{})
 			continue
 		}
@@ -229,18 +230,18 @@ func (r *Rotator) rotate(ctx context.Context) {
 
 // Blockers describes, for users, what must happen before the next phase of a rotation.
 func (r *Rotator) Blockers(ctx context.Context, rotation *weirv1.SecretRotation) []string {
-	if rotation == nil || rotation.Step == state.ForgetSecret {
+	if rotation == nil || rotation.Step == access.ForgetSecret {
 		return nil
 	}
 	blockers := r.LaggingCoordinators(ctx, rotation)
-	if rotation.Step == state.ShowSecret {
+	if rotation.Step == access.ShowSecret {
 		blockers = append(blockers, r.ResealBlockers()...)
 		var nodes []string
 		members := make(map[string]bool)
 		r.term.View(func(m *state.Machine) {
 			for _, node := range m.Nodes() {
 				nodes = append(nodes, node.Name)
-				members[node.Name] = m.Member(state.RoleNode, node.Name) != nil
+				members[node.Name] = m.Directory().Member(access.RoleNode, node.Name) != nil
 			}
 		})
 		for _, node := range nodes {
@@ -265,7 +266,7 @@ func (r *Rotator) ResealBlockers() []string {
 		return []string{err.Error()}
 	}
 	var secrets []*weirv1.Secret
-	r.term.View(func(m *state.Machine) { secrets = m.Secrets("") })
+	r.term.View(func(m *state.Machine) { secrets = m.Directory().Secrets("") })
 	for _, s := range secrets {
 		if _, err := v.Open(s.Team, s.Name, s.Sealed); err == nil && !v.UsesNewestKey(s.Sealed) {
 			return []string{"stored secrets are being re-encrypted with the new key"}
@@ -312,7 +313,7 @@ func (r *Rotator) resealLoop(ctx context.Context) {
 func (r *Rotator) reseal(ctx context.Context) error {
 	var secrets []*weirv1.Secret
 	var rotation *weirv1.SecretRotation
-	r.term.View(func(m *state.Machine) { secrets, rotation = m.Secrets(""), m.Rotation() })
+	r.term.View(func(m *state.Machine) { secrets, rotation = m.Directory().Secrets(""), m.Directory().Rotation() })
 	if len(secrets) == 0 || !r.term.Keyring().HasApplied(rotation) { // A key that this coordinator has not applied yet is not lost.
 		return nil
 	}

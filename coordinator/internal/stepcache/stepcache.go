@@ -17,15 +17,18 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/state/gangplan"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/workflow"
+	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -60,12 +63,12 @@ type Lookups struct {
 }
 
 // Pending returns the steps of these runs that have not been looked up yet, and marks them as checked.
-func (l *Lookups) Pending(m *state.Machine, runs []state.Source) (pending []state.StepResult) {
+func (l *Lookups) Pending(m *state.Machine, runs []gangplan.Source) (pending []stateview.StepResult) {
 	if l.checked == nil {
 		l.checked = make(map[string]map[string]bool)
 	}
 	for _, run := range runs {
-		waiting, steps := m.CacheCandidates(run.Gangs, l.checked[run.Name])
+		waiting, steps := stateview.CacheCandidates(m, run.Gangs, l.checked[run.Name])
 		if l.checked[run.Name] = waiting; len(waiting) == 0 {
 			delete(l.checked, run.Name)
 		}
@@ -76,8 +79,8 @@ func (l *Lookups) Pending(m *state.Machine, runs []state.Source) (pending []stat
 
 // Reuse commits cached outputs for waiting steps. It reports whether there was a hit, which makes the scheduler's view
 // stale.
-func Reuse(ctx context.Context, t *leader.Term, lookups *Lookups, pending []state.StepResult) (reused bool) {
-	if len(pending) == 0 || !t.Has(state.RuleReuse) || time.Now().Before(lookups.pausedUntil) {
+func Reuse(ctx context.Context, t *leader.Term, lookups *Lookups, pending []stateview.StepResult) (reused bool) {
+	if len(pending) == 0 || !t.Has(rules.Reuse) || time.Now().Before(lookups.pausedUntil) {
 		return false
 	}
 	found := lookUp(ctx, t, lookups, pending)
@@ -91,7 +94,7 @@ func Reuse(ctx context.Context, t *leader.Term, lookups *Lookups, pending []stat
 	return err == nil
 }
 
-func lookUp(ctx context.Context, t *leader.Term, lookups *Lookups, steps []state.StepResult) (found []*weirv1.Reuse) {
+func lookUp(ctx context.Context, t *leader.Term, lookups *Lookups, steps []stateview.StepResult) (found []*weirv1.Reuse) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards found
@@ -200,14 +203,14 @@ func isStored(ctx context.Context, t *leader.Term, value string) (bool, error) {
 // Record caches the outputs of a task's step. It does nothing for a step whose result depends on more than its
 // settings.
 func Record(ctx context.Context, t *leader.Term, taskID string) {
-	id, err := state.ParseTaskID(taskID)
-	if err != nil || !t.Has(state.RuleReuse) {
+	id, err := taskid.Parse(taskID)
+	if err != nil || !t.Has(rules.Reuse) {
 		return
 	}
 	var entry cacheEntry
 	var key string
 	t.View(func(m *state.Machine) {
-		if result, ok := m.CacheableResult(id.Run, id.Step); ok {
+		if result, ok := stateview.CacheableResult(m, id.Run, id.Step); ok {
 			key = result.Key
 			entry = cacheEntry{From: fmt.Sprintf("%d/%s", result.Number, result.Step), Made: time.Now(), Outputs: maps.Clone(result.Outputs), Software: result.Software}
 		}

@@ -18,6 +18,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -40,7 +42,7 @@ type Resolver struct {
 
 // Resolve returns the scope of a task without its buckets, or nil for a serving process. It reads the store only for a
 // task that takes a model in a cluster with several teams. An error is temporary.
-func (r Resolver) Resolve(ctx context.Context, task state.Task) (*weirv1.TaskScope, error) {
+func (r Resolver) Resolve(ctx context.Context, task stateview.Task) (*weirv1.TaskScope, error) {
 	var scope *weirv1.TaskScope
 	r.View(func(m *state.Machine) { scope = m.ScopeOfTask(task.Spec.GetTaskId()) })
 	if scope == nil {
@@ -85,7 +87,7 @@ func (g scopeBuilder) allowExport(setting json.RawMessage) {
 	if json.Unmarshal(setting, &name) != nil || name == "" {
 		return
 	}
-	g.View(func(m *state.Machine) { owner = m.Owner(state.Object{Kind: state.KindModel, Name: name}, nil).Team })
+	g.View(func(m *state.Machine) { owner = m.Owner(access.Object{Kind: access.KindModel, Name: name}, nil).Team })
 	if owner == "" || owner == g.scope.Team {
 		g.scope.Writable = append(g.scope.Writable, models+name+"/")
 	}
@@ -114,11 +116,11 @@ func (g scopeBuilder) allowModel(ctx context.Context, value json.RawMessage) err
 	if err := g.allowCheckpoint(ctx, ref.Checkpoint, g.scope.Team); err != nil {
 		return err
 	}
-	name := state.ModelOfPrefix(ref.Prefix)
+	name := access.ModelOfPrefix(ref.Prefix)
 	var usable bool
 	var owner string
 	g.View(func(m *state.Machine) {
-		usable, owner = m.RunMayUseModel(g.run, name), m.Owner(state.Object{Kind: state.KindModel, Name: name}, nil).Team
+		usable, owner = m.RunMayUseModel(g.run, name), m.Owner(access.Object{Kind: access.KindModel, Name: name}, nil).Team
 	})
 	if !usable || blob.CheckKey(path.Join(ref.Prefix, model.DescriptionFile)) != nil {
 		return nil

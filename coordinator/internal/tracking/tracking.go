@@ -20,10 +20,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
@@ -37,9 +33,15 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/series/history"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // All logged values go to the blob store. The state gets the last value of each metric when the run has finished. Until
@@ -141,7 +143,7 @@ func (tr *Tracker) CheckFileAccess(ctx context.Context, owner string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: run %q", state.ErrNotFound, owner)
+	return fmt.Errorf("%w: run %q", rules.ErrNotFound, owner)
 }
 
 // Run returns a run by its id.
@@ -153,7 +155,7 @@ func (tr *Tracker) Run(ctx context.Context, id string) (*weirv1.Run, error) {
 // whichever coordinator accepts them.
 func (tr *Tracker) RunForLogging(ctx context.Context, id string) (*weirv1.Run, error) {
 	run, err := tr.finder.For(tr.termOf(ctx)).LoadBare(ctx, id)
-	if errors.Is(err, state.ErrNotFound) { // id may be a run number or a prefix.
+	if errors.Is(err, rules.ErrNotFound) { // id may be a run number or a prefix.
 		return tr.finder.For(tr.termOf(ctx)).Find(ctx, id)
 	}
 	return run, err
@@ -211,7 +213,7 @@ func (tr *Tracker) CreateRun(ctx context.Context, run *weirv1.Run, request strin
 
 // Log updates a run. An update that finishes the run also commits the last value of each metric.
 func (tr *Tracker) Log(ctx context.Context, log *weirv1.RunLog) error {
-	if !tr.term.Has(state.RuleLateParent) {
+	if !tr.term.Has(rules.LateParent) {
 		log.Parent = nil // Only the tag is set, which is all that MLflow's client reads.
 	}
 	if workflow.RunEnded(log.State) {
@@ -281,7 +283,7 @@ func (tr *Tracker) Settle(ctx context.Context) {
 	committed := make(map[string]uint64)
 	for ctx.Err() == nil {
 		wait.Until(ctx, nil, time.Now().Add(settleInterval))
-		if !tr.term.Has(state.RuleLogged) {
+		if !tr.term.Has(rules.Logged) {
 			continue
 		}
 		for id, numWrites := range committed {
@@ -304,7 +306,7 @@ func (tr *Tracker) Settle(ctx context.Context) {
 // commitLastValues writes the last values of a finished run to the state. done is false if the run is still active.
 func (tr *Tracker) commitLastValues(ctx context.Context, id string) (done bool, err error) {
 	run, err := tr.finder.For(tr.term).LoadBare(ctx, id)
-	if errors.Is(err, state.ErrNotFound) { // It has been removed.
+	if errors.Is(err, rules.ErrNotFound) { // It has been removed.
 		return true, nil
 	}
 	if err != nil || !workflow.RunEnded(run.State) {
@@ -321,7 +323,7 @@ func (tr *Tracker) commitLastValues(ctx context.Context, id string) (done bool, 
 // failLostRuns fails the runs whose programs have been inactive for lostAfter.
 func (tr *Tracker) failLostRuns(ctx context.Context, now time.Time) {
 	var active []string
-	tr.term.View(func(m *state.Machine) { active = m.ActiveLoggedRuns() })
+	tr.term.View(func(m *state.Machine) { active = stateview.ActiveLoggedRuns(m) })
 	for _, id := range active {
 		tr.mu.Lock()
 		lastActive, known := tr.lastActive[id]
@@ -356,14 +358,14 @@ func (tr *Tracker) Models(ctx context.Context, name string) (versions []*weirv1.
 // CheckName returns an error if name is not a valid model name.
 func (tr *Tracker) CheckName(name string) error {
 	if problem := workflow.CheckBase(name); problem != "" {
-		return fmt.Errorf("%w: %q: %s", state.ErrInvalid, name, problem)
+		return fmt.Errorf("%w: %q: %s", rules.ErrInvalid, name, problem)
 	}
 	return nil
 }
 
 // SetAlias points an alias at a version. Version 0 removes the alias.
 func (tr *Tracker) SetAlias(ctx context.Context, name, alias string, version uint64) error {
-	request := &weirv1.SetAliasRequest{Kind: state.KindModel, Name: name, Alias: strings.ToLower(alias), Version: version}
+	request := &weirv1.SetAliasRequest{Kind: access.KindModel, Name: name, Alias: strings.ToLower(alias), Version: version}
 	_, err := tr.termOf(ctx).Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: request}})
 	return err
 }
@@ -373,7 +375,7 @@ func (tr *Tracker) RemoveModels(ctx context.Context, versions []*weirv1.ModelVer
 	neededBy := ""
 	if err := tr.termOf(ctx).Read(ctx, func(m *state.Machine) {
 		for _, v := range versions {
-			neededBy = cmp.Or(neededBy, m.NeededBy(state.KindModel, v.Model, v.Version))
+			neededBy = cmp.Or(neededBy, m.NeededBy(access.KindModel, v.Model, v.Version))
 		}
 	}); err != nil {
 		return err
@@ -387,7 +389,7 @@ func (tr *Tracker) RemoveModels(ctx context.Context, versions []*weirv1.ModelVer
 				return err
 			}
 		}
-		request := &weirv1.RemoveVersionRequest{Kind: state.KindModel, Name: v.Model, Version: v.Version}
+		request := &weirv1.RemoveVersionRequest{Kind: access.KindModel, Name: v.Model, Version: v.Version}
 		if _, err := tr.termOf(ctx).Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_RemoveVersion{RemoveVersion: request}}); err != nil {
 			return err
 		}
@@ -411,7 +413,7 @@ func (tr *Tracker) AddModel(ctx context.Context, name string, files []mlflow.Fil
 	if err != nil {
 		return 0, err
 	}
-	added := &weirv1.NamedVersion{Kind: state.KindModel, Name: name, Value: string(value), Digest: exported.Digest}
+	added := &weirv1.NamedVersion{Kind: access.KindModel, Name: name, Value: string(value), Digest: exported.Digest}
 	if _, err := tr.termOf(ctx).Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
 		return 0, err
 	}
@@ -424,7 +426,7 @@ func (tr *Tracker) AddModel(ctx context.Context, name string, files []mlflow.Fil
 		}
 	})
 	if number == 0 {
-		err = fmt.Errorf("%w: the new version of model %s was removed immediately after it was registered", state.ErrNotFound, name)
+		err = fmt.Errorf("%w: the new version of model %s was removed immediately after it was registered", rules.ErrNotFound, name)
 	}
 	return number, err
 }

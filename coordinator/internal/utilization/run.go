@@ -7,13 +7,12 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/series/usage"
+	"github.com/weir-ml/weir/internal/state/taskid"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
 )
 
 // maxConcurrentReads limits the requests to the store for one run.
@@ -21,7 +20,7 @@ const maxConcurrentReads = 16
 
 // runProcess is a process that the run or the store knows of.
 type runProcess struct {
-	id   state.TaskID
+	id   taskid.ID
 	task *weirv1.Task // nil if it has been replaced
 	key  string       // empty if it has no record
 }
@@ -64,7 +63,7 @@ func listProcesses(ctx context.Context, store blob.Store, run *weirv1.Run, step 
 	find := func(taskID string) *runProcess {
 		if byID[taskID] == nil {
 			byID[taskID] = new(runProcess)
-			if id, err := state.ParseTaskID(taskID); err == nil && (step == "" || id.Step == step) {
+			if id, err := taskid.Parse(taskID); err == nil && (step == "" || id.Step == step) {
 				byID[taskID].id, processes = id, append(processes, byID[taskID])
 			}
 		}
@@ -100,7 +99,7 @@ func listProcesses(ctx context.Context, store blob.Store, run *weirv1.Run, step 
 // describe combines the process's record, which may be empty, with its exit.
 func (p *runProcess) describe(record *weirv1.TaskUsageRecord, step *weirv1.Step) *weirv1.ProcessUsage {
 	u := &weirv1.ProcessUsage{
-		TaskId: p.id.String(), Step: p.id.Step, Attempt: p.id.Attempt, Name: fmt.Sprintf("%s %d", state.RoleName(p.id.Role), p.id.Index),
+		TaskId: p.id.String(), Step: p.id.Step, Attempt: p.id.Attempt, Name: fmt.Sprintf("%s %d", taskid.RoleName(p.id.Role), p.id.Index),
 		Node: cmp.Or(p.task.GetNode(), record.Node), Reserved: cmp.Or(p.task.GetResources(), record.Reserved), Seconds: record.Seconds,
 	}
 	incarnation := p.id.Incarnation

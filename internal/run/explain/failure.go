@@ -10,10 +10,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -40,14 +40,14 @@ func Blamed(run *weirv1.Run) *weirv1.Task {
 	if last == nil {
 		return nil
 	}
-	id, err := state.ParseTaskID(last.GetId())
+	id, err := taskid.Parse(last.GetId())
 	if err != nil {
 		return last
 	}
 	blamed, weight := last, blameWeight(last.GetExit())
 	end := last.GetEndedAt().AsTime()
 	for _, event := range slices.Backward(run.GetEvents()) {
-		lost, err := state.ParseTaskID(event.GetTaskId())
+		lost, err := taskid.Parse(event.GetTaskId())
 		if event.GetKind() != weirv1.EventKind_EVENT_KIND_TASK_LOST || err != nil || lost.Step != id.Step || lost.Attempt != id.Attempt {
 			continue
 		}
@@ -93,7 +93,7 @@ func blameWeight(exit *weirv1.Exit) int {
 }
 
 // taskOf returns the task that an event refers to. If the task has been replaced, it is reconstructed from the event.
-func taskOf(run *weirv1.Run, id state.TaskID, event *weirv1.Event) *weirv1.Task {
+func taskOf(run *weirv1.Run, id taskid.ID, event *weirv1.Event) *weirv1.Task {
 	task := &weirv1.Task{
 		Id: event.GetTaskId(), Role: id.Role, Index: id.Index, Incarnation: id.Incarnation, Pid: event.GetPid(), Exit: event.GetExit(), EndedAt: event.GetTime(),
 		State: weirv1.TaskState_TASK_STATE_LOST,

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/oidc"
 	"github.com/weir-ml/weir/internal/security/oidc/oidctest"
+	"github.com/weir-ml/weir/internal/state/access"
 )
 
 type claims = map[string]any
@@ -63,12 +63,12 @@ func TestEmailVerification(t *testing.T) {
 func TestAddressesOfRealProvidersAreValidUserNames(t *testing.T) {
 	for _, email := range []string{"O'Neil@example.com", "ada_example.org#EXT#@example.com", "a!b^c~d@example.com"} {
 		user, err := signIn(t, claims{"email": email}, nil)
-		if problem := state.CheckUserName(user.Name); err != nil || problem != "" {
+		if problem := access.CheckUserName(user.Name); err != nil || problem != "" {
 			t.Errorf("%s: %v %s", email, err, problem)
 		}
 	}
 	for _, name := range []string{"a/b@example.com", "a=b@example.com", `"a b"@example.com`, "a|b@example.com"} {
-		if state.CheckUserName(name) == "" {
+		if access.CheckUserName(name) == "" {
 			t.Errorf("%s is accepted", name)
 		}
 	}

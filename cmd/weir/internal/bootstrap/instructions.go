@@ -11,16 +11,15 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/term"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/wait"
+	"golang.org/x/term"
 )
 
 // WriteInstructions writes the setup instructions of a new cluster, which explain how to log in and add machines, to a
@@ -79,7 +78,7 @@ func composeInstructions(ctx context.Context, client weirv1.ControlClient, cfg c
 		if err != nil {
 			return "", err
 		}
-		nodes, err := client.CreateJoinToken(ctx, &weirv1.CreateJoinTokenRequest{Role: state.RoleNode})
+		nodes, err := client.CreateJoinToken(ctx, &weirv1.CreateJoinTokenRequest{Role: access.RoleNode})
 		if err != nil {
 			return "", err
 		}
@@ -90,15 +89,15 @@ Log in from any machine:
 
 Add nodes by running this on each machine (valid for one day):
   %s
-`, intro, secret, admin.GetToken(), cfg.Peers[0].Address, JoinCommand(state.RoleNode, nodes))
+`, intro, secret, admin.GetToken(), cfg.Peers[0].Address, JoinCommand(access.RoleNode, nodes))
 	}
 	var coordinators []string
 	for range 2 {
-		response, err := client.CreateJoinToken(ctx, &weirv1.CreateJoinTokenRequest{Role: state.RoleCoordinator})
+		response, err := client.CreateJoinToken(ctx, &weirv1.CreateJoinTokenRequest{Role: access.RoleCoordinator})
 		if err != nil {
 			return "", err
 		}
-		coordinators = append(coordinators, JoinCommand(state.RoleCoordinator, response))
+		coordinators = append(coordinators, JoinCommand(access.RoleCoordinator, response))
 	}
 	return fmt.Sprintf(`%s
 Add two more coordinators, so that the cluster survives the loss of one (each command works once and is valid for one hour):
@@ -111,7 +110,7 @@ Add two more coordinators, so that the cluster survives the loss of one (each co
 // JoinCommand returns the command line with which a machine joins the cluster in the given role.
 func JoinCommand(role string, token *weirv1.CreateJoinTokenResponse) string {
 	command := "agent"
-	if role == state.RoleCoordinator {
+	if role == access.RoleCoordinator {
 		command = "coordinator"
 	}
 	return fmt.Sprintf("weir %s --join %s@%s", command, token.GetToken(), token.GetCoordinators()[0])

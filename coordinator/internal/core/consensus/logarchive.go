@@ -6,12 +6,13 @@ import (
 	"io"
 
 	"github.com/hashicorp/raft"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
 )
 
 // archiveSource implements logarchive.Source.
@@ -35,14 +36,14 @@ func (s archiveSource) Freeze() (head logarchive.Head, frozen io.WriterTo, err e
 }
 
 func (s archiveSource) headOf(m *state.Machine) (head logarchive.Head, err error) {
-	if !m.Has(state.RuleLogArchive) {
+	if !m.Has(rules.LogArchive) {
 		return head, nil
 	}
 	head = logarchive.Head{
 		Index: m.Index(), Term: s.node.raft.CurrentTerm(), Archive: m.LogArchive(), Incarnation: m.Incarnation(),
 		LastRun: m.LastRunNumber(), NeedsNumbers: m.NeedsNumbers(),
 	}
-	head.Key, err = logarchive.NewKey(archiveSecret(s.node.ring.Known(), m.Rotation()))
+	head.Key, err = logarchive.NewKey(archiveSecret(s.node.ring.Known(), m.Directory().Rotation()))
 	return head, err
 }
 
@@ -65,7 +66,7 @@ func (s archiveSource) Reserve(ctx context.Context, r *weirv1.ReserveNumbers) er
 // which a restore needs to finish the rotation.
 func archiveSecret(known []string, rotation *weirv1.SecretRotation) string {
 	want := rotation.GetFrom()
-	if rotation.GetStep() == state.ForgetSecret {
+	if rotation.GetStep() == access.ForgetSecret {
 		want = rotation.GetTo()
 	}
 	for _, secret := range known {

@@ -28,6 +28,7 @@ import (
 	"github.com/weir-ml/weir/internal/control/overload"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/wait"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
@@ -306,7 +307,7 @@ func (n *Node) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state
 			return nil, fmt.Errorf("encode entry: %w", err)
 		}
 		if len(contents[i]) > maxEntryBytes {
-			return nil, fmt.Errorf("%w: the entry has %d bytes, but the Raft log limit is %d", state.ErrInvalid, len(contents[i]), maxEntryBytes)
+			return nil, fmt.Errorf("%w: the entry has %d bytes, but the Raft log limit is %d", rules.ErrInvalid, len(contents[i]), maxEntryBytes)
 		}
 	}
 	n.cfg.Faults.At(fault.EntryProposed, fault.LatestVersion)

@@ -11,15 +11,14 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
 // Write access to the Raft log means full control of the cluster, so the Raft port accepts only coordinators, which
 // authenticate with mutual TLS. Earlier releases have no certificates, so during an upgrade the port also accepts
-// plaintext. When all coordinators support state.RuleTLS, the entry that enables it closes the plaintext connections,
+// plaintext. When all coordinators support rules.TLS, the entry that enables it closes the plaintext connections,
 // and each coordinator permanently records that it requires TLS.
 
 // raftProtocol is the ALPN protocol that distinguishes Raft connections from API connections.
@@ -79,9 +78,9 @@ func (l *tlsLatch) forget(conn net.Conn) {
 // MayHaveOlderPeers reports whether other coordinators may run a release without certificates.
 func (n *Node) MayHaveOlderPeers() bool { return n.latch != nil && !n.latch.closed.Load() }
 
-// latchTLS closes the latch if state.RuleTLS is in force.
+// latchTLS closes the latch if rules.TLS is in force.
 func (n *Node) latchTLS() error {
-	if !n.store.Has(state.RuleTLS) {
+	if !n.store.Has(rules.TLS) {
 		return nil
 	}
 	return n.latch.close()

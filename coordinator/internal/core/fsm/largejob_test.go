@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // largeJob is a training job with one process per node. After each entry, it reads what the woken task streams and
@@ -24,7 +24,7 @@ type largeJob struct {
 	testing.TB
 	store   *Store
 	placed  []*weirv1.Placement
-	sent    map[string]state.Task // by the id of a joined task
+	sent    map[string]stateview.Task // by the id of a joined task
 	changed <-chan struct{}
 	// assignments and checkpoints count the orders that the task streams would send.
 	assignments, checkpoints int
@@ -32,7 +32,7 @@ type largeJob struct {
 
 // newLargeJob submits a job with one server per ten workers, and plans its placement.
 func newLargeJob(t testing.TB, workers int) *largeJob {
-	j := &largeJob{TB: t, store: New(changefeed.New(), nil), sent: make(map[string]state.Task)}
+	j := &largeJob{TB: t, store: New(changefeed.New(), nil), sent: make(map[string]stateview.Task)}
 	servers, size := workers/10, &weirv1.Resources{CpuMillis: 8000, MemoryBytes: 8 << 30}
 	for i := range workers + servers {
 		j.apply(&weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: &weirv1.Node{Name: fmt.Sprint("n", i), Capacity: size}}})
@@ -76,11 +76,11 @@ func (j *largeJob) apply(entry *weirv1.Entry) {
 
 func (j *largeJob) sendUpdates(id string) {
 	j.changed = j.store.Watch(TaskTopic(id), func(m *state.Machine) {
-		sent, read := j.sent[id], m.TaskUpdates
+		sent, read := j.sent[id], stateview.TaskUpdates
 		if _, known := j.sent[id]; !known {
-			read = m.Task
+			read = stateview.TaskOf
 		}
-		current, _ := read(id) // A lost task gets nothing.
+		current, _ := read(m, id) // A lost task gets nothing.
 		if current.Assignment != nil && !proto.Equal(current.Assignment.Fence, sent.Assignment.GetFence()) {
 			j.assignments++
 		}

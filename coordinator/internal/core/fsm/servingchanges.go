@@ -6,6 +6,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // ServingChanges accumulates the state changes that affect serving, from which package routing updates its table.
@@ -58,7 +59,7 @@ func (c *ServingChanges) Add(changes state.Changes, events []state.RunEvent) {
 	maps.Copy(c.Deployments, changes.Deployments)
 	maps.Copy(c.Pools, changes.Pools)
 	for _, event := range events {
-		if event.Event.GetExit() != nil && state.OfDeployment(event.Event.TaskId) {
+		if event.Event.GetExit() != nil && stateview.OfDeployment(event.Event.TaskId) {
 			c.Exits[event.Event.TaskId] = event.Event.Exit
 		}
 	}

@@ -12,13 +12,15 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/snapshot"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/protobuf/proto"
 )
 
 // Store guards the state machine, which Raft writes and all other goroutines read.
@@ -71,7 +73,7 @@ func NodeTopic(name string) Topic { return Topic{"node", name} }
 // TaskTopic returns the topic of the configuration of a task. All tasks of a run, deployment or pool share it.
 func TaskTopic(id string) Topic {
 	run, rest, _ := strings.Cut(id, "/")
-	if state.OfDeployment(id) {
+	if stateview.OfDeployment(id) {
 		name, _, _ := strings.Cut(rest, "/")
 		return Topic{run, name}
 	}
@@ -206,7 +208,7 @@ func (s *Store) Snapshot() (raft.FSMSnapshot, error) {
 }
 
 // Freeze returns a copy of the state that can be written while entries are applied.
-func (s *Store) Freeze() (frozen *state.Frozen, err error) {
+func (s *Store) Freeze() (frozen *snapshot.Frozen, err error) {
 	s.Exclusive(func(m *state.Machine) { frozen, err = m.Freeze() })
 	return frozen, err
 }
@@ -234,7 +236,7 @@ func (s *Store) Restore(r io.ReadCloser) error {
 
 // Snapshot implements raft.FSMSnapshot for a frozen state.
 type Snapshot struct {
-	*state.Frozen
+	*snapshot.Frozen
 	faults *fault.Plan
 }
 
@@ -282,7 +284,7 @@ func (s *Store) Format() (format uint32) {
 }
 
 // Has reports whether a rule is in effect. Check it before proposing an entry that older coordinators cannot apply.
-func (s *Store) Has(rule state.Rule) (has bool) {
+func (s *Store) Has(rule rules.Rule) (has bool) {
 	s.View(func(m *state.Machine) { has = m.Has(rule) })
 	return has
 }
@@ -295,7 +297,7 @@ func (s *Store) Coordinators() (members []*weirv1.Coordinator) {
 
 // RequiresTLS reports whether the cluster refuses plaintext connections from other machines.
 func (s *Store) RequiresTLS() (required bool) {
-	s.View(func(m *state.Machine) { required = m.OnlyTLS() })
+	s.View(func(m *state.Machine) { required = m.Directory().OnlyTLS() })
 	return required
 }
 

@@ -27,6 +27,8 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/security/vault"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/taskid"
 )
 
 // The cluster secret is rotated in phases (see weirv1.SecretRotation). No process presents credentials derived from the
@@ -56,7 +58,7 @@ type rotationState struct {
 
 // New returns the ring of a cluster that has never rotated its secret.
 func New(secret string) *Ring {
-	return &Ring{changed: make(chan struct{}), rotation: rotationState{New: secret, Step: state.ForgetSecret}}
+	return &Ring{changed: make(chan struct{}), rotation: rotationState{New: secret, Step: access.ForgetSecret}}
 }
 
 // Open returns the ring of a coordinator that was started with secret. It loads the rotation stored in directory if
@@ -92,9 +94,9 @@ func (r *Ring) Accepted() []string {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	switch r.rotation.Step {
-	case state.LearnSecret:
+	case access.LearnSecret:
 		return []string{r.rotation.Old, r.rotation.New}
-	case state.ShowSecret:
+	case access.ShowSecret:
 		return []string{r.rotation.New, r.rotation.Old}
 	}
 	return []string{r.rotation.New}
@@ -127,14 +129,14 @@ func (r *Ring) HasApplied(rotation *weirv1.SecretRotation) bool {
 func (r *Ring) IsRotating() bool {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return r.rotation.Step == state.ShowSecret
+	return r.rotation.Step == access.ShowSecret
 }
 
 // SecretOfRun returns the secret from which a run's gang keys derive. It is fixed for the life of the run.
 func (r *Ring) SecretOfRun(number uint64) string {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	if r.rotation.Old != "" && (r.rotation.Step == state.LearnSecret || number <= r.rotation.LastRun) {
+	if r.rotation.Old != "" && (r.rotation.Step == access.LearnSecret || number <= r.rotation.LastRun) {
 		return r.rotation.Old
 	}
 	return r.rotation.New
@@ -266,7 +268,7 @@ var ErrNoJobsKey = errors.New("the cluster has no encryption key for jobs")
 
 // StepKey returns the key with which srun authenticates to the nodes of a job. All tasks of one launch share it.
 func StepKey(key, taskID string) []byte {
-	id, _ := state.ParseTaskID(taskID) // The id comes from the state, so it is valid.
+	id, _ := taskid.Parse(taskID) // The id comes from the state, so it is valid.
 	return MAC(key, fmt.Sprintf("steps:%s/%s/%d/%d", id.Run, id.Step, id.Attempt, id.Incarnation))
 }
 
@@ -289,7 +291,7 @@ func LoggingToken(key, taskID string) string {
 // JobsKey returns the secret from which the keys of batch jobs derive.
 func (r *Ring) JobsKey(view func(func(*state.Machine))) (string, error) {
 	var secret *weirv1.Secret
-	view(func(m *state.Machine) { secret = m.Secret(rbac.Cluster, state.JobsKey) })
+	view(func(m *state.Machine) { secret = m.Directory().Secret(rbac.Cluster, access.JobsKey) })
 	if secret == nil || secret.Lost {
 		return "", ErrNoJobsKey
 	}

@@ -5,9 +5,9 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/vault"
+	"github.com/weir-ml/weir/internal/state/access"
 )
 
 func TestRotationSurvivesRestart(t *testing.T) {
@@ -38,13 +38,13 @@ func TestRotationSurvivesRestart(t *testing.T) {
 		accepted []string
 	}{
 		{nil, []string{"first"}},
-		{change("first", "second", state.LearnSecret), []string{"first", "second"}},
-		{change("first", "second", state.ShowSecret), []string{"second", "first"}},
-		{change("first", "second", state.LearnSecret), []string{"second", "first"}}, // replayed after a restart
-		{change("first", "second", state.ForgetSecret), []string{"second"}},
-		{change("second", "third", state.LearnSecret), []string{"second", "third"}},
-		{change("first", "second", state.ForgetSecret), []string{"second", "third"}},
-		{change("second", "third", state.ForgetSecret), []string{"third"}},
+		{change("first", "second", access.LearnSecret), []string{"first", "second"}},
+		{change("first", "second", access.ShowSecret), []string{"second", "first"}},
+		{change("first", "second", access.LearnSecret), []string{"second", "first"}}, // replayed after a restart
+		{change("first", "second", access.ForgetSecret), []string{"second"}},
+		{change("second", "third", access.LearnSecret), []string{"second", "third"}},
+		{change("first", "second", access.ForgetSecret), []string{"second", "third"}},
+		{change("second", "third", access.ForgetSecret), []string{"third"}},
 	} {
 		r := open() // Each step restarts the coordinator with its original secret.
 		if _, err := r.Apply(step.rotation); err != nil {
@@ -54,7 +54,7 @@ func TestRotationSurvivesRestart(t *testing.T) {
 			t.Errorf("after %v: accepted %v, want %v", step.rotation, got, step.accepted)
 		}
 	}
-	if _, err := open().Apply(change("other", "another", state.LearnSecret)); err == nil {
+	if _, err := open().Apply(change("other", "another", access.LearnSecret)); err == nil {
 		t.Error("applied a rotation from an unknown secret")
 	}
 	if r, err := Open(dir, "given anew"); err != nil || r.Current() != "given anew" {

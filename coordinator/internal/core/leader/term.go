@@ -19,9 +19,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
@@ -34,7 +31,11 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // Config has the settings that loops and handlers read. The fields are those of coordinator.Config and
@@ -178,7 +179,7 @@ func (t *Term) Scope(m *state.Machine) *state.Machine {
 func (t *Term) Format() uint32 { return t.deps.Store.Format() }
 
 // Has reports whether a rule is in force. Check it before proposing an entry that older coordinators would not understand.
-func (t *Term) Has(rule state.Rule) bool { return t.deps.Store.Has(rule) }
+func (t *Term) Has(rule rules.Rule) bool { return t.deps.Store.Has(rule) }
 
 // LockRuns acquires the lock that keeps a finished run from being resumed while its files are deleted.
 func (t *Term) LockRuns(ctx context.Context) (unlock func(), err error) { return t.runLock.Lock(ctx) }
@@ -201,7 +202,7 @@ func (t *Term) OutdatedServers() (taskIDs []string) {
 func (t *Term) ReconnectStreams() { t.streams.renew(t.ctx) }
 
 // AwaitRule is like Has, but waits briefly for the rule, because a new cluster needs a moment to raise its format.
-func (t *Term) AwaitRule(ctx context.Context, rule state.Rule) bool {
+func (t *Term) AwaitRule(ctx context.Context, rule rules.Rule) bool {
 	for end := time.Now().Add(2 * consensus.FormatInterval); !t.Has(rule) && ctx.Err() == nil && time.Now().Before(end); {
 		wait.Until(ctx, nil, time.Now().Add(consensus.FormatInterval/100))
 	}
@@ -210,7 +211,7 @@ func (t *Term) AwaitRule(ctx context.Context, rule state.Rule) bool {
 
 // RequireRule returns a FailedPrecondition error unless a rule is in force, which requires all coordinators to support
 // it.
-func (t *Term) RequireRule(ctx context.Context, rule state.Rule) error {
+func (t *Term) RequireRule(ctx context.Context, rule rules.Rule) error {
 	if !t.AwaitRule(ctx, rule) {
 		return status.Error(codes.FailedPrecondition, "this feature requires the newest release of Weir on all coordinators; upgrade them")
 	}
@@ -218,7 +219,7 @@ func (t *Term) RequireRule(ctx context.Context, rule state.Rule) error {
 }
 
 // RequireFeature is state.Machine.CheckFeature after a brief wait for the rule. It returns a gRPC status.
-func (t *Term) RequireFeature(ctx context.Context, feature string, rule state.Rule, e edition.Edition) (err error) {
+func (t *Term) RequireFeature(ctx context.Context, feature string, rule rules.Rule, e edition.Edition) (err error) {
 	t.AwaitRule(ctx, rule)
 	if t.View(func(m *state.Machine) { err = m.CheckFeature(feature, rule, e) }); err != nil {
 		return featureError{status.New(codes.FailedPrecondition, err.Error())}
@@ -335,7 +336,7 @@ func (t *Term) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state
 // attachProgress adds to entry the progress of the training jobs that may lose a process through it. Progress exists
 // only in the leader's memory, and the state machine needs it for restart limits.
 func (t *Term) attachProgress(entry *weirv1.Entry) {
-	if !t.Has(state.RuleWear) {
+	if !t.Has(rules.Wear) {
 		return
 	}
 	var lost []string
@@ -377,11 +378,11 @@ const ArchiveTimeout = 2 * time.Second
 // assignTeam checks the caller's permissions and sets entry.Team: to the owner of the resources that the entry names,
 // or else to the caller's team. The state machine rejects the entry if the owner changes before it is applied.
 func (t *Term) assignTeam(entry *weirv1.Entry) error {
-	if t.caller == nil || !t.Has(state.RuleTeams) {
+	if t.caller == nil || !t.Has(rules.Teams) {
 		return nil
 	}
 	team := ""
-	for _, resource := range state.Objects(entry) {
+	for _, resource := range access.Objects(entry) {
 		owner, err := t.ownerOf(resource, entry)
 		if err != nil {
 			return err
@@ -398,7 +399,7 @@ func (t *Term) assignTeam(entry *weirv1.Entry) error {
 		team = owner.Team
 	}
 	_, isSubmit := entry.GetCommand().(*weirv1.Entry_Submit)
-	if entry.Team = cmp.Or(team, t.team); entry.Team == "" && (isSubmit || len(state.Objects(entry)) > 0) {
+	if entry.Team = cmp.Or(team, t.team); entry.Team == "" && (isSubmit || len(access.Objects(entry)) > 0) {
 		return status.Error(codes.PermissionDenied, t.caller.Require(rbac.Submitter, "").Error())
 	}
 	return nil
@@ -406,7 +407,7 @@ func (t *Term) assignTeam(entry *weirv1.Entry) error {
 
 // ownerOf returns the owner of a resource that an entry names. It returns an error if the owner is a team that the
 // caller cannot see: the resource is then read-only if shared, and otherwise hidden, although its name stays reserved.
-func (t *Term) ownerOf(resource state.Object, entry *weirv1.Entry) (owner state.Owner, err error) {
+func (t *Term) ownerOf(resource access.Object, entry *weirv1.Entry) (owner access.Owner, err error) {
 	t.ViewAll(func(m *state.Machine) {
 		owner = m.Owner(resource, entry)
 		switch {
@@ -414,15 +415,15 @@ func (t *Term) ownerOf(resource state.Object, entry *weirv1.Entry) (owner state.
 		case t.Scope(m).IsVisible(resource.Kind, resource.Name):
 			err = status.Errorf(codes.PermissionDenied, "%s belongs to team %s, which shares it read-only", resource.Name, owner.Team)
 		default:
-			err = state.CrossTeamError(resource)
+			err = access.CrossTeamError(resource)
 		}
 	})
 	return owner, err
 }
 
 // MayChange returns an error if the caller may not change a resource with this owner.
-func (t *Term) MayChange(resource state.Object, owner state.Owner) error {
-	if t.requiredRole == rbac.Submitter && !resource.Create && (resource.Kind == state.KindRun || resource.Kind == state.KindSchedule) {
+func (t *Term) MayChange(resource access.Object, owner access.Owner) error {
+	if t.requiredRole == rbac.Submitter && !resource.Create && (resource.Kind == access.KindRun || resource.Kind == access.KindSchedule) {
 		if t.caller.CanModify(owner.Team, owner.User) {
 			return nil
 		}
@@ -435,11 +436,11 @@ func (t *Term) MayChange(resource state.Object, owner state.Owner) error {
 
 // SuggestTeam adds the nearest name that the caller may see to the error for an unknown team. Other errors are unchanged.
 func (t *Term) SuggestTeam(err error) error {
-	var unknown *state.UnknownTeamError
+	var unknown *access.UnknownTeamError
 	if t.caller == nil || !errors.As(err, &unknown) {
 		return err
 	}
-	suggested := &state.UnknownTeamError{Name: unknown.Name}
+	suggested := &access.UnknownTeamError{Name: unknown.Name}
 	t.ViewAll(func(m *state.Machine) { suggested.Nearest = m.NearestTeam(unknown.Name, *t.caller) })
 	return suggested
 }
@@ -450,7 +451,7 @@ func UserError(err error) error {
 	for _, reason := range []struct {
 		sentinel error
 		code     codes.Code
-	}{{state.ErrNotFound, codes.NotFound}, {state.ErrStale, codes.Aborted}, {state.ErrInvalid, codes.FailedPrecondition}} {
+	}{{rules.ErrNotFound, codes.NotFound}, {rules.ErrStale, codes.Aborted}, {rules.ErrInvalid, codes.FailedPrecondition}} {
 		if errors.Is(err, reason.sentinel) {
 			message := strings.ReplaceAll(err.Error(), reason.sentinel.Error()+": ", "")
 			if strings.HasPrefix(message, "deployment \"") {

@@ -16,12 +16,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/state/access"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // leader is a real state machine with a log in memory, and a store that can fail.
@@ -71,7 +71,7 @@ func (l *leader) commit(entry *weirv1.Entry) error {
 }
 
 func (l *leader) addVersion(value string) {
-	version := &weirv1.NamedVersion{Kind: state.KindData, Name: "d", Value: value, Digest: rand.Text()}
+	version := &weirv1.NamedVersion{Kind: access.KindData, Name: "d", Value: value, Digest: rand.Text()}
 	if err := l.commit(&weirv1.Entry{Command: &weirv1.Entry_AddVersion{AddVersion: version}}); err != nil {
 		l.t.Fatal(err)
 	}

@@ -9,11 +9,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/taskid"
+	"google.golang.org/grpc/status"
 )
 
 // Metrics holds a coordinator's event-driven metrics. Only the leader commits, so a sum over all coordinators counts
@@ -80,7 +80,7 @@ func New(registry prometheus.Registerer) *Metrics {
 		weirv1.Role_ROLE_WORKER, weirv1.Role_ROLE_PS, weirv1.Role_ROLE_SERVE, weirv1.Role_ROLE_COMMAND,
 	} {
 		for _, reason := range []string{reasonMemory, reasonKilled, reasonFailed, reasonVanished} {
-			m.tasksLost.WithLabelValues(state.RoleName(role), reason)
+			m.tasksLost.WithLabelValues(taskid.RoleName(role), reason)
 		}
 	}
 	return m
@@ -98,8 +98,8 @@ func (m *Metrics) CountEvents(events []state.RunEvent) {
 		if event.Event.Kind != weirv1.EventKind_EVENT_KIND_TASK_LOST {
 			continue
 		}
-		if id, err := state.ParseTaskID(event.Event.TaskId); err == nil {
-			m.tasksLost.WithLabelValues(state.RoleName(id.Role), lossReason(event.Event.Exit)).Inc()
+		if id, err := taskid.Parse(event.Event.TaskId); err == nil {
+			m.tasksLost.WithLabelValues(taskid.RoleName(id.Role), lossReason(event.Event.Exit)).Inc()
 		}
 	}
 }

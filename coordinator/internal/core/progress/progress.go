@@ -12,11 +12,11 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/state/taskid"
+	"google.golang.org/protobuf/proto"
 )
 
 // maxProgressRuns limits the tracked runs, which are evicted in FIFO order.
@@ -61,7 +61,7 @@ func NewTracker(onChange func(run string)) *Tracker {
 
 // Record stores a report. It returns the id of the training job, and whether its version changed.
 func (p *Tracker) Record(taskID string, report *weirv1.Progress) (training string, advanced bool) {
-	id, err := state.ParseTaskID(taskID)
+	id, err := taskid.Parse(taskID)
 	if err != nil {
 		return "", false // unreachable: the task's token was issued for this id
 	}
@@ -91,7 +91,7 @@ func (p *Tracker) Record(taskID string, report *weirv1.Progress) (training strin
 
 // Reached returns the progress of a task's training job, or nil if the current attempt has not reported any.
 func (p *Tracker) Reached(taskID string) *weirv1.Reached {
-	id, err := state.ParseTaskID(taskID)
+	id, err := taskid.Parse(taskID)
 	if err != nil {
 		return nil
 	}
@@ -202,10 +202,10 @@ func (b *BlockedReasons) SetQueue(reason func(work string) string) {
 }
 
 // Current returns a copy of the reasons.
-func (b *BlockedReasons) Current() state.WaitReasons {
+func (b *BlockedReasons) Current() stateview.WaitReasons {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return state.WaitReasons{Capacity: b.queue, Tasks: maps.Clone(b.tasks)}
+	return stateview.WaitReasons{Capacity: b.queue, Tasks: maps.Clone(b.tasks)}
 }
 
 // SetTask records why a task is blocked. An empty reason clears it.
@@ -227,7 +227,7 @@ func (b *BlockedReasons) SetTask(taskID, reason string) {
 // may be waiting for it.
 func (b *BlockedReasons) Notify(name string) {
 	b.feed.NoteQueue()
-	if state.OfDeployment(name) {
+	if stateview.OfDeployment(name) {
 		b.progress.notifyAll()
 		return
 	}

@@ -11,10 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
@@ -26,8 +22,13 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const maxDrainReasonBytes = 1000
@@ -66,11 +67,11 @@ func (h Handler) RemoveNode(ctx context.Context, request *weirv1.RemoveNodeReque
 	}
 	for start := time.Now(); ; wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval)) {
 		_, err := c.changeNode(ctx, request.GetRequestId(), &weirv1.NodeChange{Node: name, Removed: true})
-		if errors.Is(err, state.ErrNotFound) && node != nil {
+		if errors.Is(err, rules.ErrNotFound) && node != nil {
 			err = nil // Expelling the node already removed it.
 		}
 		// A forced removal retries until the node's tasks have been replaced.
-		if !errors.Is(err, state.ErrInvalid) || !request.GetForce() || time.Since(start) > removeTimeout || ctx.Err() != nil {
+		if !errors.Is(err, rules.ErrInvalid) || !request.GetForce() || time.Since(start) > removeTimeout || ctx.Err() != nil {
 			return &weirv1.RemoveNodeResponse{}, err
 		}
 	}
@@ -111,7 +112,7 @@ func (c *call) findNode(name string) (found *weirv1.Node) {
 // LabelNode sets or removes labels of a node.
 func (h Handler) LabelNode(ctx context.Context, request *weirv1.LabelNodeRequest) (*weirv1.LabelNodeResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RulePlacing); err != nil {
+	if err := c.RequireRule(ctx, rules.Placing); err != nil {
 		return nil, err
 	}
 	if len(request.GetLabels()) == 0 {
@@ -128,9 +129,9 @@ func (h Handler) LabelNode(ctx context.Context, request *weirv1.LabelNodeRequest
 
 // changeNode commits a change and returns the updated node, or nil if it was removed.
 func (c *call) changeNode(ctx context.Context, requestID string, change *weirv1.NodeChange) (node *weirv1.Node, err error) {
-	rule := state.RuleDrain
+	rule := rules.Drain
 	if change.Expelled { // Earlier formats would interpret the entry as an undrain.
-		rule = state.RuleAccess
+		rule = rules.Access
 	}
 	if err := c.RequireRule(ctx, rule); err != nil {
 		return nil, err
@@ -169,14 +170,14 @@ const (
 // CreateJoinToken creates a token with which nodes or a coordinator join the cluster.
 func (h Handler) CreateJoinToken(ctx context.Context, request *weirv1.CreateJoinTokenRequest) (*weirv1.CreateJoinTokenResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+	if err := c.RequireRule(ctx, rules.Access); err != nil {
 		return nil, err
 	}
-	stored := &weirv1.JoinToken{Role: cmp.Or(request.GetRole(), state.RoleNode), CreatedBy: auth.CallOf(ctx).User}
+	stored := &weirv1.JoinToken{Role: cmp.Or(request.GetRole(), access.RoleNode), CreatedBy: auth.CallOf(ctx).User}
 	ttl := nodeTokenTTL
 	switch stored.Role {
-	case state.RoleNode:
-	case state.RoleCoordinator:
+	case access.RoleNode:
+	case access.RoleCoordinator:
 		ttl, stored.Uses = coordinatorTokenTTL, 1
 	default:
 		return nil, status.Errorf(codes.InvalidArgument, "invalid join role %q; use 'node' or 'coordinator'", stored.Role)
@@ -210,7 +211,7 @@ func (c *call) coordinatorsFrom(first string) []string {
 // Enter enrolls a machine that presents a join token, or renews the certificate of an enrolled node.
 func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest) (*weirv1.EnterResponse, error) {
 	c, caller := h.Control.newCall(ctx), auth.CallOf(ctx)
-	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+	if err := c.RequireRule(ctx, rules.Access); err != nil {
 		return nil, err
 	}
 	machine := &weirv1.JoinedMachine{Role: request.GetRole(), Name: request.GetName(), Token: caller.JoinToken.GetId()}
@@ -220,7 +221,7 @@ func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest)
 	case isNew && caller.JoinToken.GetRole() != request.GetRole():
 		return nil, status.Errorf(codes.FailedPrecondition, "this token is for joining as a %s, not as a %s; create the right token with %s",
 			caller.JoinToken.GetRole(), request.GetRole(), tokenCommand(request.GetRole()))
-	case !isNew && (request.GetRole() != state.RoleNode || caller.Node != request.GetName()):
+	case !isNew && (request.GetRole() != access.RoleNode || caller.Node != request.GetName()):
 		return nil, status.Errorf(codes.PermissionDenied, "node %q can rejoin only as itself, not as %s %s", caller.Node, request.GetRole(), request.GetName())
 	case isNew && clockCheck.State == enroll.Error:
 		return nil, status.Error(codes.FailedPrecondition, "this machine's clock is wrong: "+clockCheck.Text)
@@ -230,7 +231,7 @@ func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest)
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	machine.Key = string(digest)
-	if request.GetRole() == state.RoleCoordinator {
+	if request.GetRole() == access.RoleCoordinator {
 		return c.enterCoordinator(ctx, request, machine)
 	}
 	if problem := nodeNameProblem(machine.Name); problem != "" {
@@ -294,7 +295,7 @@ func (c *call) enterCoordinator(ctx context.Context, request *weirv1.EnterReques
 		return nil, err
 	}
 	response := &weirv1.EnterResponse{Host: host, Secret: c.Keyring().Current(), Profile: c.Config().Profile}
-	c.View(func(m *state.Machine) { response.Name = m.JoinedWith(machine.Token).GetName() })
+	c.View(func(m *state.Machine) { response.Name = m.Directory().JoinedWith(machine.Token).GetName() })
 	c.describeCluster(response)
 	c.Logger().Info("coordinator admitted", "coordinator", response.Name, "host", host)
 	return response, nil
@@ -302,7 +303,7 @@ func (c *call) enterCoordinator(ctx context.Context, request *weirv1.EnterReques
 
 // member returns the enrollment record of a node, or nil.
 func (c *call) member(node string) (known *weirv1.JoinedMachine) {
-	c.View(func(m *state.Machine) { known = m.Member(state.RoleNode, node) })
+	c.View(func(m *state.Machine) { known = m.Directory().Member(access.RoleNode, node) })
 	return known
 }
 
@@ -320,7 +321,7 @@ func (c *call) describeCluster(response *weirv1.EnterResponse) {
 }
 
 func tokenCommand(role string) string {
-	if role == state.RoleCoordinator {
+	if role == access.RoleCoordinator {
 		return "'weir node token --coordinator'"
 	}
 	return "'weir node token'"

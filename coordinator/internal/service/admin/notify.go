@@ -9,10 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
@@ -20,6 +16,10 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/notify"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // PutDestination creates or replaces a destination. The URL is encrypted before it reaches the log.
@@ -29,7 +29,7 @@ func (h Handler) PutDestination(ctx context.Context, request *weirv1.PutDestinat
 	if err != nil {
 		return nil, err
 	}
-	if err := c.RequireRule(ctx, state.RuleNotify); err != nil {
+	if err := c.RequireRule(ctx, rules.Notify); err != nil {
 		return nil, err
 	}
 	sealed, err := notifier.Seal(c.Term, d.Name, endpoint)
@@ -39,7 +39,7 @@ func (h Handler) PutDestination(ctx context.Context, request *weirv1.PutDestinat
 	d.ChangedBy = auth.CallOf(ctx).User
 	response := new(weirv1.PutDestinationResponse)
 	c.View(func(m *state.Machine) {
-		_, err := m.Destination(d.Name)
+		_, err := m.Outboxes().Destination(d.Name)
 		response.Replaced = err == nil
 	})
 	change := &weirv1.NotifyChange{Change: &weirv1.NotifyChange_Put{Put: &weirv1.SealedDestination{Destination: d, Sealed: sealed}}}
@@ -75,12 +75,12 @@ func parseDestination(request *weirv1.PutDestinationRequest) (*weirv1.Destinatio
 
 func (h Handler) ListDestinations(ctx context.Context, _ *weirv1.ListDestinationsRequest) (*weirv1.ListDestinationsResponse, error) {
 	response := new(weirv1.ListDestinationsResponse)
-	return response, h.newCall(ctx).Read(ctx, func(m *state.Machine) { response.Destinations = m.Destinations() })
+	return response, h.newCall(ctx).Read(ctx, func(m *state.Machine) { response.Destinations = m.Outboxes().Destinations() })
 }
 
 func (h Handler) RemoveDestination(ctx context.Context, request *weirv1.RemoveDestinationRequest) (*weirv1.RemoveDestinationResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleNotify); err != nil {
+	if err := c.RequireRule(ctx, rules.Notify); err != nil {
 		return nil, err
 	}
 	change := &weirv1.NotifyChange{Change: &weirv1.NotifyChange_Remove{Remove: request}}
@@ -90,7 +90,9 @@ func (h Handler) RemoveDestination(ctx context.Context, request *weirv1.RemoveDe
 // TestDestination sends a test message. It bypasses the outbox, so it is neither delayed by a backoff nor retried.
 func (h Handler) TestDestination(ctx context.Context, request *weirv1.TestDestinationRequest) (*weirv1.TestDestinationResponse, error) {
 	c := h.newCall(ctx)
-	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Destination, error) { return m.Destination(request.GetName()) })
+	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Destination, error) {
+		return m.Outboxes().Destination(request.GetName())
+	})
 	if err != nil {
 		return nil, leader.UserError(err)
 	}
@@ -115,13 +117,13 @@ func (h Handler) ListNotifications(ctx context.Context, request *weirv1.ListNoti
 	limit := min(cmp.Or(request.GetLimit(), defaultNotifications), maxNotifications)
 	response := new(weirv1.ListNotificationsResponse)
 	return response, h.newCall(ctx).Read(ctx, func(m *state.Machine) {
-		newest, total := m.Notifications(request.GetDestination(), request.GetState(), int(limit))
+		newest, total := m.Outboxes().Notifications(request.GetDestination(), request.GetState(), int(limit))
 		response.Notifications, response.Total = newest, uint32(total)
 	})
 }
 
 // notificationFindings returns the warnings about the notifications of the caller's teams.
 func (c *call) notificationFindings(now time.Time) (findings []*weirv1.Finding) {
-	c.View(func(m *state.Machine) { findings = notifier.Findings(m.OutboxStatuses(), now) })
+	c.View(func(m *state.Machine) { findings = notifier.Findings(m.Outboxes().Statuses(), now) })
 	return findings
 }

@@ -6,9 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
@@ -17,14 +14,18 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/security/redact"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // RequireTLS makes the cluster reject plaintext calls from other machines. Agents without TLS are disconnected, but
 // keep their tasks.
 func (h Handler) RequireTLS(ctx context.Context, request *weirv1.RequireTLSRequest) (*weirv1.RequireTLSResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleTLS); err != nil {
+	if err := c.RequireRule(ctx, rules.TLS); err != nil {
 		return nil, err
 	}
 	if c.store.RequiresTLS() {
@@ -46,11 +47,11 @@ func (h Handler) RequireTLS(ctx context.Context, request *weirv1.RequireTLSReque
 // With Finish set, it retires the old secret.
 func (h Handler) RotateSecret(ctx context.Context, request *weirv1.RotateSecretRequest) (*weirv1.RotateSecretResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleTLS); err != nil {
+	if err := c.RequireRule(ctx, rules.TLS); err != nil {
 		return nil, err
 	}
 	rotation := secrets.CurrentRotation(c.Term)
-	finished := rotation != nil && rotation.Step == state.ForgetSecret
+	finished := rotation != nil && rotation.Step == access.ForgetSecret
 	if rotation == nil || finished && !request.GetFinish() && time.Since(rotation.BeganAt.AsTime()) > minRotationInterval {
 		next, err := secrets.NextSecret(c.Term, rotation)
 		if err == nil {
@@ -59,11 +60,11 @@ func (h Handler) RotateSecret(ctx context.Context, request *weirv1.RotateSecretR
 		if err != nil {
 			return nil, err
 		}
-	} else if request.GetFinish() && rotation.Step == state.ShowSecret {
+	} else if request.GetFinish() && rotation.Step == access.ShowSecret {
 		if blockers := append(c.rotator.LaggingCoordinators(ctx, rotation), c.rotator.ResealBlockers()...); len(blockers) > 0 {
 			return nil, status.Error(codes.FailedPrecondition, strings.Join(blockers, "; "))
 		}
-		if err := secrets.CommitRotation(ctx, c.Term, request.GetRequestId(), &weirv1.SecretRotation{From: rotation.From, To: rotation.To, Step: state.ForgetSecret}); err != nil {
+		if err := secrets.CommitRotation(ctx, c.Term, request.GetRequestId(), &weirv1.SecretRotation{From: rotation.From, To: rotation.To, Step: access.ForgetSecret}); err != nil {
 			return nil, err
 		}
 	}
@@ -88,7 +89,7 @@ func (h Handler) SetSecret(ctx context.Context, request *weirv1.SetSecretRequest
 	case strings.ContainsRune(string(value), 0):
 		return nil, status.Error(codes.InvalidArgument, "a secret becomes an environment variable and cannot contain a NUL byte; encode it, for example in base64")
 	}
-	if err := c.RequireRule(ctx, state.RuleSecrets); err != nil {
+	if err := c.RequireRule(ctx, rules.Secrets); err != nil {
 		return nil, err
 	}
 	v, err := c.Keyring().Vault()
@@ -96,7 +97,7 @@ func (h Handler) SetSecret(ctx context.Context, request *weirv1.SetSecretRequest
 		return nil, err
 	}
 	response := new(weirv1.SetSecretResponse)
-	c.View(func(m *state.Machine) { response.Replaced = m.Secret(team, request.Name) != nil })
+	c.View(func(m *state.Machine) { response.Replaced = m.Directory().Secret(team, request.Name) != nil })
 	change := &weirv1.SecretsChange{Set: []*weirv1.Secret{{
 		Team: team, Name: request.Name, Sealed: v.Seal(team, request.Name, value), ChangedBy: auth.CallOf(ctx).User,
 	}}}
@@ -106,7 +107,7 @@ func (h Handler) SetSecret(ctx context.Context, request *weirv1.SetSecretRequest
 func (h Handler) ListSecrets(ctx context.Context, _ *weirv1.ListSecretsRequest) (*weirv1.ListSecretsResponse, error) {
 	response := new(weirv1.ListSecretsResponse)
 	c := h.newCall(ctx)
-	err := c.Read(ctx, func(m *state.Machine) { response.Secrets = m.Secrets(auth.CallerTeam(ctx)) })
+	err := c.Read(ctx, func(m *state.Machine) { response.Secrets = m.Directory().Secrets(auth.CallerTeam(ctx)) })
 	for _, secret := range response.Secrets {
 		secret.Sealed = nil
 	}
@@ -115,7 +116,7 @@ func (h Handler) ListSecrets(ctx context.Context, _ *weirv1.ListSecretsRequest) 
 
 func (h Handler) RemoveSecret(ctx context.Context, request *weirv1.RemoveSecretRequest) (*weirv1.RemoveSecretResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleSecrets); err != nil {
+	if err := c.RequireRule(ctx, rules.Secrets); err != nil {
 		return nil, err
 	}
 	return &weirv1.RemoveSecretResponse{}, secrets.Change(ctx, c.Term, request.GetRequestId(), &weirv1.SecretsChange{
@@ -137,7 +138,7 @@ func (h Handler) GetBucketAccess(ctx context.Context, _ *weirv1.GetBucketAccessR
 
 func (h Handler) ChangeBucketAccess(ctx context.Context, request *weirv1.ChangeBucketAccessRequest) (*weirv1.ChangeBucketAccessResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleScopes); err != nil {
+	if err := c.RequireRule(ctx, rules.Scopes); err != nil {
 		return nil, err
 	}
 	if mode := request.GetMode(); mode < 0 || mode > weirv1.BucketMode_BUCKET_MODE_OPEN {

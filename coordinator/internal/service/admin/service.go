@@ -14,12 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/broker"
@@ -35,7 +29,13 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/explain/health"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"golang.org/x/sys/unix"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // Handler implements this package's methods of weirv1.ControlServer.
@@ -122,7 +122,7 @@ func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*we
 			runs += count
 		}
 		var total int
-		response.Queue, total, last = m.Queue(plan, blockedReasons, limit)
+		response.Queue, total, last = stateview.Queue(m, plan, blockedReasons, limit)
 		response.TotalWaiting = uint32(total)
 	})
 	for _, node := range nodes {

@@ -7,15 +7,15 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/backup"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // partBytes is the size of the chunks in which a backup is streamed.
@@ -101,7 +101,7 @@ func (h Handler) PruneStore(ctx context.Context, _ *weirv1.PruneStoreRequest) (*
 // SetStoreQuota limits a team's share of the store.
 func (h Handler) SetStoreQuota(ctx context.Context, request *weirv1.SetStoreQuotaRequest) (*weirv1.SetStoreQuotaResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleStore); err != nil {
+	if err := c.RequireRule(ctx, rules.Store); err != nil {
 		return nil, err
 	}
 	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetStoreQuota{SetStoreQuota: request}}

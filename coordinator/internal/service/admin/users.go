@@ -10,17 +10,18 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/durationpb"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/audit"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // defaultTokenTTL is the default lifetime of a user token.
@@ -34,7 +35,9 @@ func (h Handler) GetCaller(ctx context.Context, _ *weirv1.GetCallerRequest) (*we
 	for _, team := range identity.Caller.Teams() {
 		response.Rights[team] = weirv1.Right(identity.Caller.Roles[team])
 	}
-	h.newCall(ctx).View(func(m *state.Machine) { response.ExpiresAt = m.Token(identity.Token, time.Now()).GetExpiresAt() })
+	h.newCall(ctx).View(func(m *state.Machine) {
+		response.ExpiresAt = m.Directory().Token(identity.Token, time.Now()).GetExpiresAt()
+	})
 	return response, nil
 }
 
@@ -46,7 +49,7 @@ func boundsOf(token *weirv1.PersonToken) rbac.TokenScope {
 func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenRequest) (*weirv1.CreateTokenResponse, error) {
 	identity := auth.CallOf(ctx)
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+	if err := c.RequireRule(ctx, rules.Access); err != nil {
 		return nil, err
 	}
 	user := cmp.Or(request.GetPerson(), identity.Caller.Name)
@@ -63,7 +66,7 @@ func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenReq
 	var known bool
 	var held rbac.TokenScope
 	c.View(func(m *state.Machine) {
-		known, held = m.HasUser(user), boundsOf(m.Token(identity.Token, time.Now()))
+		known, held = m.Directory().HasUser(user), boundsOf(m.Directory().Token(identity.Token, time.Now()))
 	})
 	requested := rbac.TokenScope{MaxRole: rbac.Role(request.GetRight()), Team: request.GetTeam()}
 	scope, err := identity.Caller.NewTokenScope(user, requested, held)
@@ -100,7 +103,7 @@ func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenReq
 func (h Handler) ListTokens(ctx context.Context, request *weirv1.ListTokensRequest) (*weirv1.ListTokensResponse, error) {
 	identity := auth.CallOf(ctx)
 	response := new(weirv1.ListTokensResponse)
-	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) { response.Tokens = m.Tokens(time.Now()) })
+	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) { response.Tokens = m.Directory().Tokens(time.Now()) })
 	response.Tokens = slices.DeleteFunc(response.Tokens, func(token *weirv1.PersonToken) bool {
 		return request.GetPerson() != "" && token.Person != request.GetPerson() || !identity.Caller.CanRevoke(token.Person, boundsOf(token))
 	})
@@ -111,12 +114,12 @@ func (h Handler) ListTokens(ctx context.Context, request *weirv1.ListTokensReque
 func (h Handler) RemoveToken(ctx context.Context, request *weirv1.RemoveTokenRequest) (*weirv1.RemoveTokenResponse, error) {
 	c := h.newCall(ctx)
 	identity := auth.CallOf(ctx)
-	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+	if err := c.RequireRule(ctx, rules.Access); err != nil {
 		return nil, err
 	}
 	var allowed bool
 	c.View(func(m *state.Machine) {
-		token := m.Token(request.GetId(), time.Now())
+		token := m.Directory().Token(request.GetId(), time.Now())
 		allowed = token != nil && identity.Caller.CanRevoke(token.Person, boundsOf(token))
 	})
 	if !allowed {
@@ -129,13 +132,13 @@ func (h Handler) ListTeams(ctx context.Context, _ *weirv1.ListTeamsRequest) (*we
 	identity := auth.CallOf(ctx)
 	response := new(weirv1.ListTeamsResponse)
 	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) {
-		for _, team := range m.Teams() {
+		for _, team := range m.Directory().Teams() {
 			if identity.Caller.HasClusterRole(rbac.Viewer) || team.Name != rbac.Cluster && identity.Caller.CanView(team.Name) {
 				response.Teams = append(response.Teams, team)
 			}
 		}
 		if identity.Caller.HasClusterRole(rbac.Admin) {
-			response.People = m.People()
+			response.People = m.Directory().People()
 		}
 	})
 	// List the cluster-wide scope first.
@@ -149,7 +152,7 @@ func (h Handler) ListTeams(ctx context.Context, _ *weirv1.ListTeamsRequest) (*we
 func (h Handler) ChangeTeam(ctx context.Context, request *weirv1.ChangeTeamRequest) (*weirv1.ChangeTeamResponse, error) {
 	identity := auth.CallOf(ctx)
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+	if err := c.RequireRule(ctx, rules.Access); err != nil {
 		return nil, err
 	}
 	// Only cluster admins may change teams themselves or cluster-wide roles.
@@ -166,7 +169,7 @@ func (h Handler) ChangeTeam(ctx context.Context, request *weirv1.ChangeTeamReque
 	}
 	response := &weirv1.ChangeTeamResponse{SuspendedSchedules: suspended}
 	c.View(func(m *state.Machine) {
-		for _, team := range m.Teams() {
+		for _, team := range m.Directory().Teams() {
 			if team.Name == request.Team {
 				response.Team = team
 			}
@@ -177,7 +180,7 @@ func (h Handler) ChangeTeam(ctx context.Context, request *weirv1.ChangeTeamReque
 
 func (h Handler) RemovePerson(ctx context.Context, request *weirv1.RemovePersonRequest) (*weirv1.RemovePersonResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+	if err := c.RequireRule(ctx, rules.Access); err != nil {
 		return nil, err
 	}
 	suspended, err := c.changeRoles(ctx, &weirv1.AccessChange{Change: &weirv1.AccessChange_RemovePerson{RemovePerson: request.GetPerson()}})
@@ -187,11 +190,11 @@ func (h Handler) RemovePerson(ctx context.Context, request *weirv1.RemovePersonR
 // changeRoles commits a change of users or teams, and returns the schedules that it has suspended.
 func (c *call) changeRoles(ctx context.Context, change *weirv1.AccessChange) (suspended []string, err error) {
 	var prev []string
-	c.View(func(m *state.Machine) { prev = m.SuspendedSchedules() })
+	c.View(func(m *state.Machine) { prev = stateview.SuspendedSchedules(m) })
 	if err := auth.ChangeAccess(ctx, c.Term, change); err != nil {
 		return nil, err
 	}
-	c.View(func(m *state.Machine) { suspended = m.SuspendedSchedules() })
+	c.View(func(m *state.Machine) { suspended = stateview.SuspendedSchedules(m) })
 	return slices.DeleteFunc(suspended, func(name string) bool { return slices.Contains(prev, name) }), nil
 }
 
@@ -263,7 +266,9 @@ func (h Handler) UseLogin(ctx context.Context, request *weirv1.UseLoginRequest) 
 		return nil, status.Error(codes.NotFound, "invalid login code: it was already used, is more than an hour old, or belongs to another cluster")
 	}
 	response := &weirv1.UseLoginResponse{User: found.user, Token: found.token}
-	c.View(func(m *state.Machine) { response.ExpiresAt = m.Token(found.token, time.Now()).GetExpiresAt() })
+	c.View(func(m *state.Machine) {
+		response.ExpiresAt = m.Directory().Token(found.token, time.Now()).GetExpiresAt()
+	})
 	return response, nil
 }
 
@@ -371,7 +376,7 @@ func (t *terminalLogins) poll(key string, now time.Time) (token string, ok bool)
 
 func (h Handler) OpenTerminal(ctx context.Context, request *weirv1.OpenTerminalRequest) (*weirv1.OpenTerminalResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+	if err := c.RequireRule(ctx, rules.Access); err != nil {
 		return nil, err
 	}
 	code, pending := c.terminals.open(auth.Truncate(request.GetHost()), time.Now())
@@ -415,11 +420,11 @@ func (h Handler) TakeTerminal(ctx context.Context, request *weirv1.TakeTerminalR
 // coordinator refers to it in a signed browser cookie.
 func (h Handler) SignIn(ctx context.Context, request *weirv1.SignInRequest) (*weirv1.SignInResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleAccess); err != nil {
+	if err := c.RequireRule(ctx, rules.Access); err != nil {
 		return nil, err
 	}
 	user := request.GetPerson()
-	c.View(func(m *state.Machine) { user.Claims = m.KnownClaims(request.GetClaims()) })
+	c.View(func(m *state.Machine) { user.Claims = m.Directory().KnownClaims(request.GetClaims()) })
 	expiry := timestamppb.New(time.Now().Add(signInTTL))
 	token := &weirv1.PersonToken{
 		Id: strings.ToLower(rand.Text()[:8]), Person: user.GetName(), Note: "signed in with a browser", ExpiresAt: expiry, CreatedBy: user.GetName(),

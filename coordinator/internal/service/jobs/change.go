@@ -7,16 +7,18 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/state/batchjob"
+	"github.com/weir-ml/weir/internal/state/loggedrun"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const (
@@ -55,7 +57,7 @@ func (h Handler) ChangeJobs(ctx context.Context, request *weirv1.ChangeJobsReque
 }
 
 func (c *call) changeJobs(ctx context.Context, request *weirv1.ChangeJobsRequest) ([]*weirv1.JobRefusal, error) {
-	if err := c.RequireRule(ctx, state.RuleJobs); err != nil {
+	if err := c.RequireRule(ctx, rules.Jobs); err != nil {
 		return nil, err
 	}
 	if err := checkJobChange(request.GetChange()); err != nil {
@@ -114,7 +116,7 @@ func checkJobChange(change *weirv1.JobChange) error {
 			return batch.Rejection{Reason: batch.BadQOS, Detail: err.Error()}
 		}
 	}
-	return state.CheckLabels(nil, change.GetComment())
+	return loggedrun.CheckLabels(nil, change.GetComment())
 }
 
 func (c *jobChanges) refuse(id *weirv1.JobID, cause weirv1.JobRefusal_Cause) {
@@ -136,7 +138,7 @@ func (c *jobChanges) resolve(ctx context.Context, id *weirv1.JobID) error {
 			c.refuse(id, weirv1.JobRefusal_CAUSE_UNKNOWN_JOB)
 			return
 		}
-		if array == nil || len(id.Indices) == 0 && !c.isRequeue() || !c.Caller().CanModify(run.Team, run.User) || state.CheckJobChange(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
+		if array == nil || len(id.Indices) == 0 && !c.isRequeue() || !c.Caller().CanModify(run.Team, run.User) || batchjob.CheckChange(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
 			c.addTarget(m, id, run)
 			return
 		}
@@ -162,7 +164,7 @@ func (c *jobChanges) resolveTasks(ctx context.Context, number uint64, arrayID, t
 	var ids []string
 	for _, index := range indices {
 		if !waiting.Has(index) {
-			ids = append(ids, state.ArrayTaskID(arrayID, index))
+			ids = append(ids, batchjob.ArrayTaskID(arrayID, index))
 		}
 	}
 	var withRun batch.Indices
@@ -193,12 +195,12 @@ func (c *jobChanges) resolveTasks(ctx context.Context, number uint64, arrayID, t
 
 // addTarget adds a run to the targets, or records why it is refused.
 func (c *jobChanges) addTarget(m *state.Machine, id *weirv1.JobID, run *weirv1.Run) {
-	cause := state.CheckJobChange(run, c.change)
+	cause := batchjob.CheckChange(run, c.change)
 	dependencies, _, _ := batch.ParseDependency(c.change.GetDependency()) // A syntax error fails the whole call later.
 	switch {
 	case !c.Caller().CanModify(run.Team, run.User) || cause == 0 && delaysOthers(run, c.change) && !c.Caller().HasRole(rbac.Operator, run.Team):
 		c.refuse(id, weirv1.JobRefusal_CAUSE_DENIED)
-	case cause == weirv1.JobRefusal_CAUSE_PENDING && c.change.Verb == weirv1.JobChange_VERB_REQUEUE && state.IsRequeuing(run):
+	case cause == weirv1.JobRefusal_CAUSE_PENDING && c.change.Verb == weirv1.JobChange_VERB_REQUEUE && batchjob.IsRequeuing(run):
 		// Already done. A preempted job requeues itself from its signal handler, and must not see that as a failure.
 	case cause != 0:
 		c.refuse(id, cause)
@@ -213,10 +215,10 @@ func (c *jobChanges) addTarget(m *state.Machine, id *weirv1.JobID, run *weirv1.R
 // delaysOthers reports whether a change lets a job hold its nodes longer than the scheduler planned. As in Slurm, that
 // requires the operator role.
 func delaysOthers(run *weirv1.Run, change *weirv1.JobChange) bool {
-	oldLimit, newLimit := state.TimeLimit(run), state.LimitAfter(run, change)
+	oldLimit, newLimit := batchjob.TimeLimit(run), batchjob.LimitAfter(run, change)
 	isExtended := oldLimit > 0 && (newLimit == 0 || newLimit > oldLimit)
 	disablesRequeue := change.Requeue != nil && !*change.Requeue && slices.ContainsFunc(run.Steps, (*weirv1.Step).GetPreemptible)
-	return change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME || state.HasStarted(run) && (isExtended || disablesRequeue)
+	return change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME || batchjob.HasStarted(run) && (isExtended || disablesRequeue)
 }
 
 // commitJobs commits a change. For a requeue, it restores archived jobs and their arrays to the state.

@@ -9,10 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
@@ -22,6 +18,12 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/state/batchjob"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -43,7 +45,7 @@ type jobPage struct {
 
 func (p *jobPage) add(m *state.Machine, run *weirv1.Run) {
 	if _, known := p.byRun[run.Number]; !known && p.allows(run) {
-		p.byRun[run.Number] = m.JobsOf(run, p.now, p.GetSteps())
+		p.byRun[run.Number] = stateview.JobsOf(m, run, p.now, p.GetSteps())
 	}
 }
 
@@ -115,7 +117,7 @@ func (c *call) collectJobs(ctx context.Context, page *jobPage) error {
 	c.View(func(m *state.Machine) {
 		head = lookup.ArchiveHead(m)
 		m.EachRun(page.GetAfter(), func(run *weirv1.Run) bool {
-			if !state.IsDone(run) || since != nil && !run.EndedAt.AsTime().Before(since.AsTime()) {
+			if !batchjob.IsDone(run) || since != nil && !run.EndedAt.AsTime().Before(since.AsTime()) {
 				page.add(m, run)
 			}
 			if len(page.byRun) == lookup.VisitBatch {
@@ -181,7 +183,7 @@ func (c *call) collectNamedJobs(ctx context.Context, page *jobPage) error {
 			for _, set := range []batch.Indices{array.Going, array.Succeeded, array.Failed} {
 				for index := range set.All() {
 					if !isExcluded(index) {
-						tasks = append(tasks, state.ArrayTaskID(run.Id, index))
+						tasks = append(tasks, batchjob.ArrayTaskID(run.Id, index))
 					}
 				}
 			}
@@ -209,7 +211,7 @@ func (h Handler) addQueueStatus(ctx context.Context, jobs []*weirv1.Job) {
 	queued := make(map[uint64]*weirv1.Job)
 	h.newCall(ctx).View(func(m *state.Machine) {
 		for _, job := range jobs {
-			if job.State == weirv1.JobState_JOB_STATE_PENDING && job.Reason == state.NoReason {
+			if job.State == weirv1.JobState_JOB_STATE_PENDING && job.Reason == batchjob.NoReason {
 				queued[cmp.Or(m.RunNumber(job.RunId), job.Id)] = job
 			}
 		}
@@ -247,12 +249,12 @@ func (h Handler) WatchJob(request *weirv1.WatchJobRequest, stream weirv1.Control
 		done, task := false, ""
 		changed := c.Watch(fsm.RunTopic(id), func(*state.Machine) {})
 		if err := c.runs().Visit(ctx, []string{id}, func(_ *state.Machine, run *weirv1.Run) {
-			current, done = &weirv1.WatchJobResponse{Job: wholeJob(run)}, state.IsDone(run)
+			current, done = &weirv1.WatchJobResponse{Job: wholeJob(run)}, batchjob.IsDone(run)
 			if caller := auth.CallOf(ctx); (caller.HasClusterSecret || caller.User == run.User) && caller.Caller.CanModify(run.Team, run.User) {
-				task, current.Address = state.JobEndpoint(run)
+				task, current.Address = stateview.JobEndpoint(run)
 			}
 		}); err != nil || current == nil {
-			return cmp.Or(err, fmt.Errorf("%w: job %d", state.ErrNotFound, request.GetId()))
+			return cmp.Or(err, fmt.Errorf("%w: job %d", rules.ErrNotFound, request.GetId()))
 		}
 		if current.Address != "" {
 			key, err := c.Keyring().JobsKey(c.ViewAll)

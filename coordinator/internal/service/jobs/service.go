@@ -11,11 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
@@ -26,6 +21,13 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // Handler implements this package's methods of weirv1.ControlServer.
@@ -95,11 +97,11 @@ func (h Handler) ListQueue(ctx context.Context, request *weirv1.ListQueueRequest
 		for i := range plan.Waiting {
 			w := &plan.Waiting[i]
 			if w.Team != "" && !c.Teams().Has(w.Team) || request.GetPerson() != "" && w.User != request.Person ||
-				request.GetTeam() != "" && w.Team != request.Team || run != nil && !m.IsPartOf(w.Key, run.Id) {
+				request.GetTeam() != "" && w.Team != request.Team || run != nil && !stateview.IsPartOf(m, w.Key, run.Id) {
 				continue
 			}
 			if response.Matching++; len(response.Gangs) < limit {
-				if gang := m.QueuedGang(w); gang != nil {
+				if gang := stateview.QueuedGang(m, w); gang != nil {
 					gang.Position = uint32(i + 1)
 					response.Gangs = append(response.Gangs, gang)
 				} else {
@@ -152,11 +154,11 @@ func (h Handler) ShowShares(ctx context.Context, _ *weirv1.ShowSharesRequest) (*
 // SetQueueSettings replaces the weights, quotas and limits of the queue.
 func (h Handler) SetQueueSettings(ctx context.Context, request *weirv1.SetQueueSettingsRequest) (*weirv1.SetQueueSettingsResponse, error) {
 	c, settings := h.newCall(ctx), cmp.Or(request.GetSettings(), new(weirv1.QueueSettings))
-	if err := c.RequireRule(ctx, state.RuleQueue); err != nil {
+	if err := c.RequireRule(ctx, rules.Queue); err != nil {
 		return nil, err
 	}
 	if settings.CrossTeamPreemption != 0 {
-		if err := c.RequireRule(ctx, state.RuleCrossTeamPreemption); err != nil {
+		if err := c.RequireRule(ctx, rules.CrossTeamPreemption); err != nil {
 			return nil, err
 		}
 	}
@@ -172,7 +174,7 @@ func (h Handler) SetQueueSettings(ctx context.Context, request *weirv1.SetQueueS
 		for _, name := range slices.Sorted(maps.Keys(settings.Teams)) {
 			exists := slices.ContainsFunc(m.Access().GetTeams(), func(team *weirv1.Team) bool { return team.Name == name })
 			if !exists && name != schedule.Wildcard && name != rbac.DefaultTeam {
-				unknown := &state.UnknownTeamError{Name: name, Nearest: m.NearestTeam(name, *c.Caller())}
+				unknown := &access.UnknownTeamError{Name: name, Nearest: m.NearestTeam(name, *c.Caller())}
 				response.Warnings = append(response.Warnings, unknown.Error())
 			}
 		}
@@ -183,7 +185,7 @@ func (h Handler) SetQueueSettings(ctx context.Context, request *weirv1.SetQueueS
 // SetPriority changes the priority of a run.
 func (h Handler) SetPriority(ctx context.Context, request *weirv1.SetPriorityRequest) (*weirv1.SetPriorityResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleQueue); err != nil {
+	if err := c.RequireRule(ctx, rules.Queue); err != nil {
 		return nil, err
 	}
 	run, err := c.runs().Find(ctx, request.GetRun())

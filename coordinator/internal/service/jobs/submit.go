@@ -10,11 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
@@ -27,7 +22,14 @@ import (
 	"github.com/weir-ml/weir/internal/security/vault"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/state/batchjob"
+	"github.com/weir-ml/weir/internal/state/loggedrun"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -51,7 +53,7 @@ func rejectionErrorFor(reason, format string, args ...any) error {
 // job had the same script and environment.
 func (h Handler) SubmitJob(ctx context.Context, request *weirv1.SubmitJobRequest) (*weirv1.SubmitJobResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleJobs); err != nil {
+	if err := c.RequireRule(ctx, rules.Jobs); err != nil {
 		return nil, err
 	}
 	run, err := c.runs().ByRequestID(ctx, request.GetRequestId())
@@ -89,7 +91,7 @@ func wholeJob(run *weirv1.Run) *weirv1.Job {
 	if run == nil {
 		return nil
 	}
-	job := state.WholeJob(run, time.Now())
+	job := batchjob.WholeJob(run, time.Now())
 	job.Spec.Script = nil
 	return job
 }
@@ -103,7 +105,7 @@ func (c *call) buildRun(ctx context.Context, request *weirv1.SubmitJobRequest) (
 	spec.ScriptDigest, spec.EnvironmentDigest, spec.EnvironmentSalt, spec.Vouched = "", "", nil, caller.HasClusterSecret || caller.Vouched
 	spec.Export, spec.Notes = batch.WithoutValues(spec.Export), nil
 	known := false
-	if c.View(func(m *state.Machine) { known = m.HasTeam(c.Team()) }); !known && c.Team() != "" {
+	if c.View(func(m *state.Machine) { known = m.Directory().HasTeam(c.Team()) }); !known && c.Team() != "" {
 		return nil, nil, rejectionErrorFor(batch.BadAccount, "team %s not found; list teams with 'weir team ls'", c.Team())
 	}
 	run = &weirv1.Run{Workflow: spec.Name, State: weirv1.RunState_RUN_STATE_PENDING, User: caller.User, Note: spec.Comment, RequestId: request.GetRequestId()}
@@ -154,7 +156,7 @@ func checkJob(spec *weirv1.JobSpec, environment [][]byte) error {
 		spec.Script = nil
 		return nil
 	}
-	if err := state.CheckLabels(nil, spec.Comment); err != nil {
+	if err := loggedrun.CheckLabels(nil, spec.Comment); err != nil {
 		return fmt.Errorf("--comment: %w", err)
 	}
 	return batch.CheckScript(spec.Script)
@@ -228,7 +230,7 @@ func (h Handler) JobControl(ctx context.Context, kind weirv1.JobKind, terms *wei
 }
 
 func (c *call) jobControl(ctx context.Context, kind weirv1.JobKind, terms *weirv1.JobTerms) (*weirv1.JobControl, error) {
-	if err := c.RequireRule(ctx, state.RuleJobs); err != nil {
+	if err := c.RequireRule(ctx, rules.Jobs); err != nil {
 		return nil, err
 	}
 	if len(terms.GetName()) > maxJobNameBytes || terms.GetBegin() != nil && !terms.Begin.IsValid() {
@@ -257,8 +259,8 @@ func (c *call) readDependency(ctx context.Context, text, team string) (list []*w
 		if _, err := c.finder.For(c.ForTeam(team)).VisitNumber(ctx, d.Job, func(_ *state.Machine, target *weirv1.Run) {
 			if problem = ""; d.Index != nil && !batch.HasTask(target.Job.GetArray(), *d.Index) {
 				problem = fmt.Sprintf("job %d has no task %d", d.Job, *d.Index)
-			} else if state.IsDone(target) {
-				state.EvaluateDependency(d, target)
+			} else if batchjob.IsDone(target) {
+				batchjob.EvaluateDependency(d, target)
 			}
 		}); err != nil {
 			return nil, false, err

@@ -10,16 +10,19 @@ import (
 	"strconv"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/rollout"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // deployAttempts limits the retries of a deploy that races with others for the same names.
@@ -28,7 +31,7 @@ const deployAttempts = 5
 // Deploy deploys registered versions directly, without a run.
 func (h Handler) Deploy(ctx context.Context, request *weirv1.DeployRequest) (*weirv1.DeployResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleTrials); err != nil {
+	if err := c.RequireRule(ctx, rules.Rollouts); err != nil {
 		return nil, err
 	}
 	for attempt := 1; ; attempt++ {
@@ -38,7 +41,7 @@ func (h Handler) Deploy(ctx context.Context, request *weirv1.DeployRequest) (*we
 		}
 		deploys.User = auth.CallOf(ctx).User
 		result, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Deploys{Deploys: deploys}})
-		if errors.Is(err, state.ErrStale) && attempt < deployAttempts {
+		if errors.Is(err, rules.ErrStale) && attempt < deployAttempts {
 			continue // The current version changed after the compatibility check.
 		}
 		if err != nil {
@@ -62,7 +65,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 	}
 	deploys = new(weirv1.Deploys)
 	var problems []string
-	var checks []state.DeployCheck
+	var checks []deploy.DeployCheck
 	known := make(map[string]int)
 	followed := make([]followedJob, len(settings))
 	settings = slices.Clone(settings)
@@ -73,7 +76,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 	}
 	var keepsSettings bool
 	c.View(func(m *state.Machine) {
-		keepsSettings = m.Has(state.RuleKeptSettings)
+		keepsSettings = m.Has(rules.KeptSettings)
 		for i, text := range settings {
 			alias := ""
 			config, _, err := workflow.CompileDeployment(text, func(_ workflow.Kind, name workflow.Name) (string, error) {
@@ -83,27 +86,27 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 				if name.Number() == 0 {
 					alias = name.Version
 				}
-				use, err := m.Find(state.KindModel, name)
+				use, err := m.Find(access.KindModel, name)
 				if err != nil {
-					return "", errors.New(strings.TrimPrefix(strings.TrimPrefix(err.Error(), state.ErrNotFound.Error()+": "), "model "))
+					return "", errors.New(strings.TrimPrefix(strings.TrimPrefix(err.Error(), rules.ErrNotFound.Error()+": "), "model "))
 				}
 				return use.Value, nil
 			})
-			check := state.DeployCheck{Config: workflow.DeployConfig{Replicas: workflow.Replicas{Least: 1, Most: 1}}}
+			check := deploy.DeployCheck{Config: workflow.DeployConfig{Replicas: workflow.Replicas{Least: 1, Most: 1}}}
 			if err == nil {
 				err = json.Unmarshal([]byte(config), &check.Config)
 			}
 			if err == nil && len(check.Config.KeepColumns) > 0 {
-				err = m.CheckFeature("keep", state.RuleLayouts, edition.KeptColumns)
+				err = m.CheckFeature("keep", rules.Layouts, edition.KeptColumns)
 			}
 			if err == nil && check.Config.Drift != nil {
-				err = m.CheckFeature("drift", state.RuleDriftSettings, edition.DriftSettings)
+				err = m.CheckFeature("drift", rules.DriftSettings, edition.DriftSettings)
 			}
 			if err == nil && len(check.Config.Labels) > 0 {
-				err = m.CheckFeature("labels", state.RuleLabels, edition.FeedbackLabels)
+				err = m.CheckFeature("labels", rules.Labels, edition.FeedbackLabels)
 			}
 			if check.Config.HoldOnSpike = followed[i].holds; err == nil && followed[i].holds {
-				check.Config.AcceptedSegment, err = m.AcceptSpikes(followed[i].training)
+				check.Config.AcceptedSegment, err = stateview.AcceptSpikes(m, followed[i].training)
 			}
 			if err == nil {
 				err = c.checkSubscriptions(m, check.Config.Notify)
@@ -160,7 +163,7 @@ func messagePrefix(i, total int, name string) string {
 // ChangeDeployment scales a deployment, changes its traffic split, or promotes or rolls back a version.
 func (h Handler) ChangeDeployment(ctx context.Context, request *weirv1.ChangeDeploymentRequest) (*weirv1.ChangeDeploymentResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleTrials); err != nil {
+	if err := c.RequireRule(ctx, rules.Rollouts); err != nil {
 		return nil, err
 	}
 	entry, err := changeEntry(request, auth.CallOf(ctx).User)
@@ -173,7 +176,7 @@ func (h Handler) ChangeDeployment(ctx context.Context, request *weirv1.ChangeDep
 	}
 	response := &weirv1.ChangeDeploymentResponse{Change: changeOf(result)}
 	c.View(func(m *state.Machine) {
-		if found := m.Deployments(request.GetName()); len(found) > 0 {
+		if found := stateview.Deployments(m, request.GetName()); len(found) > 0 {
 			response.Deployment = found[0]
 		}
 	})
@@ -230,7 +233,7 @@ func (c *call) followedTraining(ctx context.Context, text string) (settings stri
 	runName, step, _ := strings.Cut(strings.Trim(string(fields[settingFollowRun]), `"`), "/")
 	run, err := c.runs().Find(ctx, runName)
 	if err != nil {
-		return "", job, fmt.Errorf("follow_run: %s", strings.ReplaceAll(err.Error(), state.ErrNotFound.Error()+": ", ""))
+		return "", job, fmt.Errorf("follow_run: %s", strings.ReplaceAll(err.Error(), rules.ErrNotFound.Error()+": ", ""))
 	}
 	var steps, customLoops, trees []string
 	for _, s := range run.Steps {
@@ -275,7 +278,7 @@ func (c *call) followedTraining(ctx context.Context, text string) (settings stri
 
 // latestCheckpoint returns the newest checkpoint of a training job as a model value.
 func latestCheckpoint(m *state.Machine, training, name string) (value string, err error) {
-	found, ok := m.LatestCheckpoint(training, name)
+	found, ok := stateview.LatestCheckpoint(m, training, name)
 	if !ok {
 		return "", errors.New("cannot follow the run's checkpoints, because the run finished too long ago; deploy its exported model, or specify a checkpoint by name in each prediction request")
 	}

@@ -7,14 +7,14 @@ import (
 	"strings"
 	"unicode"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/serve/sample"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/serve/protocol"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // maxEndpointBytes bounds a request through the leader, which must not become the path of bulk traffic.
@@ -71,7 +71,7 @@ func (h Handler) CallEndpoint(ctx context.Context, request *weirv1.CallEndpointR
 // gatewayPath returns the URL path at a gateway of the model that the caller named, and that resolved to found.
 func (c *call) gatewayPath(name string, found *resolvedModel) (string, error) {
 	deployed, shadowed := false, false
-	c.View(func(m *state.Machine) { deployed, shadowed = len(m.Deployments(name)) > 0, m.Shadowed(name) })
+	c.View(func(m *state.Machine) { deployed, shadowed = len(stateview.Deployments(m, name)) > 0, m.Shadowed(name) })
 	if shadowed { // A coordinator's request sees all teams, so the gateway would pick the other team's deployment.
 		return "", status.Errorf(codes.FailedPrecondition, "%s: another team has a deployment with this name; "+
 			"use 'weir predict' or a gateway, or deploy the model under another name", found.model)

@@ -4,16 +4,17 @@ import (
 	"context"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/driftsummary"
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
+	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -34,7 +35,7 @@ func (s *Service) WatchDrift(ctx context.Context, t *leader.Term) {
 			alerts[name] = nil
 		}
 		t.View(func(m *state.Machine) {
-			for _, alert := range m.DriftAlerts(now) {
+			for _, alert := range stateview.DriftAlerts(m, now) {
 				alerts[alert.Deployment] = alert
 			}
 		})
@@ -52,7 +53,7 @@ func (c *call) checkDrift(ctx context.Context, name string, alert *weirv1.Deploy
 	var d *weirv1.Deployment
 	var records *weirv1.ShowRecordsResponse
 	var err error
-	if c.View(func(m *state.Machine) { d, err = m.FindDeployment(name) }); err == nil {
+	if c.View(func(m *state.Machine) { d, err = stateview.FindDeployment(m, name) }); err == nil {
 		records, err = c.records(ctx, d)
 	}
 	if err != nil {
@@ -70,11 +71,11 @@ func (c *call) checkDrift(ctx context.Context, name string, alert *weirv1.Deploy
 
 // checkSubscriptions returns an error unless the caller's team may use the destinations that a deploy specifies.
 func (c *call) checkSubscriptions(m *state.Machine, subscriptions []workflow.Subscription) error {
-	if err := m.CheckFeature("notify", state.RuleNotify, edition.Notifications); err != nil && len(subscriptions) > 0 {
+	if err := m.CheckFeature("notify", rules.Notify, edition.Notifications); err != nil && len(subscriptions) > 0 {
 		return err
 	}
 	for _, s := range subscriptions {
-		if err := m.CheckDestination(c.Team(), s.To); err != nil {
+		if err := m.Outboxes().CheckDestination(c.Team(), s.To); err != nil {
 			return err
 		}
 	}

@@ -16,9 +16,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
@@ -32,10 +29,15 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/serve/measure"
 	"github.com/weir-ml/weir/internal/serve/sample"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // DescribeModel returns the inputs and outputs of a model, with an example record, preferably from the test set.
@@ -93,8 +95,8 @@ type resolvedModel struct {
 // resolveModel resolves "digits@3", or a bare name: the current version of that deployment, or else the model's latest.
 func resolveModel(m *state.Machine, ref string) (*resolvedModel, error) {
 	base, _, hasVersion := strings.Cut(ref, "@")
-	if d, err := m.FindDeployment(base); err == nil && !hasVersion && state.CurrentVersion(d) != nil {
-		v := state.CurrentVersion(d)
+	if d, err := stateview.FindDeployment(m, base); err == nil && !hasVersion && deploy.CurrentVersion(d) != nil {
+		v := deploy.CurrentVersion(d)
 		found := &resolvedModel{model: v.Model, version: v.Version, prefix: v.Prefix, layout: v.Layout}
 		found.run = runOf(m, found)
 		return found, nil
@@ -106,7 +108,7 @@ func resolveModel(m *state.Machine, ref string) (*resolvedModel, error) {
 	if !ok {
 		return nil, status.Errorf(codes.InvalidArgument, "invalid model %q; expected a name such as digits, digits@3 or digits@champion", ref)
 	}
-	use, err := m.Find(state.KindModel, name)
+	use, err := m.Find(access.KindModel, name)
 	if err != nil {
 		return nil, leader.UserError(err)
 	}
@@ -450,7 +452,9 @@ func (d columnDrift) proto() *weirv1.InputDrift {
 // ShowRecords fetches the input and prediction statistics of a deployment through a gateway.
 func (h Handler) ShowRecords(ctx context.Context, request *weirv1.ShowRecordsRequest) (*weirv1.ShowRecordsResponse, error) {
 	c := h.newCall(ctx)
-	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) { return m.FindDeployment(request.GetName()) })
+	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) {
+		return stateview.FindDeployment(m, request.GetName())
+	})
 	if err != nil {
 		return nil, leader.UserError(err)
 	}
@@ -461,7 +465,7 @@ func (c *call) records(ctx context.Context, d *weirv1.Deployment) (*weirv1.ShowR
 	response := &weirv1.ShowRecordsResponse{}
 	var current *weirv1.RecordFigures
 	var since time.Time
-	for i, v := range []*weirv1.ServedVersion{state.CurrentVersion(d), d.Trial.GetVersion()} {
+	for i, v := range []*weirv1.ServedVersion{deploy.CurrentVersion(d), d.Trial.GetVersion()} {
 		if v == nil || v.Point != "" {
 			continue
 		}

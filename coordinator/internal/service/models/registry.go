@@ -9,17 +9,18 @@ import (
 	"strconv"
 	"sync"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // ListModels lists model versions, or one summary per model.
@@ -149,7 +150,7 @@ func hideForeignUses[V interface {
 	GetTeam() string
 }](ctx context.Context, c *call, versions ...V) {
 	hasSeveralTeams := false
-	c.ViewAll(func(m *state.Machine) { hasSeveralTeams = state.SeveralTeams(m.Access()) })
+	c.ViewAll(func(m *state.Machine) { hasSeveralTeams = access.SeveralTeams(m.Access()) })
 	if c.Teams() == nil || !hasSeveralTeams {
 		return
 	}
@@ -188,7 +189,7 @@ func (c *call) isRunVisible(ctx context.Context, number uint64) (seen bool) {
 
 func (h Handler) AddVersion(ctx context.Context, request *weirv1.AddVersionRequest) (*weirv1.AddVersionResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(c.Context(), state.RuleNames); err != nil {
+	if err := c.RequireRule(c.Context(), rules.Names); err != nil {
 		return nil, err
 	}
 	if err := c.retention.CheckQuota(ctx, c.Team(), request.GetRequestId()); err != nil {
@@ -198,7 +199,7 @@ func (h Handler) AddVersion(ctx context.Context, request *weirv1.AddVersionReque
 	if added == nil {
 		return nil, status.Error(codes.InvalidArgument, "the 'version' field is missing; set it to an object with 'kind', 'name' and 'value'")
 	}
-	if added.GetKind() == state.KindModel {
+	if added.GetKind() == access.KindModel {
 		return c.addImported(ctx, request)
 	}
 	err := c.checkReadable(ctx, added.GetValue())
@@ -245,7 +246,7 @@ func (c *call) addImported(ctx context.Context, request *weirv1.AddVersionReques
 	if err != nil {
 		return nil, err
 	}
-	added := &weirv1.NamedVersion{Kind: state.KindModel, Name: name, Value: string(value), Digest: exported.Digest, Bytes: uint64(description.Bytes())}
+	added := &weirv1.NamedVersion{Kind: access.KindModel, Name: name, Value: string(value), Digest: exported.Digest, Bytes: uint64(description.Bytes())}
 	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
 		return nil, err
 	}
@@ -285,7 +286,7 @@ func (h Handler) ListVersions(ctx context.Context, request *weirv1.ListVersionsR
 
 func (h Handler) RemoveVersion(ctx context.Context, request *weirv1.RemoveVersionRequest) (*weirv1.RemoveVersionResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(c.Context(), state.RuleNames); err != nil {
+	if err := c.RequireRule(c.Context(), rules.Names); err != nil {
 		return nil, err
 	}
 	inUse := ""
@@ -302,7 +303,7 @@ func (h Handler) RemoveVersion(ctx context.Context, request *weirv1.RemoveVersio
 
 func (h Handler) SetAlias(ctx context.Context, request *weirv1.SetAliasRequest) (*weirv1.SetAliasResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(c.Context(), state.RuleNames); err != nil {
+	if err := c.RequireRule(c.Context(), rules.Names); err != nil {
 		return nil, err
 	}
 	response := new(weirv1.SetAliasResponse)
@@ -323,7 +324,7 @@ func (h Handler) SetAlias(ctx context.Context, request *weirv1.SetAliasRequest) 
 // ShareName grants or revokes another team's use of a registry name.
 func (h Handler) ShareName(ctx context.Context, request *weirv1.ShareNameRequest) (*weirv1.ShareNameResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleTeams); err != nil {
+	if err := c.RequireRule(ctx, rules.Teams); err != nil {
 		return nil, err
 	}
 	known := request.GetTeam() == rbac.DefaultTeam
@@ -333,7 +334,7 @@ func (h Handler) ShareName(ctx context.Context, request *weirv1.ShareNameRequest
 		}
 	})
 	if !known && !request.GetEnded() {
-		return nil, leader.UserError(c.SuggestTeam(&state.UnknownTeamError{Name: request.GetTeam()}))
+		return nil, leader.UserError(c.SuggestTeam(&access.UnknownTeamError{Name: request.GetTeam()}))
 	}
 	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ShareName{ShareName: request}}); err != nil {
 		return nil, leader.UserError(err)

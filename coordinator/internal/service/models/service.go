@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/rollout"
 	"github.com/weir-ml/weir/coordinator/internal/routing"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
 // Handler implements this package's methods of weirv1.ControlServer.
@@ -71,7 +72,7 @@ func (h Handler) ListDeployments(
 	}
 	var index uint64
 	err := c.Read(ctx, func(m *state.Machine) {
-		response.Deployments, response.Total = m.ListDeployments(request)
+		response.Deployments, response.Total = stateview.ListDeployments(m, request)
 		index = m.Index()
 	})
 	if err == nil && request.GetChange() != 0 && request.GetWhat() == "deploying" && response.Total == 0 {
@@ -103,7 +104,9 @@ func (h Handler) DeleteDeployment(
 // ShowDeployment returns the status of a deployment.
 func (h Handler) ShowDeployment(ctx context.Context, request *weirv1.ShowDeploymentRequest) (*weirv1.ShowDeploymentResponse, error) {
 	c := h.newCall(ctx)
-	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) { return m.FindDeployment(request.GetName()) })
+	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) {
+		return stateview.FindDeployment(m, request.GetName())
+	})
 	if err != nil {
 		return nil, leader.UserError(err)
 	}
@@ -124,7 +127,7 @@ func (c *call) fillDeployments(deployments ...*weirv1.Deployment) {
 	c.View(func(m *state.Machine) {
 		gateways := m.Gateways(shownGateways)
 		for _, d := range deployments {
-			d.Addresses, d.Closed, d.Reason = gateways, m.Access().GetTlsOnly(), m.ExplainDeployment(d, blocked)
+			d.Addresses, d.Closed, d.Reason = gateways, m.Access().GetTlsOnly(), stateview.ExplainDeployment(m, d, blocked)
 		}
 	})
 	for _, d := range deployments {
@@ -139,7 +142,9 @@ func (c *call) fillDeployments(deployments ...*weirv1.Deployment) {
 // ListLoad returns the load history of a deployment.
 func (h Handler) ListLoad(ctx context.Context, request *weirv1.ListLoadRequest) (*weirv1.ListLoadResponse, error) {
 	c := h.newCall(ctx)
-	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) { return m.FindDeployment(request.GetName()) })
+	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) {
+		return stateview.FindDeployment(m, request.GetName())
+	})
 	if err != nil {
 		return nil, leader.UserError(err)
 	}

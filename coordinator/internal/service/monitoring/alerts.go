@@ -8,16 +8,17 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/dismissal"
 	"github.com/weir-ml/weir/coordinator/internal/driftsummary"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -38,16 +39,16 @@ func (h Handler) ListDeploymentAlerts(ctx context.Context, _ *weirv1.ListDeploym
 	c := h.newCall(ctx)
 	// Only a deployment that receives requests can drift, and there are few of those compared to all that exist.
 	active := c.rollout.RecentlyUsed()
-	var decisions []state.Decision
+	var decisions []stateview.Decision
 	if err := c.Read(ctx, func(m *state.Machine) {
-		active = slices.DeleteFunc(active, func(name string) bool { return !m.IsVisible(state.KindDeployment, name) })
-		decisions = m.Decisions(time.Now().Add(-decisionWindow))
+		active = slices.DeleteFunc(active, func(name string) bool { return !m.IsVisible(access.KindDeployment, name) })
+		decisions = stateview.Decisions(m, time.Now().Add(-decisionWindow))
 	}); err != nil {
 		return nil, err
 	}
 	response := new(weirv1.ListDeploymentAlertsResponse)
 	response.Alerts, response.Unchecked = c.checkDrift(ctx, active)
-	slices.SortStableFunc(decisions, func(a, b state.Decision) int { return b.Time.Compare(a.Time) })
+	slices.SortStableFunc(decisions, func(a, b stateview.Decision) int { return b.Time.Compare(a.Time) })
 	for _, d := range decisions {
 		kind := "rolled back"
 		if d.Promoted {

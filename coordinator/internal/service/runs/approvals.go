@@ -8,15 +8,15 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const maxListedApprovals = 1000
@@ -34,7 +34,7 @@ func (h Handler) ListApprovals(ctx context.Context, request *weirv1.ListApproval
 	}
 	response := new(weirv1.ListApprovalsResponse)
 	if err := c.Read(ctx, func(m *state.Machine) {
-		response.Approvals, response.Total = m.PendingApprovals(id, maxListedApprovals)
+		response.Approvals, response.Total = stateview.PendingApprovals(m, id, maxListedApprovals)
 	}); err != nil {
 		return nil, err
 	}
@@ -63,7 +63,7 @@ func (h Handler) DecideApproval(ctx context.Context, request *weirv1.DecideAppro
 	var pending []*weirv1.StepApproval
 	c.View(func(m *state.Machine) {
 		response.Approval = m.DecidedBy(requestID)
-		pending, _ = m.PendingApprovals(run.Id, maxListedApprovals)
+		pending, _ = stateview.PendingApprovals(m, run.Id, maxListedApprovals)
 	})
 	if response.Approval == nil { // Otherwise the client is repeating a request that was committed.
 		target, err := selectApproval(run, request.GetStep(), pending)

@@ -15,9 +15,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
@@ -27,10 +24,14 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // fileChunkBytes is the maximum file content in one message.
@@ -208,7 +209,7 @@ func (h Handler) readModel(ref string, stream weirv1.Control_ReadFileServer) err
 	var version *weirv1.ModelVersion
 	var missing error
 	err := h.newCall(ctx).Read(ctx, func(m *state.Machine) {
-		if use, missing = m.Find(state.KindModel, name); missing != nil {
+		if use, missing = m.Find(access.KindModel, name); missing != nil {
 			return
 		}
 		for _, v := range m.Models(name.Base) {
@@ -314,7 +315,7 @@ func (h Handler) readRequests(deployment string, since time.Time, stream weirv1.
 	if c := h.newCall(ctx); c.Teams() != nil { // Another team may have had the name before.
 		var d *weirv1.Deployment
 		var missing error
-		if err := c.Read(ctx, func(m *state.Machine) { d, missing = m.FindDeployment(deployment) }); err != nil || missing != nil {
+		if err := c.Read(ctx, func(m *state.Machine) { d, missing = stateview.FindDeployment(m, deployment) }); err != nil || missing != nil {
 			return errors.Join(err, missing)
 		}
 		since = wait.Later(since, d.CreatedAt.AsTime())
@@ -352,7 +353,7 @@ func (h Handler) readRequests(deployment string, since time.Time, stream weirv1.
 // noRequestsReason explains an empty request log.
 func noRequestsReason(c *call, deployment string) string {
 	var d *weirv1.Deployment
-	c.View(func(m *state.Machine) { d, _ = m.FindDeployment(deployment) }) // It may have been removed.
+	c.View(func(m *state.Machine) { d, _ = stateview.FindDeployment(m, deployment) }) // It may have been removed.
 	if d.GetSettings().GetLog() > 0 {
 		return "the request log is enabled and is written once a minute; send requests and try again after a minute"
 	}

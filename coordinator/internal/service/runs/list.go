@@ -7,16 +7,16 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/access"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -176,7 +176,7 @@ func (c *call) visibleChanges(update *weirv1.WatchChangesResponse) *weirv1.Watch
 		visible.Progressed = slices.DeleteFunc(visible.Progressed, func(run *weirv1.RunProgress) bool { return scoped.RunNumber(run.Id) == 0 })
 		names := func(kind string, list []string) (seen []string) {
 			for _, name := range list {
-				switch owner := all.Owner(state.Object{Kind: kind, Name: name}, nil).Team; {
+				switch owner := all.Owner(access.Object{Kind: kind, Name: name}, nil).Team; {
 				case owner == "":
 					seen = append(seen, "")
 				case scoped.IsVisible(kind, name):
@@ -185,7 +185,7 @@ func (c *call) visibleChanges(update *weirv1.WatchChangesResponse) *weirv1.Watch
 			}
 			return slices.Compact(seen)
 		}
-		visible.Deployments, visible.Models = names(state.KindDeployment, visible.Deployments), names(state.KindModel, visible.Models)
+		visible.Deployments, visible.Models = names(access.KindDeployment, visible.Deployments), names(access.KindModel, visible.Models)
 	})
 	return visible
 }

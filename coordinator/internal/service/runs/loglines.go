@@ -10,16 +10,17 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runlog"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/run/explain"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -153,7 +154,7 @@ func (c *call) openLog(ctx context.Context, run *weirv1.Run, part logPart) (*run
 func (c *call) logsComplete(runID string) (complete bool) {
 	c.View(func(m *state.Machine) {
 		run, err := m.FindRun(runID)
-		complete = err != nil || workflow.RunEnded(run.State) && !m.Busy(runID)
+		complete = err != nil || workflow.RunEnded(run.State) && !stateview.Busy(m, runID)
 	})
 	return complete
 }
@@ -166,7 +167,7 @@ func (c *call) taskFilter(ctx context.Context, run *weirv1.Run, part logPart) fu
 	case part.GetStep() != "":
 		descendants := c.descendantRuns(ctx, run.Id, part.GetStep())
 		return func(taskID string) bool {
-			id, err := state.ParseTaskID(taskID)
+			id, err := taskid.Parse(taskID)
 			if err != nil {
 				return false
 			}
@@ -198,7 +199,7 @@ func (l *runLog) processes() []*weirv1.LogProcess {
 	var list []*weirv1.LogProcess
 	for _, p := range l.Processes() {
 		process := &weirv1.LogProcess{TaskId: p.TaskID, Name: p.TaskID, Run: l.childRunNumber(p.TaskID), Lines: p.Lines}
-		if id, err := state.ParseTaskID(p.TaskID); err == nil { // Other files keep their raw name.
+		if id, err := taskid.Parse(p.TaskID); err == nil { // Other files keep their raw name.
 			process.Step, process.Attempt, process.Name = id.Step, id.Attempt, explain.ProcessName(id.Role, id.Index)
 			if id.Incarnation > 1 {
 				process.Name += fmt.Sprintf(" #%d", id.Incarnation)

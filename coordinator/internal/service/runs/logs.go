@@ -8,18 +8,19 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/runlog"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -92,7 +93,7 @@ func (h Handler) ReadLogs(request *weirv1.ReadLogsRequest, stream weirv1.Control
 func (c *call) locateLogs(ctx context.Context, request *weirv1.ReadLogsRequest) (runID, prefix string, err error) {
 	taskID := request.GetTaskId()
 	if taskID != "" {
-		id, err := state.ParseTaskID(taskID)
+		id, err := taskid.Parse(taskID)
 		if err != nil {
 			return "", "", err
 		}
@@ -126,7 +127,7 @@ var deploymentAttr = regexp.MustCompile(`\bdeployment(?:=|":")([^\s"]+)`)
 // share these processes, and a name can pass from one team to another, so a line from before the deployment was created is
 // omitted. A caller who sees all teams also gets the lines that concern no existing deployment.
 func (c *call) isVisibleServingLine(line *weirv1.LogLine) bool {
-	id, err := state.ParseTaskID(line.TaskId)
+	id, err := taskid.Parse(line.TaskId)
 	if err != nil {
 		return false
 	}
@@ -137,7 +138,7 @@ func (c *call) isVisibleServingLine(line *weirv1.LogLine) bool {
 		}
 	}
 	var created time.Time
-	if c.View(func(m *state.Machine) { created = m.CreationTime(name) }); created.IsZero() {
+	if c.View(func(m *state.Machine) { created = stateview.CreationTime(m, name) }); created.IsZero() {
 		return c.Teams() == nil
 	}
 	return !line.Time.AsTime().Before(created)
@@ -190,7 +191,7 @@ func (c *call) logState(runID string) (complete, busy bool, changed <-chan struc
 	}
 	poll := false
 	changed = c.Watch(fsm.RunTopic(runID), func(m *state.Machine) {
-		if busy = m.Busy(runID); !busy {
+		if busy = stateview.Busy(m, runID); !busy {
 			run, err := m.FindRun(runID)
 			complete = err != nil || workflow.RunEnded(run.State)
 			busy = !complete && slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return len(s.GetChildren().GetList()) > 0 })

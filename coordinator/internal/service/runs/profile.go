@@ -4,15 +4,14 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/training/ledger"
 	"github.com/weir-ml/weir/training/profile"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // minVerdictTime is the training time from which a run carries a verdict. Nobody tunes a shorter job.
@@ -71,15 +70,15 @@ func profiledStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 // currentAnalysis describes the last seconds of a running step, and otherwise all its time.
 func currentAnalysis(p *profile.Profile, step *weirv1.Step) *profile.Analysis {
 	if step.State == weirv1.StepState_STEP_STATE_RUNNING {
-		return p.Recent(state.ProfileJob(step))
+		return p.Recent(stateview.ProfileJob(step))
 	}
-	return p.Whole(state.ProfileJob(step))
+	return p.Whole(stateview.ProfileJob(step))
 }
 
 // addProfile corrects the ledger of a step with the measured time, and adds the verdict if the job loses much of it.
 func (c *call) addProfile(ctx context.Context, run *weirv1.Run, step *weirv1.Step) error {
 	return c.profiler.View(ctx, run.Id, step.Name, func(p *profile.Profile) {
-		whole := p.Whole(state.ProfileJob(step))
+		whole := p.Whole(stateview.ProfileJob(step))
 		waiting, reason := whole.Waiting()
 		ledger.Correct(step.Ledger, waiting, reason)
 		if v := currentAnalysis(p, step).Verdict(); v.GetLost() > profile.Notable && whole.Seconds() >= minVerdictTime.Seconds() {

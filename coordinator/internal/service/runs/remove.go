@@ -8,16 +8,18 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -34,7 +36,7 @@ const (
 // tree, which the next call removes.
 func (h Handler) RemoveRun(ctx context.Context, request *weirv1.RemoveRunRequest) (*weirv1.RemoveRunResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleStore); err != nil {
+	if err := c.RequireRule(ctx, rules.Store); err != nil {
 		return nil, err
 	}
 	response := new(weirv1.RemoveRunResponse)
@@ -45,7 +47,7 @@ func (h Handler) RemoveRun(ctx context.Context, request *weirv1.RemoveRunRequest
 		}
 		numbers, err := c.removeRun(ctx, request)
 		response.Numbers = append(response.Numbers, numbers...)
-		if !errors.Is(err, state.ErrStale) || attempt == maxRemovalAttempts {
+		if !errors.Is(err, rules.ErrStale) || attempt == maxRemovalAttempts {
 			slices.Sort(response.Numbers)
 			return response, err
 		}
@@ -110,7 +112,7 @@ func (c *call) removeChildren(ctx context.Context, root *weirv1.Run, children []
 		if err := c.checkUnused(ctx, root, append([]*weirv1.RemovedRun{{Id: root.Id, Number: root.Number}}, children...)); err != nil {
 			return err
 		}
-		if _, err := c.commitRemoval(ctx, head, "", tombstones); !errors.Is(err, state.ErrStale) || attempt == maxRemovalAttempts {
+		if _, err := c.commitRemoval(ctx, head, "", tombstones); !errors.Is(err, rules.ErrStale) || attempt == maxRemovalAttempts {
 			return err
 		}
 	}
@@ -195,8 +197,8 @@ func (c *call) storedCheckpointUsers(ctx context.Context) (map[string]string, er
 // checkRemovable requires the same permission as canceling. It rejects child runs, which a retry of their parent needs.
 func (c *call) checkRemovable(run *weirv1.Run) error {
 	if c.Caller() != nil {
-		owner := state.OwnerOfRun(run)
-		if err := c.MayChange(state.Object{Kind: state.KindRun, Name: run.Id}, owner); err != nil {
+		owner := access.OwnerOfRun(run)
+		if err := c.MayChange(access.Object{Kind: access.KindRun, Name: run.Id}, owner); err != nil {
 			return status.Error(codes.PermissionDenied, err.Error())
 		}
 	}
@@ -204,7 +206,7 @@ func (c *call) checkRemovable(run *weirv1.Run) error {
 		return nil
 	}
 	root, err := c.runs().Root(run)
-	if errors.Is(err, state.ErrNotFound) {
+	if errors.Is(err, rules.ErrNotFound) {
 		return nil
 	} else if err != nil {
 		return err
@@ -221,7 +223,7 @@ func (c *call) treeOf(ctx context.Context, head runs.Head, root *weirv1.Run) (tr
 	}
 	live := make(map[string][]*weirv1.RemovedRun) // by the id of the parent
 	c.View(func(m *state.Machine) {
-		for parent, ids := range m.ChildRuns() {
+		for parent, ids := range stateview.ChildRuns(m) {
 			for _, id := range ids {
 				live[parent] = append(live[parent], &weirv1.RemovedRun{Id: id, Number: m.RunByID(id).GetNumber()})
 			}
@@ -268,8 +270,8 @@ func (c *call) tombstones(ctx context.Context, head runs.Head, removed []*weirv1
 	for _, next := range removed {
 		run := records[next.Id].GetRun()
 		if run == nil {
-			if run, err = c.runs().Load(ctx, next.Id); errors.Is(err, state.ErrNotFound) {
-				return nil, fmt.Errorf("%w: another call has removed run %d", state.ErrStale, next.Number)
+			if run, err = c.runs().Load(ctx, next.Id); errors.Is(err, rules.ErrNotFound) {
+				return nil, fmt.Errorf("%w: another call has removed run %d", rules.ErrStale, next.Number)
 			} else if err != nil {
 				return nil, err
 			}

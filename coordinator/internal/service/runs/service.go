@@ -14,9 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/broker"
@@ -37,8 +34,13 @@ import (
 	"github.com/weir-ml/weir/internal/host/software"
 	"github.com/weir-ml/weir/internal/run/explain/timeline"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/training/ledger"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // Handler implements this package's methods of weirv1.ControlServer.
@@ -120,7 +122,7 @@ func (h Handler) WatchRun(request *weirv1.WatchRunRequest, stream weirv1.Control
 	for {
 		reports, progressChanged := c.progress.Watch(id) // Subscribe before reading, so that no change is missed.
 		changed := c.Watch(fsm.RunTopic(id), func(m *state.Machine) { run, err = c.runs().WithReasons(m, id) })
-		if errors.Is(err, state.ErrNotFound) { // It was archived.
+		if errors.Is(err, rules.ErrNotFound) { // It was archived.
 			run, err = c.runs().Load(ctx, id)
 		}
 		if err == nil {
@@ -199,7 +201,7 @@ func (h Handler) ScaleRun(ctx context.Context, request *weirv1.ScaleRunRequest) 
 		return nil, err
 	}
 	scale := &weirv1.RunScale{RunId: run.Id, Step: request.GetStep(), Workers: request.GetWorkers(), Servers: request.GetServers()}
-	if scale.MostWorkers = request.GetMostWorkers(); scale.MostWorkers > 0 && !c.Has(state.RulePreempt) {
+	if scale.MostWorkers = request.GetMostWorkers(); scale.MostWorkers > 0 && !c.Has(rules.Preempt) {
 		return nil, status.Error(codes.FailedPrecondition, "a range of worker counts requires a newer release on all coordinators; specify a fixed number of workers until the coordinators are upgraded")
 	}
 	if _, err := c.runs().Change(ctx, run.Id, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Scale{Scale: scale}}); err != nil {
@@ -212,7 +214,7 @@ func (h Handler) ScaleRun(ctx context.Context, request *weirv1.ScaleRunRequest) 
 // LabelRun changes the tags and the note of a run.
 func (h Handler) LabelRun(ctx context.Context, request *weirv1.LabelRunRequest) (*weirv1.LabelRunResponse, error) {
 	c := h.newCall(ctx)
-	if !c.Has(state.RuleArchive) {
+	if !c.Has(rules.Archive) {
 		return nil, status.Error(codes.FailedPrecondition, "tags and notes require a newer release on all coordinators; see 'weir coordinator ls'")
 	}
 	run, err := c.runs().Find(ctx, request.GetRun())
@@ -320,14 +322,14 @@ func (h Handler) PlanFaults(ctx context.Context, request *weirv1.PlanFaultsReque
 	response := new(weirv1.PlanFaultsResponse)
 	planned := make([]string, len(request.GetFaults()))
 	for i, f := range request.GetFaults() {
-		parsed, err := state.PlannedFault(f)
+		parsed, err := stateview.PlannedFault(f)
 		if err != nil {
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
 		planned[i] = parsed.String()
 		taskID := targetTask(run, f)
 		if taskID == "" {
-			return nil, status.Errorf(codes.FailedPrecondition, "run %d has no running task %s/%d", run.Number, state.RoleName(f.GetRole()), f.GetIndex())
+			return nil, status.Errorf(codes.FailedPrecondition, "run %d has no running task %s/%d", run.Number, taskid.RoleName(f.GetRole()), f.GetIndex())
 		}
 		response.TaskIds = append(response.TaskIds, taskID)
 	}
@@ -369,7 +371,7 @@ func targetTask(run *weirv1.Run, f *weirv1.Fault) string {
 			if f.GetProcess() == 0 {
 				return task.Id
 			}
-			return state.TaskID{Run: run.Id, Step: step.Name, Attempt: step.Attempt, Role: task.Role, Index: task.Index, Incarnation: f.GetProcess()}.String()
+			return taskid.ID{Run: run.Id, Step: step.Name, Attempt: step.Attempt, Role: task.Role, Index: task.Index, Incarnation: f.GetProcess()}.String()
 		}
 	}
 	return ""
@@ -378,7 +380,7 @@ func targetTask(run *weirv1.Run, f *weirv1.Fault) string {
 // Track handles a request of the MLflow client.
 func (h Handler) Track(ctx context.Context, request *weirv1.TrackRequest) (*weirv1.TrackResponse, error) {
 	c := h.newCall(ctx)
-	if !c.AwaitRule(ctx, state.RuleLogged) {
+	if !c.AwaitRule(ctx, rules.Logged) {
 		return nil, status.Error(codes.FailedPrecondition, "logging runs from an external script requires the newest release on all coordinators; see 'weir coordinator ls'")
 	}
 	return c.tracker.Serve(ctx, request)
@@ -400,7 +402,7 @@ func (h Handler) ListCheckpoints(
 	if err := c.Read(ctx, func(m *state.Machine) { response.Checkpoints = m.Checkpoints(id) }); err != nil || id == "" || len(response.Checkpoints) > 0 {
 		return response, err
 	}
-	if _, head, err := c.runs().Live(id); errors.Is(err, state.ErrNotFound) {
+	if _, head, err := c.runs().Live(id); errors.Is(err, rules.ErrNotFound) {
 		record, err := c.runs().Record(ctx, head, id)
 		response.Checkpoints = record.GetCheckpoints()
 		return response, err

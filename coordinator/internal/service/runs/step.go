@@ -8,19 +8,18 @@ import (
 	"io"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // maxCheckpointBlobBytes bounds one blob of a command's checkpoint: a chunk or a manifest.
@@ -76,7 +75,7 @@ func (c *call) openStep(ctx context.Context, request *weirv1.ReadStepRequest) (i
 	if digest != "" && store.CheckRead(ctx, digest) == nil { // Most files need no lookup in the file list, which may be long.
 		return cas.New(store).Open(ctx, digest)
 	}
-	spec := state.StepSpec(run, step)
+	spec := stateview.StepSpec(run, step)
 	if err := store.ResolveTask(ctx, spec); err != nil {
 		return nil, err
 	}

@@ -8,22 +8,23 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
-	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/intervals"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -54,7 +55,7 @@ func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfil
 		warnings = append(warnings, action+"; it does so for past intervals too, unless a condition such as 'when: not run.backfill' skips it")
 	}
 	c.View(func(m *state.Machine) {
-		for _, name := range m.StoppedDownstream(s.Name) {
+		for _, name := range stateview.StoppedDownstream(m, s.Name) {
 			warnings = append(warnings, fmt.Sprintf("schedule %s is paused or suspended, so it drops the triggers of this backfill; resume it now, or backfill it later", name))
 		}
 	})
@@ -101,7 +102,7 @@ func backfillAction(request *weirv1.SubmitRunRequest, names workflow.Names) stri
 // CancelBackfill stops the backfill of a schedule, and cancels its active runs.
 func (h Handler) CancelBackfill(ctx context.Context, request *weirv1.CancelBackfillRequest) (*weirv1.CancelBackfillResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleLogicalTime); err != nil {
+	if err := c.RequireRule(ctx, rules.LogicalTime); err != nil {
 		return nil, err
 	}
 	if _, _, err := c.readSchedule(ctx, request.GetName()); err != nil {
@@ -125,8 +126,8 @@ func backfillTimes(s *weirv1.Schedule, table timetable.Timetable, request *weirv
 		return nil, nil, fmt.Errorf("schedule %s: it has no cron trigger and has dropped no trigger; backfill the schedule that triggers it, or run single times with 'weir schedule trigger %[1]s --time DATE'", s.Name)
 	case request.From == "":
 		return nil, nil, fmt.Errorf("from: missing; specify the first date of the backfill, such as %s", now.AddDate(0, 0, -7).Format(time.DateOnly))
-	case request.Concurrency > state.MaxBackfillConcurrency:
-		return nil, nil, fmt.Errorf("concurrency: %d is too high; the limit is %d", request.Concurrency, state.MaxBackfillConcurrency)
+	case request.Concurrency > intervals.MaxBackfillConcurrency:
+		return nil, nil, fmt.Errorf("concurrency: %d is too high; the limit is %d", request.Concurrency, intervals.MaxBackfillConcurrency)
 	}
 	first, last, err := parseRange(table, request.From, request.To, now)
 	if err != nil {
@@ -134,7 +135,7 @@ func backfillTimes(s *weirv1.Schedule, table timetable.Timetable, request *weirv
 	}
 	// Times that the schedule has not decided yet are left to it. Otherwise they would run twice.
 	limit := now
-	if (!intervals.IsStopped(s) || state.CatchesUp(s)) && s.Decided.AsTime().Before(now) {
+	if (!intervals.IsStopped(s) || intervals.CatchesUp(s)) && s.Decided.AsTime().Before(now) {
 		limit = s.Decided.AsTime()
 	}
 	if last.After(limit) {
@@ -219,7 +220,7 @@ func (c *call) runBackfills(ctx context.Context) {
 		start := time.Now()
 		var due []*weirv1.Schedule
 		var retryAt time.Time
-		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { due = m.DueBackfills() })
+		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { due = stateview.DueBackfills(m) })
 		for _, s := range due {
 			if err := c.advanceBackfill(ctx, s); err != nil && ctx.Err() == nil {
 				c.Logger().Debug("backfill not advanced yet", "schedule", s.Name, "error", err)
@@ -266,7 +267,7 @@ func (c *call) advanceBackfill(ctx context.Context, s *weirv1.Schedule) error {
 		}
 		firing := &weirv1.Firing{Time: timestamppb.New(t), Chain: []string{s.Name}, LogicalTime: timeToBackfill(s, table, t)}
 		firing.LogicalTime.Backfill = true
-		due := state.Due{Schedule: s.Name, Team: s.Team, User: s.User, Firing: firing, Request: s.Request, Names: s.Names, Starts: s.Starts, Earlier: s.Earlier, Backfill: b}
+		due := stateview.Due{Schedule: s.Name, Team: s.Team, User: s.User, Firing: firing, Request: s.Request, Names: s.Names, Starts: s.Starts, Earlier: s.Earlier, Backfill: b}
 		if err := c.submitFiring(ctx, due); err != nil {
 			return err
 		}
@@ -284,7 +285,7 @@ func backfillCursor(b *weirv1.Backfill) time.Time {
 
 // markBackfill makes a run part of a backfill. Its priority is one level below the workflow's, so that the schedule's
 // current runs are placed first.
-func markBackfill(run *weirv1.Run, due state.Due) {
+func markBackfill(run *weirv1.Run, due stateview.Due) {
 	run.Backfill, run.FiredAt, run.Cause, run.Fresh = due.Backfill.Id, due.Firing.Time, "a backfill", run.Fresh || due.Backfill.Rerun
 	run.Priority = max(cmp.Or(run.Priority, weirv1.Priority_PRIORITY_NORMAL)-1, weirv1.Priority_PRIORITY_LOW)
 }

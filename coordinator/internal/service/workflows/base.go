@@ -11,9 +11,6 @@ import (
 	"strconv"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/state"
@@ -21,7 +18,12 @@ import (
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // applyBase fills in the spec, inputs, files and code that a request omits from its base, a run or a registered
@@ -58,7 +60,7 @@ func (c *call) applyBase(ctx context.Context, request *weirv1.SubmitRunRequest) 
 
 // inheritNames adds to a new run those inherited names that it needs and that its team may still use.
 func (c *call) inheritNames(run *weirv1.Run, inherited []*weirv1.NameUse) {
-	c.forTeam(c.Team()).View(func(m *state.Machine) { run.Names = m.InheritNames(run.Names, inherited, run.Inputs) })
+	c.forTeam(c.Team()).View(func(m *state.Machine) { run.Names = stateview.InheritNames(m, run.Names, inherited, run.Inputs) })
 }
 
 // applySettings writes the setting overrides of a request into its spec.
@@ -130,7 +132,7 @@ func asWritten(value string, names []*weirv1.NameUse) string {
 }
 
 func (c *call) loadRegistered(ctx context.Context, name workflow.Name) (*weirv1.SubmitRunRequest, []*weirv1.NameUse, error) {
-	use, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.NameUse, error) { return m.Find(state.KindWorkflow, name) })
+	use, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.NameUse, error) { return m.Find(access.KindWorkflow, name) })
 	if err != nil {
 		return nil, nil, err
 	}
@@ -219,12 +221,12 @@ func (c *call) inheritInputs(ctx context.Context, request *weirv1.SubmitRunReque
 // reuseOutputs copies into run the outputs of the source run's unchanged steps. If rerun is set, it copies only those
 // of exports and deployments.
 func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool) error {
-	if !c.AwaitRule(c.Context(), state.RuleChildren) {
+	if !c.AwaitRule(c.Context(), rules.Children) {
 		return errors.New("reusing the results of another run is not supported until all coordinators are upgraded")
 	}
 	if rerun {
 		workflow.Reproduce(run, fromRun)
-		if c.Has(state.RuleSearch) && run.Spec == fromRun.Spec && run.Seed == fromRun.Seed && maps.Equal(run.Inputs, fromRun.Inputs) {
+		if c.Has(rules.Search) && run.Spec == fromRun.Spec && run.Seed == fromRun.Seed && maps.Equal(run.Inputs, fromRun.Inputs) {
 			run.Replays = fromRun.Id
 		}
 		return nil

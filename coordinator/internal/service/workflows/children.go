@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
@@ -18,8 +16,10 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 )
 
 // maxChildren limits the child runs that one entry starts.
@@ -28,8 +28,8 @@ const maxChildren = 50
 // startChildren compiles and commits child runs as their steps become ready, until ctx is canceled.
 func (c *call) startChildren(ctx context.Context) {
 	for ctx.Err() == nil {
-		var open []state.OpenStep
-		changed := c.Watch(fsm.TopicChildren, func(m *state.Machine) { open = m.OpenSteps(maxChildren) })
+		var open []stateview.OpenStep
+		changed := c.Watch(fsm.TopicChildren, func(m *state.Machine) { open = stateview.OpenSteps(m, maxChildren) })
 		if len(open) == 0 {
 			wait.Until(ctx, changed, time.Time{})
 			continue
@@ -48,7 +48,7 @@ func (c *call) startChildren(ctx context.Context) {
 }
 
 // child returns the new run or the retry for one open slot of a step. A compile error fails only that child.
-func (c *call) child(open state.OpenStep, index int) *weirv1.ChildRun {
+func (c *call) child(open stateview.OpenStep, index int) *weirv1.ChildRun {
 	step := open.Parent.Steps[0]
 	for _, step = range open.Parent.Steps {
 		if step.Name == open.Step {
@@ -79,7 +79,7 @@ func (c *call) child(open state.OpenStep, index int) *weirv1.ChildRun {
 	return child
 }
 
-func (c *call) newChild(open state.OpenStep, step *weirv1.Step, index int) (*weirv1.Run, error) {
+func (c *call) newChild(open stateview.OpenStep, step *weirv1.Step, index int) (*weirv1.Run, error) {
 	if open.Origin == nil {
 		return nil, errors.New("cannot create the child run: its top-level run no longer exists")
 	}

@@ -16,9 +16,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/state"
@@ -28,8 +25,11 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/workflow"
 	"github.com/weir-ml/weir/workflow/proposal"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const (
@@ -191,7 +191,7 @@ func (c *call) storedData(ctx context.Context, name string) (data string, file c
 			return "", file, status.Errorf(codes.InvalidArgument, "invalid dataset %q; use a name such as clicks or clicks@3", name)
 		}
 	}
-	use, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.NameUse, error) { return m.Find(state.KindData, parsed) })
+	use, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.NameUse, error) { return m.Find(access.KindData, parsed) })
 	if err != nil {
 		return "", file, err
 	}

@@ -13,8 +13,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
-	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
 	"github.com/weir-ml/weir/coordinator/runs"
+	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 )
 

@@ -10,6 +10,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -25,8 +27,8 @@ func (n *nameResolver) findLabeled(name string) (value string, err error) {
 		return n.known[i].Value, nil
 	}
 	var d *weirv1.Deployment
-	if n.call.View(func(m *state.Machine) { d, err = m.FindDeployment(name) }); err != nil {
-		return "", errors.New(strings.TrimPrefix(err.Error(), state.ErrNotFound.Error()+": "))
+	if n.call.View(func(m *state.Machine) { d, err = stateview.FindDeployment(m, name) }); err != nil {
+		return "", errors.New(strings.TrimPrefix(err.Error(), rules.ErrNotFound.Error()+": "))
 	}
 	ctx, cancel := context.WithTimeout(n.call.Context(), consensus.RPCTimeout)
 	defer cancel()

@@ -5,15 +5,16 @@ import (
 	"fmt"
 	"time"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/state/intervals"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
-	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 )
 
 // submittedTime returns the logical time of a submitted run: the requested one, or now. It is nil until all coordinators
@@ -23,7 +24,7 @@ func (c *call) submittedTime(ctx context.Context, starts []*weirv1.Start, reques
 	switch {
 	case err != nil:
 		return nil, err
-	case requested == "" && !c.Has(state.RuleLogicalTime):
+	case requested == "" && !c.Has(rules.LogicalTime):
 		return nil, nil
 	case requested == "":
 		return table.At(time.Now()), nil
@@ -41,7 +42,7 @@ func (c *call) submittedTime(ctx context.Context, starts []*weirv1.Start, reques
 // requireTimes refuses a feature that chooses logical times, unless all nodes pass them to their commands. A run would
 // otherwise succeed without knowing its day.
 func (c *call) requireTimes(ctx context.Context, feature string) error {
-	return c.RequireFeature(ctx, feature, state.RuleLogicalTime, edition.Third)
+	return c.RequireFeature(ctx, feature, rules.LogicalTime, edition.Third)
 }
 
 // inheritTime gives a run the logical time of the run that it derives from, unless the request has one.
@@ -54,7 +55,7 @@ func inheritTime(run, from *weirv1.Run, request *weirv1.SubmitRunRequest) (diffe
 }
 
 // firingTime returns the logical time of a firing's run.
-func firingTime(due state.Due) (*weirv1.LogicalTime, error) {
+func firingTime(due stateview.Due) (*weirv1.LogicalTime, error) {
 	table, err := timetable.New(due.Starts, due.Earlier...)
 	switch {
 	case err != nil:

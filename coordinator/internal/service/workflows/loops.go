@@ -4,9 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
@@ -15,7 +12,10 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // advanceLoops moves the windows of large loops and joins their outputs, until ctx is canceled. It is separate from
@@ -23,8 +23,8 @@ import (
 func (c *call) advanceLoops(ctx context.Context) {
 	warned := false
 	for ctx.Err() == nil {
-		var waiting []state.WaitingLoop
-		changed := c.Watch(fsm.TopicChildren, func(m *state.Machine) { waiting = m.WaitingLoops() })
+		var waiting []stateview.WaitingLoop
+		changed := c.Watch(fsm.TopicChildren, func(m *state.Machine) { waiting = stateview.WaitingLoops(m) })
 		if len(waiting) == 0 {
 			wait.Until(ctx, changed, time.Time{})
 			continue

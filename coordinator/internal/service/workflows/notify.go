@@ -18,7 +18,7 @@ func (c *call) destinationChecker(ctx context.Context) func(name string) error {
 	team := cmp.Or(c.Team(), auth.CallerTeam(ctx))
 	return func(name string) (err error) {
 		if err = c.Caller().Require(rbac.Viewer, team); err == nil {
-			c.View(func(m *state.Machine) { err = m.CheckDestination(team, name) })
+			c.View(func(m *state.Machine) { err = m.Outboxes().CheckDestination(team, name) })
 		}
 		return err
 	}

@@ -10,10 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
@@ -22,7 +18,13 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/run/explain"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // RetryRun resumes a finished run. It recompiles the steps from the spec, because those in the state have their
@@ -92,7 +94,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		if run.Parent != "" {
 			return nil, errors.New("a child run gets its inputs and settings from its parent; retry the parent run")
 		}
-		if !c.AwaitRule(c.Context(), state.RuleChildren) {
+		if !c.AwaitRule(c.Context(), rules.Children) {
 			return nil, errors.New("changing inputs or settings is not supported until all coordinators are upgraded")
 		}
 		other := proto.CloneOf(run)
@@ -111,7 +113,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		}
 		maps.Copy(other.Inputs, request.Inputs)
 		// The run gains access through its names, so they must be visible to its team, and not only to the caller.
-		changed, used, err := c.forTeam(state.OwnerOfRun(run).Team).recompile(other)
+		changed, used, err := c.forTeam(access.OwnerOfRun(run).Team).recompile(other)
 		if err == nil {
 			err = changed.CheckLocks(run.Code)
 		}
@@ -126,12 +128,12 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		if workflow.NeedsApproval(run.Steps) {
 			retry.Editor = auth.CallOf(ctx).User
 		}
-		if c.Has(state.RuleScopes) {
-			retry.Names = state.NamesAfterRetry(run, used, retry.Inputs)
+		if c.Has(rules.Scopes) {
+			retry.Names = stateview.NamesAfterRetry(run, used, retry.Inputs)
 		}
 		retry.Files = mergeFiles(retry.Inputs, run.Inputs, previousFiles, request.Files)
 		retry.Changed, retry.Steps = workflow.Changed(compiled, changed, previousFiles, retry.Files), c.dropMemoryGrowth(changed.Steps())
-		retry.Fresh = c.Has(state.RuleFlow) && len(unverifiedReaders(changed, retry.Files)) > 0
+		retry.Fresh = c.Has(rules.Flow) && len(unverifiedReaders(changed, retry.Files)) > 0
 		if len(request.Inputs) == 0 && !slices.ContainsFunc(slices.Collect(maps.Keys(request.Settings)), workflow.ChangesWork) {
 			retry.Changed = nil // Only resources or limits changed, so successful steps stay valid.
 		}

@@ -12,26 +12,28 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/audit"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
-	"github.com/weir-ml/weir/coordinator/internal/rules/intervals"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/intervals"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // runSchedules commits cron triggers as they come due and submits the runs of firings, until ctx is canceled. Package
@@ -40,8 +42,8 @@ func (c *call) runSchedules(ctx context.Context) {
 	for ctx.Err() == nil {
 		start := time.Now()
 		var schedules []*weirv1.Schedule
-		var due []state.Due
-		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { schedules, due = m.ActiveSchedules(), m.Due() })
+		var due []stateview.Due
+		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { schedules, due = stateview.ActiveSchedules(m), stateview.DueFirings(m) })
 		next := c.commitDueTriggers(ctx, schedules, start)
 		for _, firing := range due {
 			if firing.Unmigrated {
@@ -76,7 +78,7 @@ func (c *call) commitDueTriggers(ctx context.Context, schedules []*weirv1.Schedu
 		}
 		decidedAt := s.Decided.AsTime()
 		if reached := intervals.Next(s, table, now); reached != nil {
-			if !c.Has(state.RuleIntervals) {
+			if !c.Has(rules.Intervals) {
 				reached.First, reached.Previous, reached.After = nil, nil, nil
 			}
 			if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleInstant{ScheduleInstant: reached}}); err != nil {
@@ -93,7 +95,7 @@ func (c *call) commitDueTriggers(ctx context.Context, schedules []*weirv1.Schedu
 
 // submitFiring submits the run of a firing, records why it cannot start, or cancels the run that it replaces. The
 // caller retries on an error.
-func (c *call) submitFiring(ctx context.Context, due state.Due) error {
+func (c *call) submitFiring(ctx context.Context, due stateview.Due) error {
 	if due.Replaces != "" {
 		_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: due.Replaces}})
 		return err
@@ -114,17 +116,19 @@ func (c *call) submitFiring(ctx context.Context, due state.Due) error {
 }
 
 // forSchedule returns the view of the team that owns a schedule.
-func (c *call) forSchedule(due state.Due) *call { return c.forTeam(cmp.Or(due.Team, rbac.DefaultTeam)) }
+func (c *call) forSchedule(due stateview.Due) *call {
+	return c.forTeam(cmp.Or(due.Team, rbac.DefaultTeam))
+}
 
 // submitScheduled submits a run for a firing.
-func (c *call) submitScheduled(ctx context.Context, due state.Due, run *weirv1.Run) error {
+func (c *call) submitScheduled(ctx context.Context, due stateview.Due, run *weirv1.Run) error {
 	c.forSchedule(due).inheritNames(run, due.Names)
 	if err := c.setSubmitter(ctx, run, due.Request); err != nil {
 		return err
 	}
 	run.Schedule, run.Firing, run.Chain = due.Schedule, due.Firing.Number, due.Firing.Chain
 	run.User, run.Tags, run.Note = due.User, due.Request.GetTags(), due.Request.GetNote()
-	if c.Has(state.RuleLogicalTime) {
+	if c.Has(rules.LogicalTime) {
 		var err error
 		if run.LogicalTime, err = firingTime(due); err != nil {
 			return err
@@ -160,7 +164,7 @@ func (c *call) triggerNames(firing *weirv1.Firing) (known []*weirv1.NameUse) {
 
 func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleRequest) (*weirv1.PutScheduleResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(c.Context(), state.RuleNames); err != nil {
+	if err := c.RequireRule(c.Context(), rules.Names); err != nil {
 		return nil, err
 	}
 	run := request.GetRun()
@@ -199,7 +203,7 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 		return nil, status.Error(codes.InvalidArgument, "time: each run of a schedule has its own; remove the field")
 	}
 	if compiled.CatchUp != "" || compiled.Deadline > 0 {
-		if err := c.RequireRule(ctx, state.RuleLogicalTime); err != nil {
+		if err := c.RequireRule(ctx, rules.LogicalTime); err != nil {
 			return nil, err
 		}
 	}
@@ -207,16 +211,16 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 		return nil, err
 	}
 	response := &weirv1.PutScheduleResponse{Warnings: frozenInputs(compiled, run.GetFiles())}
-	c.View(func(m *state.Machine) { response.Replaced = len(m.Schedules(compiled.Name)) > 0 })
+	c.View(func(m *state.Machine) { response.Replaced = len(stateview.Schedules(m, compiled.Name)) > 0 })
 	schedule := &weirv1.Schedule{Name: compiled.Name, Request: run, Starts: compiled.Starts, Overlap: compiled.Overlap, User: auth.CallOf(ctx).User}
 	schedule.CatchUp, schedule.DeadlineMs = compiled.CatchUp, uint64(compiled.Deadline.Milliseconds())
-	if c.Has(state.RuleNotify) { // Otherwise no destination exists.
+	if c.Has(rules.Notify) { // Otherwise no destination exists.
 		schedule.Notify = compiled.Notify
 	}
-	if c.Has(state.RuleScopes) {
+	if c.Has(rules.Scopes) {
 		schedule.Names = inherited
 	}
-	if c.Has(state.RuleScheduleOwners) {
+	if c.Has(rules.ScheduleOwners) {
 		schedule.Authority = c.authorityFor(c.Team(), run, auth.CallOf(ctx).HasClusterSecret)
 	}
 	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_PutSchedule{PutSchedule: schedule}}); err != nil {
@@ -260,11 +264,11 @@ func transitionOf(s *weirv1.Schedule) *weirv1.LogicalTime {
 func (h Handler) ListSchedules(ctx context.Context, request *weirv1.ListSchedulesRequest) (*weirv1.ListSchedulesResponse, error) {
 	c := h.newCall(ctx)
 	response := new(weirv1.ListSchedulesResponse)
-	err := c.Read(ctx, func(m *state.Machine) { response.Schedules = m.Schedules(request.GetName()) })
+	err := c.Read(ctx, func(m *state.Machine) { response.Schedules = stateview.Schedules(m, request.GetName()) })
 	for _, schedule := range response.Schedules {
 		schedule.Described = workflow.DescribeStarts(schedule.Starts)
 		if schedule.Suspended != "" { // Clients that do not know suspensions show the problem.
-			schedule.Problem = state.Suspension(schedule)
+			schedule.Problem = intervals.Suspension(schedule)
 		} else if table, err := timetable.Of(schedule); err == nil && !schedule.Paused {
 			if next := table.Next(schedule.Decided.AsTime()); !next.IsZero() {
 				schedule.Next = timestamppb.New(next)
@@ -291,7 +295,7 @@ func (c *call) checkTriggerQuota(ctx context.Context, request *weirv1.ChangeSche
 		return nil
 	}
 	var schedules []*weirv1.Schedule
-	if c.View(func(m *state.Machine) { schedules = m.Schedules(request.GetName()) }); len(schedules) == 0 {
+	if c.View(func(m *state.Machine) { schedules = stateview.Schedules(m, request.GetName()) }); len(schedules) == 0 {
 		return nil
 	}
 	return c.retention.CheckQuota(ctx, schedules[0].Team, request.GetRequestId())
@@ -306,7 +310,7 @@ func (h Handler) ChangeSchedule(ctx context.Context, request *weirv1.ChangeSched
 	if err != nil {
 		return nil, err
 	}
-	if request.User = ""; c.Has(state.RuleStandingDecisions) {
+	if request.User = ""; c.Has(rules.StandingDecisions) {
 		request.User = auth.CallOf(ctx).User
 	}
 	if request.GetAction() == weirv1.ScheduleAction_SCHEDULE_ACTION_TAKE_OVER {
@@ -316,7 +320,7 @@ func (h Handler) ChangeSchedule(ctx context.Context, request *weirv1.ChangeSched
 			RequestId: request.GetRequestId(), Command: &weirv1.Entry_ChangeSchedule{ChangeSchedule: request},
 		})
 	}
-	if errors.Is(err, state.ErrNotFound) {
+	if errors.Is(err, rules.ErrNotFound) {
 		err = status.Errorf(codes.NotFound, "schedule %q not found", request.GetName())
 	}
 	return &weirv1.ChangeScheduleResponse{}, err
@@ -325,8 +329,8 @@ func (h Handler) ChangeSchedule(ctx context.Context, request *weirv1.ChangeSched
 // failFiring records that the run of a firing cannot start. It submits a run that fails with the problem, so that the
 // failure is listed and counted like any other. If runHandlers is set, the workflow's failure handlers run in it. If
 // that run is refused too, only the schedule shows the problem.
-func (c *call) failFiring(ctx context.Context, due state.Due, problem error, runHandlers bool) error {
-	if c.Has(state.RuleFlow) {
+func (c *call) failFiring(ctx context.Context, due stateview.Due, problem error, runHandlers bool) error {
+	if c.Has(rules.Flow) {
 		run, err := c.failedRun(ctx, due, problem, runHandlers)
 		if err == nil {
 			err = c.submitScheduled(ctx, due, run)
@@ -343,7 +347,7 @@ func (c *call) failFiring(ctx context.Context, due state.Due, problem error, run
 
 // failedRun returns the run for failFiring. To find the handlers, it compiles the workflow as if all its secrets, models
 // and datasets existed. If even that fails, the run has no steps.
-func (c *call) failedRun(ctx context.Context, due state.Due, problem error, handlers bool) (*weirv1.Run, error) {
+func (c *call) failedRun(ctx context.Context, due stateview.Due, problem error, handlers bool) (*weirv1.Run, error) {
 	id, err := lookup.NewRunID()
 	if err != nil {
 		return nil, err
@@ -393,7 +397,7 @@ func (c *call) authorityFor(team string, request *weirv1.SubmitRunRequest, clust
 func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeScheduleRequest) error {
 	caller := auth.CallOf(ctx)
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, state.RuleScheduleOwners); err != nil {
+	if err := c.RequireRule(ctx, rules.ScheduleOwners); err != nil {
 		return err
 	}
 	var s *weirv1.Schedule
@@ -401,12 +405,12 @@ func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeSch
 		return err
 	}
 	if s == nil {
-		return state.ErrNotFound
+		return rules.ErrNotFound
 	}
 	authority := c.authorityFor(cmp.Or(s.Team, rbac.DefaultTeam), s.Request, caller.HasClusterSecret)
 	denyErr := caller.Caller.Require(rbac.Role(authority.Role), s.Team)
 	if denyErr == nil && s.Suspended == "" {
-		denyErr = c.MayChange(state.Object{Kind: state.KindSchedule, Name: s.Name}, state.Owner{Team: s.Team, User: s.User})
+		denyErr = c.MayChange(access.Object{Kind: access.KindSchedule, Name: s.Name}, access.Owner{Team: s.Team, User: s.User})
 	}
 	if denyErr != nil {
 		return status.Error(codes.PermissionDenied, denyErr.Error())
@@ -421,7 +425,7 @@ func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeSch
 func (c *call) migrateSchedules(ctx context.Context) {
 	for ctx.Err() == nil {
 		var schedules []*weirv1.Schedule
-		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { schedules = m.UnmigratedSchedules() })
+		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { schedules = stateview.UnmigratedSchedules(m) })
 		if err := c.migrateOwners(ctx, schedules); err != nil && ctx.Err() == nil {
 			c.Logger().Warn("cannot check the owners of schedules from an earlier release; their runs are delayed", "error", err)
 			wait.Until(ctx, nil, time.Now().Add(migrationRetryInterval))
@@ -437,7 +441,7 @@ func (c *call) migrateOwners(ctx context.Context, schedules []*weirv1.Schedule) 
 	commit := func(s *weirv1.Schedule) error {
 		owner := &weirv1.ScheduleOwner{Schedule: s.Name, CreatedAt: s.CreatedAt, User: s.User, Authority: s.Authority, Migration: true}
 		_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleOwner{ScheduleOwner: owner}})
-		if errors.Is(err, state.ErrStale) || errors.Is(err, state.ErrNotFound) {
+		if errors.Is(err, rules.ErrStale) || errors.Is(err, rules.ErrNotFound) {
 			return nil // It was replaced, taken over or removed in the meantime.
 		}
 		return err
@@ -462,7 +466,7 @@ func (c *call) migrateOwners(ctx context.Context, schedules []*weirv1.Schedule) 
 	for _, s := range ambiguous {
 		byUser, found := search.AddedByUser(s.Name)
 		if !found {
-			c.View(func(m *state.Machine) { byUser = m.HasUser(s.User) })
+			c.View(func(m *state.Machine) { byUser = m.Directory().HasUser(s.User) })
 		}
 		s.Authority.ClusterSecret = !byUser
 		if err := commit(s); err != nil {

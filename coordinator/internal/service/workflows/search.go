@@ -9,9 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
@@ -20,8 +17,12 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const (
@@ -38,8 +39,8 @@ const (
 func (c *call) driveSearches(ctx context.Context) {
 	var nextPoll time.Time
 	for ctx.Err() == nil {
-		var open []state.OpenSearch
-		changed := c.Watch(fsm.TopicChildren, func(m *state.Machine) { open = m.OpenSearches() })
+		var open []stateview.OpenSearch
+		changed := c.Watch(fsm.TopicChildren, func(m *state.Machine) { open = stateview.OpenSearches(m) })
 		if len(open) == 0 {
 			wait.Until(ctx, changed, time.Time{})
 			continue
@@ -49,7 +50,7 @@ func (c *call) driveSearches(ctx context.Context) {
 			if !polls {
 				search.Logging = nil
 			}
-			if err := c.advanceSearch(ctx, search); err != nil && ctx.Err() == nil && !errors.Is(err, state.ErrStale) {
+			if err := c.advanceSearch(ctx, search); err != nil && ctx.Err() == nil && !errors.Is(err, rules.ErrStale) {
 				c.Logger().Warn("cannot advance a search; retrying", "run", search.RunID, "step", search.Step.Name, "error", err)
 			}
 		}
@@ -62,7 +63,7 @@ func (c *call) driveSearches(ctx context.Context) {
 }
 
 // advanceSearch commits the events that are due in a search. An error is temporary.
-func (c *call) advanceSearch(ctx context.Context, open state.OpenSearch) error {
+func (c *call) advanceSearch(ctx context.Context, open stateview.OpenSearch) error {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
 	step := open.Step
@@ -89,11 +90,11 @@ func (c *call) advanceSearch(ctx context.Context, open state.OpenSearch) error {
 }
 
 func isNotFound(err error) bool {
-	return status.Code(err) == codes.NotFound || errors.Is(err, state.ErrNotFound)
+	return status.Code(err) == codes.NotFound || errors.Is(err, rules.ErrNotFound)
 }
 
 // readCurves returns the pruning metric of the trials in open.Logging, and of those that have just ended.
-func (c *call) readCurves(ctx context.Context, open state.OpenSearch) (map[int]workflow.Curve, error) {
+func (c *call) readCurves(ctx context.Context, open stateview.OpenSearch) (map[int]workflow.Curve, error) {
 	pruning, curves := open.Step.Children.Search.Pruning, make(map[int]workflow.Curve)
 	if pruning == nil {
 		return nil, nil

@@ -11,9 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
@@ -25,7 +22,13 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/loggedrun"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // maxSpecBytes limits the size of a spec, which is stored with every run.
@@ -162,7 +165,7 @@ func checkSize(request interface {
 }
 
 // ruleOfEdition has the rule that the coordinators need for the features of each edition after the first.
-var ruleOfEdition = map[edition.Edition]state.Rule{2: state.RuleNewValues, 3: state.RuleFlow, 4: state.RuleStreamAccounts}
+var ruleOfEdition = map[edition.Edition]rules.Rule{2: rules.NewValues, 3: rules.Flow, 4: rules.StreamAccounts}
 
 // compile builds the run for a request. known pins the resolution of some names.
 func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, known ...*weirv1.NameUse) (*weirv1.Run, error) {
@@ -175,7 +178,7 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 	}
 	need := edition.Need{Edition: compiled.Edition(), Feature: compiled.NewestFeature()}
 	for _, use := range names.used {
-		if use.Kind == state.KindData { // An input may name a dataset in any setting that takes a file.
+		if use.Kind == access.KindData { // An input may name a dataset in any setting that takes a file.
 			need.Add(edition.Names, "the dataset "+use.Name)
 		}
 	}
@@ -208,7 +211,7 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 		run.Fresh = run.Fresh || request.GetLike() != "" || runsCode && step.Reuse || step.Children != nil
 	}
 	if slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return step.Job != nil }) {
-		if err := c.RequireRule(ctx, state.RuleJobs); err != nil {
+		if err := c.RequireRule(ctx, rules.Jobs); err != nil {
 			return nil, err
 		}
 	}
@@ -218,7 +221,7 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 	if err := pruneForDrill(run, request.GetDrill()); err != nil {
 		return nil, err
 	}
-	if run.Priority = cmp.Or(request.GetPriority(), run.Priority); run.Priority != 0 && !c.AwaitRule(ctx, state.RuleQueue) {
+	if run.Priority = cmp.Or(request.GetPriority(), run.Priority); run.Priority != 0 && !c.AwaitRule(ctx, rules.Queue) {
 		return nil, errors.New("priority: not supported until all coordinators are upgraded")
 	}
 	if err := c.dropUnsupported(run); err != nil {
@@ -238,7 +241,7 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 		if fault.GetRole() == weirv1.Role_ROLE_COMMAND {
 			return nil, errors.New("fault: a command accepts faults only while it runs; use 'weir drill run'")
 		}
-		if _, err := state.PlannedFault(fault); err != nil {
+		if _, err := stateview.PlannedFault(fault); err != nil {
 			return nil, err
 		}
 		run.Steps[i].Faults = append(run.Steps[i].Faults, fault)
@@ -250,8 +253,8 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 // so that the first run follows the same rules as later ones.
 func (c *call) formatOfRuns(ctx context.Context) uint32 {
 	var founded bool
-	c.View(func(m *state.Machine) { founded = m.FoundedWith(state.RuleFlow) })
-	if c.Has(state.RuleFlow) || founded && c.AwaitRule(ctx, state.RuleFlow) {
+	c.View(func(m *state.Machine) { founded = m.FoundedWith(rules.Flow) })
+	if c.Has(rules.Flow) || founded && c.AwaitRule(ctx, rules.Flow) {
 		return c.Format()
 	}
 	return 0
@@ -329,13 +332,13 @@ func (c *call) checkImageNode(step *weirv1.Step) error {
 
 // setSubmitter sets the user, tags, note and request id of a new run.
 func (c *call) setSubmitter(ctx context.Context, run *weirv1.Run, request *weirv1.SubmitRunRequest) error {
-	if !c.Has(state.RuleArchive) {
+	if !c.Has(rules.Archive) {
 		if len(request.GetTags()) > 0 || request.GetNote() != "" {
 			return status.Error(codes.FailedPrecondition, "tags and notes require a newer release on all coordinators; see 'weir coordinator ls'")
 		}
 		return nil
 	}
-	if err := state.CheckLabels(request.GetTags(), request.GetNote()); err != nil {
+	if err := loggedrun.CheckLabels(request.GetTags(), request.GetNote()); err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
 	run.User, run.Tags, run.Note, run.RequestId = cmp.Or(auth.CallOf(ctx).User, request.GetUser()), request.GetTags(), request.GetNote(), request.GetRequestId()
@@ -368,12 +371,12 @@ func (c *call) checkDiskLimits(ctx context.Context, run *weirv1.Run) error {
 	if !slices.ContainsFunc(run.Steps, workflow.LimitsDisk) {
 		return nil
 	}
-	return c.RequireRule(ctx, state.RuleNodeHealth)
+	return c.RequireRule(ctx, rules.NodeHealth)
 }
 
 // checkNamesFree rejects a run early if its steps would create names that other teams own.
 func (c *call) checkNamesFree(run *weirv1.Run) (err error) {
-	if c.Team() != "" && c.Has(state.RuleTeams) {
+	if c.Team() != "" && c.Has(rules.Teams) {
 		c.ViewAll(func(m *state.Machine) { err = m.CheckClaims(run.Steps, c.Team()) })
 	}
 	return err
@@ -385,7 +388,7 @@ func (c *call) checkNamesFree(run *weirv1.Run) (err error) {
 func (c *call) packFiles(ctx context.Context, run *weirv1.Run, request *weirv1.SubmitRunRequest) (err error) {
 	run.Files = request.GetFiles()
 	// An old node could not read stored values, and an old coordinator would reject them as settings.
-	run.Packs = (c.Has(state.RulePacks) || request.GetOwnFolders() && c.AwaitRule(ctx, state.RulePacks)) && edition.Edition(run.Edition).Has(edition.StoredValues)
+	run.Packs = (c.Has(rules.Packs) || request.GetOwnFolders() && c.AwaitRule(ctx, rules.Packs)) && edition.Edition(run.Edition).Has(edition.StoredValues)
 	if !run.Packs {
 		run.Code = nil
 		return nil
@@ -411,7 +414,7 @@ func (c *call) dropUnsupported(run *weirv1.Run) error {
 	if run.GoesOn || len(run.Results) > 0 {
 		feature = "'outputs' and 'on_failure'"
 	}
-	if c.Has(state.RuleChildren) || feature != "" && c.AwaitRule(c.Context(), state.RuleChildren) {
+	if c.Has(rules.Children) || feature != "" && c.AwaitRule(c.Context(), rules.Children) {
 		return nil
 	}
 	if feature != "" {
@@ -425,7 +428,7 @@ func (c *call) dropUnsupported(run *weirv1.Run) error {
 
 // dropMemoryGrowth fixes the memory of steps until all coordinators can raise it. It returns steps.
 func (c *call) dropMemoryGrowth(steps []*weirv1.Step) []*weirv1.Step {
-	if !c.Has(state.RuleMemory) {
+	if !c.Has(rules.Memory) {
 		for _, step := range steps {
 			for _, group := range step.Groups {
 				group.MemoryGrows = false
@@ -457,7 +460,7 @@ func (n *nameResolver) find(wantKind workflow.Kind, name workflow.Name) (string,
 	if i := slices.IndexFunc(n.used, matches); i >= 0 {
 		return n.value(n.used[i])
 	}
-	if !n.call.AwaitRule(n.call.Context(), state.RuleNames) {
+	if !n.call.AwaitRule(n.call.Context(), rules.Names) {
 		return "", errors.New("named models and datasets require the newest release of Weir on all coordinators")
 	}
 	var use *weirv1.NameUse
@@ -471,7 +474,7 @@ func (n *nameResolver) find(wantKind workflow.Kind, name workflow.Name) (string,
 		if slices.ContainsFunc(n.triggers, func(s *weirv1.Start) bool { return isTriggeredBy(s, kind, name.Base) }) {
 			return placeholderValue, nil
 		}
-		return "", errors.New(strings.TrimPrefix(err.Error(), state.ErrNotFound.Error()+": "))
+		return "", errors.New(strings.TrimPrefix(err.Error(), rules.ErrNotFound.Error()+": "))
 	}
 	n.used = append(n.used, use)
 	return n.value(use)
@@ -479,7 +482,7 @@ func (n *nameResolver) find(wantKind workflow.Kind, name workflow.Name) (string,
 
 // value returns the value of a resolved name. A workflow is needed for compiling, so it is loaded from the blob store.
 func (n *nameResolver) value(use *weirv1.NameUse) (string, error) {
-	if use.Kind != state.KindWorkflow {
+	if use.Kind != access.KindWorkflow {
 		return use.Value, nil
 	}
 	ctx, cancel := context.WithTimeout(n.call.Context(), consensus.RPCTimeout)
@@ -491,11 +494,11 @@ func (n *nameResolver) value(use *weirv1.NameUse) (string, error) {
 func kindOf(kind workflow.Kind) string {
 	switch kind {
 	case workflow.File, workflow.Records:
-		return state.KindData
+		return access.KindData
 	case workflow.WorkflowKind:
-		return state.KindWorkflow
+		return access.KindWorkflow
 	}
-	return state.KindModel
+	return access.KindModel
 }
 
 // placeholderValue stands for a model or dataset that does not exist. Every setting that accepts a name accepts it.
@@ -504,7 +507,7 @@ const placeholderValue = `{"$file":"later","bytes":0,"object":""}`
 // isTriggeredBy reports whether start triggers on a new version of the given model or dataset.
 func isTriggeredBy(start *weirv1.Start, kind, base string) bool {
 	triggerName := start.GetData()
-	if kind == state.KindModel {
+	if kind == access.KindModel {
 		triggerName = start.GetModel()
 	}
 	name, ok := workflow.ParseName(triggerName)
@@ -521,7 +524,7 @@ func (c *call) secretChecker(ctx context.Context) func(name string) error {
 			}
 		}
 		var found *weirv1.Secret
-		c.View(func(m *state.Machine) { found = m.Secret(team, name) })
+		c.View(func(m *state.Machine) { found = m.Directory().Secret(team, name) })
 		return secrets.CheckUsable(team, name, found)
 	}
 }

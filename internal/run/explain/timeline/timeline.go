@@ -10,9 +10,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
@@ -91,7 +91,7 @@ func (b *builder) add(event *weirv1.Event) {
 	}
 	switch event.GetKind() {
 	case weirv1.EventKind_EVENT_KIND_TASK_STARTED:
-		if id, err := state.ParseTaskID(event.GetTaskId()); err == nil && len(step.Spans) > 0 {
+		if id, err := taskid.Parse(event.GetTaskId()); err == nil && len(step.Spans) > 0 {
 			step.Spans[len(step.Spans)-1].Attempt = id.Attempt
 		}
 	case weirv1.EventKind_EVENT_KIND_TASK_LOST:

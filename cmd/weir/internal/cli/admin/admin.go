@@ -13,15 +13,14 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/login"
+	"github.com/weir-ml/weir/internal/state/access"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // NewAdminCommand returns the command 'weir admin'.
@@ -96,11 +95,11 @@ a token.`,
 }
 
 func writeRotation(out io.Writer, rotation *weirv1.RotateSecretResponse) error {
-	if rotation.GetStep() == state.ForgetSecret {
+	if rotation.GetStep() == access.ForgetSecret {
 		return output.Printf(out, "the cluster has a new secret, and the old one is no longer valid. New tokens begin with %s\nSave the new secret now, because a restore needs it: it is the value of \"new\" in secrets.json in each coordinator's directory\n",
 			rotation.GetAuthority())
 	}
-	fmt.Fprintf(out, "step %d of %d; the old secret is still valid\n", rotation.GetStep(), state.ForgetSecret)
+	fmt.Fprintf(out, "step %d of %d; the old secret is still valid\n", rotation.GetStep(), access.ForgetSecret)
 	for _, reason := range rotation.GetWaiting() {
 		fmt.Fprintf(out, "  %s\n", reason)
 	}

@@ -13,19 +13,18 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/types/known/durationpb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/bootstrap"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/explain/health"
 	"github.com/weir-ml/weir/internal/security/login"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/protobuf/types/known/durationpb"
 )
 
 // NewNodeCommand returns the command 'weir node'.
@@ -268,9 +267,9 @@ type nodeTokenOptions struct {
 }
 
 func (opts *nodeTokenOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, _ []string) error {
-	request := &weirv1.CreateJoinTokenRequest{Role: state.RoleNode}
+	request := &weirv1.CreateJoinTokenRequest{Role: access.RoleNode}
 	if opts.forCoordinator {
-		request.Role = state.RoleCoordinator
+		request.Role = access.RoleCoordinator
 	}
 	if opts.ttl != 0 {
 		request.Ttl = durationpb.New(opts.ttl)
@@ -292,7 +291,7 @@ func (opts *nodeTokenOptions) run(ctx context.Context, cmd *cobra.Command, clien
 // alone.
 func explainToken(w io.Writer, role string, token *weirv1.CreateJoinTokenResponse) {
 	expiry := token.GetExpiresAt().AsTime().Local().Format("2 Jan 15:04")
-	if role == state.RoleCoordinator {
+	if role == access.RoleCoordinator {
 		fmt.Fprintf(w, "Run this on the new coordinator's machine. The token can be used once, until %s.\n", expiry)
 	} else {
 		fmt.Fprintf(w, "Run this on each machine that should join. The token is valid until %s.\n", expiry)

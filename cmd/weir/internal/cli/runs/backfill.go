@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -52,7 +52,7 @@ flags, the command shows the current or last backfill.`,
 	flags := cmd.Flags()
 	flags.StringVar(&opts.from, "from", "", "first `date` or time, such as 2026-03-01 or 2026-03-01T03:00")
 	flags.StringVar(&opts.to, "to", "", "last `date` or time (default: now)")
-	flags.Uint32Var(&opts.concurrency, "concurrency", 1, "maximum number of concurrent runs, up to "+strconv.Itoa(state.MaxBackfillConcurrency))
+	flags.Uint32Var(&opts.concurrency, "concurrency", 1, "maximum number of concurrent runs, up to "+strconv.Itoa(intervals.MaxBackfillConcurrency))
 	flags.BoolVar(&opts.rerun, "rerun", false, "also run the intervals that have succeeded or are active, and bypass the step cache")
 	flags.BoolVar(&opts.dryRun, "dry-run", false, "list the intervals that would run, without starting them")
 	flags.BoolVar(&opts.detach, "detach", false, "return without waiting for the runs")

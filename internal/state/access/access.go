@@ -1,0 +1,32 @@
+// Package access is the part of the replicated state that controls access: users, teams, tokens, joined machines, bucket
+// grants and secrets. A Directory reads it, and a Change applies one entry to it. Package coordinator/state calls both,
+// and its contract of determinism applies.
+package access
+
+import (
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/rules"
+)
+
+// Directory reads access control. It shares memory with the state.
+type Directory struct {
+	state *weirv1.ClusterState
+	teams rbac.Teams
+}
+
+// Of returns the directory of a state, as the given teams see it.
+func Of(state *weirv1.ClusterState, teams rbac.Teams) Directory { return Directory{state, teams} }
+
+// Change applies one entry to access control.
+type Change struct {
+	Directory
+	rules.Entry
+	// Changed is set if permissions may have changed.
+	Changed *bool
+	// TeamRemoved is called after a team has been removed.
+	TeamRemoved func(team string)
+}
+
+// RequireTLS makes encryption mandatory for calls from other machines.
+func (c Change) RequireTLS() { c.edit().TlsOnly = true }

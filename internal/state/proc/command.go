@@ -1,0 +1,28 @@
+package proc
+
+import weirv1 "github.com/weir-ml/weir/api/weir/v1"
+
+// IsNewCheckpoint reports whether a task reports a checkpoint that the state does not have. A checkpoint saved during
+// shutdown counts even if the step has already ended, because the next process starts only after this one has exited.
+func IsNewCheckpoint(o Ref, saved *weirv1.Checkpoint) bool {
+	return saved.GetFile() != "" && o.ID.Role == weirv1.Role_ROLE_COMMAND && IsLive(o.Task) && saved.Version > o.Step.Checkpoint.GetVersion()
+}
+
+// RoundOf returns the current round of a command gang, or 0 for other steps. Processes of earlier rounds must exit.
+func RoundOf(step *weirv1.Step) uint32 {
+	switch {
+	case step.Gang == nil:
+		return 0
+	case step.Gang.Attempt != step.Attempt:
+		return 1
+	}
+	return max(step.Gang.Round, 1)
+}
+
+// CommandProgressOf returns the progress record of a command, which it creates if needed.
+func CommandProgressOf(step *weirv1.Step) *weirv1.CommandProgress {
+	if step.CommandProgress == nil {
+		step.CommandProgress = new(weirv1.CommandProgress)
+	}
+	return step.CommandProgress
+}

@@ -1,0 +1,69 @@
+// Package retain decides which checkpoints of a training job are kept, and finds the runs whose files another run needs.
+package retain
+
+import (
+	"bytes"
+	"math/bits"
+	"strconv"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"google.golang.org/protobuf/proto"
+)
+
+// ReusedRuns returns the numbers of the runs whose steps a run reuses. CheckpointOwners does not suffice, because it
+// cannot see a checkpoint inside a large output in the blob store.
+func ReusedRuns(run *weirv1.Run) (numbers []uint64) {
+	for _, step := range run.Steps {
+		sources := []string{step.ReusedFrom}
+		for _, cached := range step.Cached { // The step may still use one of these.
+			sources = append(sources, cached.From)
+		}
+		for _, source := range sources {
+			from, _, _ := strings.Cut(source, "/")
+			if number, err := strconv.ParseUint(from, 10, 64); err == nil {
+				numbers = append(numbers, number)
+			}
+		}
+	}
+	return numbers
+}
+
+// CheckpointOwners returns the ids of the runs whose checkpoints a message names in any of its fields.
+func CheckpointOwners(message proto.Message) (ids []string) {
+	text, _ := proto.MarshalOptions{Deterministic: true}.Marshal(message) // Everything in the state can be marshaled.
+	for {
+		_, rest, found := bytes.Cut(text, []byte("checkpoints/"))
+		if !found {
+			return ids
+		}
+		if id, _, found := bytes.Cut(rest, []byte("/")); found {
+			ids = append(ids, string(id))
+		}
+		text = rest
+	}
+}
+
+// SpacedVersions returns the versions of the older checkpoints that a stream retains: the oldest one for each power of
+// two of the distance from the newest (SG7). checkpoints must be sorted by version and not empty.
+func SpacedVersions(checkpoints []*weirv1.Checkpoint) map[uint64]bool {
+	kept, newest, last := make(map[uint64]bool), checkpoints[len(checkpoints)-1].Version, -1
+	for _, c := range checkpoints {
+		if class := bits.Len64(newest - c.Version); class != last {
+			kept[c.Version], last = true, class
+		}
+	}
+	return kept
+}
+
+// KeepCheckpoints returns the checkpoints of a training job to retain: the newest keep, and all from the base of the
+// newest on, because the next checkpoint may share chunks with them. checkpoints must be sorted by version and not
+// empty.
+func KeepCheckpoints(checkpoints []*weirv1.Checkpoint, keep int) []*weirv1.Checkpoint {
+	base := checkpoints[len(checkpoints)-1].Base
+	first := max(0, len(checkpoints)-keep)
+	for first > 0 && checkpoints[first-1].Version >= base {
+		first--
+	}
+	return checkpoints[first:]
+}

@@ -1,0 +1,90 @@
+package stateview
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// ChangedRuns returns up to limit runs, without specs and events, whose revision differs from the one in seen or that
+// are listed in forced. It also returns the ids in seen that no longer exist. Both maps are keyed by run id.
+func ChangedRuns(m *state.Machine, seen map[string]uint64, forced map[string]bool, limit int) (changed []*weirv1.Run, revisions []uint64, removed []string) {
+	for _, run := range slices.Backward(m.VisibleRuns()) {
+		if revision := m.Revision(run.Id); (seen[run.Id] != revision || forced[run.Id]) && len(changed) < limit {
+			changed, revisions = append(changed, state.SummaryOf(run)), append(revisions, revision)
+		}
+	}
+	for id := range seen {
+		if m.Revision(id) == 0 {
+			removed = append(removed, id)
+		}
+	}
+	slices.Sort(removed)
+	return changed, revisions, removed
+}
+
+// ActiveLoggedRuns returns the ids of the unfinished runs that only their logging program can finish.
+func ActiveLoggedRuns(m *state.Machine) (ids []string) {
+	for run := range m.UnfinishedRuns() {
+		if run.Logged.GetAlone() {
+			ids = append(ids, run.Id)
+		}
+	}
+	return ids
+}
+
+// InheritNames returns the names of a new run: used, which its spec resolved, plus the elements of inherited that are
+// workflows or that supplied one of its inputs. Each is looked up again by number among the names visible to m, so a
+// revoked share grants no access.
+func InheritNames(m *state.Machine, used, inherited []*weirv1.NameUse, inputs map[string]string) []*weirv1.NameUse {
+	names := slices.Clone(used)
+	for _, old := range inherited {
+		if old.Version == 0 || state.HasVersionOf(names, old) || old.Kind != access.KindWorkflow && !state.IsInput(old, inputs) {
+			continue
+		}
+		if use, err := m.Find(old.Kind, workflow.Name{Base: old.Name, Version: strconv.FormatUint(old.Version, 10)}); err == nil {
+			names = append(names, use)
+		}
+	}
+	return names
+}
+
+// NamesAfterRetry returns the names of a run that is retried with other inputs or settings: used, which its spec
+// resolves now, and its earlier ones except for those of replaced inputs.
+func NamesAfterRetry(run *weirv1.Run, used []*weirv1.NameUse, inputs map[string]string) []*weirv1.NameUse {
+	names := slices.Clone(used)
+	for _, old := range run.Names {
+		listed := slices.ContainsFunc(names, func(use *weirv1.NameUse) bool { return use.Kind == old.Kind && use.Written == old.Written })
+		if replaced := state.IsInput(old, run.Inputs) && !state.IsInput(old, inputs); !listed && !replaced {
+			names = append(names, old)
+		}
+	}
+	return names
+}
+
+// ChildRuns returns the ids of the runs in the state that other runs have started, by the id of the parent.
+func ChildRuns(m *state.Machine) map[string][]string {
+	children := make(map[string][]string)
+	for _, run := range m.VisibleRuns() {
+		if parent, _, _ := strings.Cut(run.Parent, "/"); parent != "" {
+			children[parent] = append(children[parent], run.Id)
+		}
+	}
+	return children
+}
+
+// EndedBetween returns the ids of the runs in the state that finished at or after from and before until.
+func EndedBetween(m *state.Machine, from, until time.Time) (ids []string) {
+	for _, run := range m.VisibleRuns() {
+		if run.EndedAt != nil && !run.EndedAt.AsTime().Before(from) && run.EndedAt.AsTime().Before(until) {
+			ids = append(ids, run.Id)
+		}
+	}
+	return ids
+}

@@ -1,0 +1,382 @@
+package stateview
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/serve/traffic"
+	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
+)
+
+// Decision is the end of a rollout.
+type Decision struct {
+	Deployment string
+	// Version is the candidate, which was promoted or else rolled back.
+	Version  uint64
+	Promoted bool
+	Reason   string
+	Time     time.Time
+	// Change identifies the decision within its deployment.
+	Change uint64
+}
+
+// Decisions returns the last decision of each visible deployment, if it was made after since.
+func Decisions(m *state.Machine, since time.Time) (decisions []Decision) {
+	for _, d := range m.VisibleDeployments() {
+		for _, note := range slices.Backward(d.Notes) {
+			if reason, promoted, ok := decisionOf(note); ok {
+				// A version that was rolled back can be the candidate again, as when a shadow gets traffic.
+				isRetried := !promoted && d.Trial != nil && d.Trial.Version.GetVersion() == note.Version
+				if at := note.Time.AsTime(); at.After(since) && !isRetried {
+					decisions = append(decisions, Decision{d.Name, note.Version, promoted, reason, at, note.Change})
+				}
+				break
+			}
+		}
+	}
+	return decisions
+}
+
+// decisionOf interprets a history note.
+func decisionOf(note *weirv1.DeploymentNote) (reason string, promoted, ok bool) {
+	if note.What == deploy.NoteRolledBack {
+		return wording.Sentence(note.Text), false, true
+	}
+	if args := wording.Promoted.Find(note.Text); args != nil && (note.What == deploy.NoteDeploying || note.What == deploy.NoteServing) {
+		return args[0], true, true
+	}
+	return "", false, false
+}
+
+// followerSettings makes an automatic deploy keep all settings, so that it does not undo a later `deployment scale`.
+func followerSettings(m *state.Machine, config *workflow.DeployConfig) {
+	if m.Has(rules.KeptSettings) {
+		config.Keep, config.Drift = workflow.UnnamedSettings("{}"), nil
+		m.KeepSettings(config)
+	}
+	if d := m.DeploymentByName(cmp.Or(config.Name, config.Model.Name)); d.GetShards() > 0 {
+		config.Shards = max(config.Shards, int(d.Shards)) // The table may have outgrown the setting.
+	}
+}
+
+// measuresOf returns what the processes of a deployment measure, or nil for the defaults.
+func measuresOf(d *weirv1.Deployment) *weirv1.Measures {
+	measures := proto.CloneOf(d.Settings.GetMeasures())
+	if drift := d.Settings.GetDrift(); drift != nil {
+		measures = cmp.Or(measures, new(weirv1.Measures))
+		measures.Drift = proto.CloneOf(drift)
+	}
+	return measures
+}
+
+// SupportsLayout reports whether the version that replaces current may have a layout. Any node may be running the
+// deployment's processes, unless current has a layout too; see editionOf.
+// outdated are the serving processes that do not announce support. An upgraded agent has yet to replace those on its
+// node, which may be of any earlier release.
+func SupportsLayout(m *state.Machine, current *weirv1.ServedVersion, outdated ...string) bool {
+	awaitsReplacement := func(taskID string) bool {
+		o, err := m.FindTask(taskID)
+		return err == nil && edition.Edition(m.Node(o.Task.Node).GetEdition()) > edition.Third
+	}
+	return m.Has(rules.Layouts) &&
+		(current.GetLayout() != nil || m.Edition().Has(edition.ImportedModels) && !slices.ContainsFunc(outdated, awaitsReplacement))
+}
+
+// candidateVersions returns the versions that processes must keep loaded in addition to the current one.
+func candidateVersions(d *weirv1.Deployment) []*weirv1.ServedVersion {
+	if d.Trial == nil {
+		return nil
+	}
+	if d.Trial.Next != nil {
+		return []*weirv1.ServedVersion{d.Trial.Version, d.Trial.Next}
+	}
+	return []*weirv1.ServedVersion{d.Trial.Version}
+}
+
+// Deployer identifies the step that last configured a deployment.
+type Deployer struct {
+	Deployment string
+	Resources  *weirv1.Resources
+	Run        *weirv1.Run
+	Step       string
+}
+
+// PossiblyIdle returns the deployments that reserve exactly LegacyCPUMillis, and so may hold CPU that was never
+// requested. A spec can also request that amount explicitly, so the caller must check it. isExplicit reports the
+// deployments for which that is already known.
+func PossiblyIdle(m *state.Machine, isExplicit func(runID, deployment string) bool) []Deployer {
+	var found []Deployer
+	for deployment := range m.Servers() {
+		if deployment.Resources.GetCpuMillis() != deploy.LegacyCPUMillis || isExplicit(deployment.RunId, deployment.Name) {
+			continue
+		}
+		run := m.RunByID(deployment.RunId)
+		for _, step := range run.GetSteps() {
+			if !proc.IsDeploy(step) {
+				continue
+			}
+			if config, err := deploy.ConfigOf(step); err == nil && config.Name == deployment.Name {
+				found = append(found, Deployer{deployment.Name, proto.CloneOf(deployment.Resources), proto.CloneOf(run), step.Name})
+			}
+		}
+	}
+	return found
+}
+
+// Served is the serving configuration of a deployment, from which the leader derives routes and model placement.
+type Served struct {
+	// Route is nil until the deployment has a current version.
+	Route *weirv1.Route
+	// Loads lists, per pool, the versions that its processes must load.
+	Loads []LoadRequest
+}
+
+// LoadRequest asks for versions to be loaded by a number of processes of a pool.
+type LoadRequest struct {
+	Pool      string
+	Processes int
+	Versions  []*weirv1.ServedVersion
+	// Awaited is the subset of Versions that an exchange or rollout is waiting for.
+	Awaited []*weirv1.ServedVersion
+	// Measures are the custom metrics that the processes compute on requests, or nil for only the standard ones.
+	Measures *weirv1.Measures
+}
+
+// ServedOf returns the serving configuration of the named deployment, or false if it does not exist.
+func ServedOf(m *state.Machine, name string) (Served, bool) {
+	d := m.DeploymentByName(name)
+	if d == nil {
+		return Served{}, false
+	}
+	pool := poolOf(d)
+	var s Served
+	current := LoadRequest{Pool: pool, Processes: int(d.Replicas)}
+	if version := deploy.ServingVersion(d); version != nil {
+		s.Route = &weirv1.Route{Name: name, Version: version, Pool: pool, Replicas: d.Replicas, Log: d.Settings.GetLog(), Team: d.Team}
+		s.Route.KeepColumns = slices.Clone(d.Settings.GetKeepColumns())
+		if labels := d.Settings.GetLabels(); len(labels) > 0 {
+			s.Route.Labels, s.Route.LabelLog = rules.CloneAll(labels), traffic.LabelLogID(name, d.CreatedAt.AsTime())
+		}
+		if d.MostReplicas > d.LeastReplicas {
+			s.Route.MostReplicas = d.MostReplicas
+		}
+		if last := len(d.Earlier); last > 0 {
+			s.Route.Previous = proto.CloneOf(d.Earlier[last-1])
+		}
+		if d.Trial.GetReady() {
+			s.Route.Trial = proto.CloneOf(d.Trial)
+		}
+		if d.Replicas > 0 {
+			current.Versions = append(current.Versions, version)
+		}
+	}
+	for _, version := range candidateVersions(d) {
+		current.Versions, current.Processes = append(current.Versions, proto.CloneOf(version)), max(current.Processes, 1)
+	}
+	if !d.Trial.GetReady() && d.Trial != nil {
+		current.Awaited = append(current.Awaited, proto.CloneOf(d.Trial.Version))
+	}
+	if next := d.Trial.GetNext(); next != nil {
+		current.Awaited = append(current.Awaited, proto.CloneOf(next))
+	}
+	applyShards(d.Shards, s.Route, &current)
+	if needed := deploy.RequiredLoads(d, d.Next); needed > 0 {
+		next := LoadRequest{Pool: pool, Processes: int(needed), Versions: []*weirv1.ServedVersion{proto.CloneOf(d.Next.Version)}}
+		next.Awaited = next.Versions
+		next.Versions[0].Shards = d.Next.Shards
+		if d.Next.Isolated && d.Pool != "" || d.Next.Shards != d.Shards {
+			next.Pool = route.DedicatedPool(name)
+			s.Loads = append(s.Loads, next)
+		} else {
+			current.Versions, current.Awaited = append(current.Versions, next.Versions...), append(current.Awaited, next.Awaited...)
+			current.Processes = max(current.Processes, next.Processes)
+		}
+	}
+	if len(current.Versions) > 0 {
+		s.Loads = append(s.Loads, current)
+	}
+	for i := range s.Loads {
+		s.Loads[i].Measures = measuresOf(d)
+	}
+	return s, true
+}
+
+// poolOf returns the name of the pool that serves a deployment.
+func poolOf(d *weirv1.Deployment) string {
+	if d.Pool != "" {
+		return d.Pool
+	}
+	return route.DedicatedPool(d.Name)
+}
+
+// DeploymentNames returns the sorted names of all deployments.
+func DeploymentNames(m *state.Machine) []string {
+	all := m.VisibleDeployments()
+	names := make([]string, len(all))
+	for i, d := range all {
+		names[i] = d.Name
+	}
+	return names
+}
+
+// ServedModel returns the versions of a model that gateways route to, or nil if it has none.
+func ServedModel(m *state.Machine, name string) *weirv1.ServedModel {
+	versions := m.ModelVersions(name)
+	if len(versions) == 0 {
+		return nil
+	}
+	base := m.NameRecord(access.KindModel, name)
+	served := &weirv1.ServedModel{Name: name, Aliases: maps.Clone(base.GetAliases())}
+	served.Teams = append([]string{access.TeamName(base.GetTeam())}, base.GetSharedWith()...)
+	for _, v := range versions[max(0, len(versions)-maxRoutedVersions):] {
+		served.Versions = append(served.Versions, servedVersion(v))
+	}
+	for _, number := range served.Aliases {
+		if !slices.ContainsFunc(served.Versions, func(v *weirv1.ServedVersion) bool { return v.Version == number }) {
+			if v := m.ModelVersion(name, number); v != nil {
+				served.Versions = append(served.Versions, servedVersion(v))
+			}
+		}
+	}
+	slices.SortFunc(served.Versions, func(a, b *weirv1.ServedVersion) int { return int(int64(a.Version) - int64(b.Version)) })
+	return served
+}
+
+// maxRoutedVersions is how many of a model's newest versions gateways route to, in addition to those with an alias.
+const maxRoutedVersions = 100
+
+func servedVersion(v *weirv1.ModelVersion) *weirv1.ServedVersion {
+	return &weirv1.ServedVersion{Model: v.Model, Version: v.Version, Prefix: v.Prefix, Digest: v.Digest, Runtime: v.Runtime}
+}
+
+// ServingPool is a pool with the details that the leader needs to manage it.
+type ServingPool struct {
+	*weirv1.Pool
+	// Desired is the desired number of processes, and Resources is the reservation of each.
+	Desired   int
+	Resources *weirv1.Resources
+	// ReadyVersions holds, by task id, the version served by each process without the frame protocol.
+	ReadyVersions map[string]uint64
+}
+
+// PoolOf returns the pool with the name that routes use, with its joined processes, or nil if it does not exist.
+func PoolOf(m *state.Machine, name string) *ServingPool {
+	d := m.PoolNamed(name)
+	if d == nil || !deploy.HasOwnProcesses(d) {
+		return nil
+	}
+	pool := &ServingPool{Pool: &weirv1.Pool{Name: name, Sharded: deploy.IsSharded(d)}, Desired: int(deploy.DesiredProcesses(d)), Resources: proto.CloneOf(cmp.Or(d.Resources, deploy.ProcessResources(d))), ReadyVersions: make(map[string]uint64)}
+	for i, task := range d.Tasks {
+		if task.State != weirv1.TaskState_TASK_STATE_RUNNING || task.Address == "" {
+			continue
+		}
+		pool.Processes = append(pool.Processes, &weirv1.ServingProcess{TaskId: task.Id, Node: task.Node, Address: task.Address, Frames: task.Frames, Certificate: task.Certificate})
+		if !task.Frames {
+			pool.ReadyVersions[task.Id] = d.ReadyVersions[i]
+		}
+	}
+	return pool
+}
+
+// Without returns the task ids of the processes that are in p but not in other. Either may be nil.
+func (p *ServingPool) Without(other *ServingPool) (removed []string) {
+	if p == nil {
+		return nil
+	}
+	for _, process := range p.Processes {
+		if other == nil || !slices.ContainsFunc(other.Processes, func(o *weirv1.ServingProcess) bool { return o.TaskId == process.TaskId }) {
+			removed = append(removed, process.TaskId)
+		}
+	}
+	return removed
+}
+
+// PoolNames returns the sorted names of all pools.
+func PoolNames(m *state.Machine) []string {
+	var names []string
+	for deployment := range m.Servers() {
+		names = append(names, nameOfPool(deployment))
+	}
+	slices.Sort(names)
+	return names
+}
+
+func nameOfPool(d *weirv1.Deployment) string {
+	if deploy.IsPool(d) {
+		return d.Pool
+	}
+	return route.DedicatedPool(d.Name)
+}
+
+// legacyDeployment returns a copy of a deployment for processes of the first release, which expect the desired version
+// in its top-level fields.
+func legacyDeployment(d *weirv1.Deployment) *weirv1.Deployment {
+	d = proto.CloneOf(d)
+	if next := d.Next.GetVersion(); next != nil {
+		d.Model, d.Version, d.Prefix, d.Digest = next.Model, next.Version, next.Prefix, next.Digest
+	}
+	return d
+}
+
+// ServingTask returns the serving task with the given id, or nil.
+func ServingTask(m *state.Machine, id string) *weirv1.Task {
+	if o, err := m.FindTask(id); err == nil && o.Deployment != nil {
+		return proto.CloneOf(o.Task)
+	}
+	return nil
+}
+
+// applyShards adapts the route and the load request of a deployment's current processes to its shards. r may be nil.
+func applyShards(shards uint32, r *weirv1.Route, request *LoadRequest) {
+	if shards == 0 {
+		return
+	}
+	request.Processes *= int(shards)
+	versions := slices.Concat(request.Versions, request.Awaited)
+	if r != nil {
+		r.Replicas, r.MostReplicas = r.Replicas*shards, r.MostReplicas*shards
+		versions = append(versions, r.Version, r.Previous, r.Trial.GetVersion())
+	}
+	for _, v := range versions {
+		if v != nil {
+			v.Shards = shards
+		}
+	}
+}
+
+// ShardNeed describes a version with a large embedding table that does not fit in its processes.
+type ShardNeed struct {
+	Deployment string
+	Version    *weirv1.ServedVersion
+	// Memory returns the memory of each process for a number of shards.
+	Memory func(shards uint32) uint64
+}
+
+// PlanShards returns the resize with the fewest shards, and at least as many as now, for which the nodes have enough
+// memory. It returns nil if there is none, or if the version is not the deployment's pending one.
+func PlanShards(m *state.Machine, need ShardNeed) *weirv1.PoolSize {
+	d := m.DeploymentByName(need.Deployment)
+	if d.GetNext() == nil || !deploy.SameVersion(d.Next.Version, need.Version) || !m.Has(rules.Shards) || !m.Edition().Has(edition.ShardedServing) {
+		return nil
+	}
+	for shards := max(d.Next.Shards, 1); shards <= route.MaxShards; shards++ {
+		size := proto.CloneOf(deploy.OwnResources(d, d.Next))
+		size.MemoryBytes = need.Memory(shards)
+		if _, ok := m.FitShards(d, shards, size); ok {
+			return &weirv1.PoolSize{Pool: route.DedicatedPool(d.Name), Shards: shards, Resources: size}
+		}
+	}
+	return nil
+}

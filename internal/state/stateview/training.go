@@ -1,0 +1,169 @@
+package stateview
+
+import (
+	"encoding/json"
+	"slices"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/internal/state/topology"
+	"github.com/weir-ml/weir/internal/transport/linkfail"
+	"github.com/weir-ml/weir/training/profile"
+	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
+)
+
+// TrainingStatus describes a running training job for the leader's failure detection.
+type TrainingStatus struct {
+	Training string
+	// Assigned is the log index of the current assignment.
+	Assigned uint64
+	// Saved is when the newest checkpoint was committed, or when the job started if it has none.
+	Saved time.Time
+	// Async is set if replicas do not wait for each other, so the job advances even while a worker is stalled.
+	Async bool
+	Tasks []TrainingTask
+	// Awaited lists the replacements that have not joined yet, while the job is blocked on some. They exit with their
+	// agents.
+	Awaited []TrainingTask
+}
+
+// TrainingTask is a process of a training job.
+type TrainingTask struct {
+	ID, Node string
+	Role     weirv1.Role
+	Joined   time.Time
+	// LateSince is zero if the process is responsive.
+	LateSince time.Time
+	Lapses    uint32
+	// Redundant is set if other processes can do its work while it is late.
+	Redundant bool
+	// LastCopy is set if losing the process rolls the job back to its newest checkpoint.
+	LastCopy bool
+}
+
+// StatusOf returns the status of a training job. ok is false unless the job is running and has an assignment.
+func StatusOf(m *state.Machine, trainingID string) (status TrainingStatus, ok bool) {
+	_, step, err := m.FindTraining(trainingID)
+	if err != nil || step.State != weirv1.StepState_STEP_STATE_RUNNING || step.Assignment == nil {
+		return status, false
+	}
+	status = TrainingStatus{Training: trainingID, Assigned: step.Assignment.Fence.GetIndex(), Saved: step.StartedAt.AsTime()}
+	if config, err := topology.Of(step); err == nil {
+		status.Async = config.Mode == workflow.ModeAsync || config.Mode == workflow.ModeSSP
+	}
+	if step.Checkpoint != nil {
+		status.Saved = step.Checkpoint.CommittedAt.AsTime()
+	}
+	soleCopies := proc.LastCopies(step)
+	responsive := make(map[weirv1.Role]int)
+	isBlocked := len(step.Assignment.Copies) > 0 && !topology.AllMembersLive(step)
+	for _, task := range step.Tasks {
+		id, err := taskid.Parse(task.Id)
+		if err != nil || !proc.IsLive(task) || !proc.IsCurrentSlot(step, id) || task.Preempted {
+			continue
+		}
+		if task.CpuClass == "" {
+			if isBlocked && m.Node(task.Node).GetEngine() == "" {
+				status.Awaited = append(status.Awaited, TrainingTask{ID: task.Id, Node: task.Node, Role: task.Role})
+			}
+			continue
+		}
+		t := TrainingTask{ID: task.Id, Node: task.Node, Role: task.Role, Joined: task.StartedAt.AsTime(), Lapses: task.Lapses, LastCopy: soleCopies[task.Id]}
+		if proc.IsLate(task) {
+			t.LateSince = task.LateSince.AsTime()
+		} else {
+			responsive[task.Role]++
+		}
+		status.Tasks = append(status.Tasks, t)
+	}
+	for i := range status.Tasks {
+		t := &status.Tasks[i]
+		t.Redundant = m.Has(rules.Late) && len(step.Assignment.Copies) > 0 && responsive[t.Role] > 1
+	}
+	return status, true
+}
+
+// Training returns what a checkpoint of a training job must match: the number of partitions, which is 0 before the
+// first assignment, and the numerics class.
+func Training(m *state.Machine, id string) (partitions uint32, numerics string) {
+	run, step, err := m.FindTraining(id)
+	if err != nil {
+		return 0, ""
+	}
+	return step.Assignment.GetPartitions(), run.Numerics
+}
+
+// CheckpointSettled reports whether a checkpoint no longer needs to be committed: it or a newer one is committed, the
+// job has rolled back to a new lineage, or the job is no longer active.
+func CheckpointSettled(m *state.Machine, trainingID string, lineage uint32, version uint64) bool {
+	_, step, err := m.FindTraining(trainingID)
+	if err != nil || !proc.IsActive(step) || step.Assignment.GetLineage() > lineage {
+		return true
+	}
+	return step.Checkpoint != nil && step.Checkpoint.Version >= version
+}
+
+// Processes returns the tasks of a job for package linkfail. responsive reports whether a task responds to the leader.
+func (w TrainingStatus) Processes(responsive func(task string) bool) []linkfail.Process {
+	processes := make([]linkfail.Process, len(w.Tasks))
+	for i, task := range w.Tasks {
+		processes[i] = linkfail.Process{
+			ID: task.ID, Node: task.Node, Server: task.Role == weirv1.Role_ROLE_PS, SetAside: !task.LateSince.IsZero(),
+			Responsive: responsive(task.ID), Redundant: task.Redundant, LastCopy: task.LastCopy,
+		}
+	}
+	return processes
+}
+
+// DescribeProcess names a process as events do, such as "ps 1 on n2".
+func DescribeProcess(p linkfail.Process) string {
+	id, _ := taskid.Parse(p.ID) // Watch returns only valid ids.
+	return taskid.DescribeSlot(id) + " on " + p.Node
+}
+
+// The timing of a training job stays out of the log. Only the leader's decisions about stragglers enter it (TM6).
+
+// ProfileJob returns the settings of a training step that its profile depends on.
+func ProfileJob(step *weirv1.Step) profile.Job {
+	var config struct {
+		topology.Config
+		CheckpointEvery int `json:"checkpoint_every"`
+		Rebalance       *bool
+		Command         []string
+		Model           struct{ Trees json.RawMessage }
+	}
+	_ = json.Unmarshal([]byte(step.Config), &config) // The step was queued with valid settings.
+	return profile.Job{
+		Replicas: int(config.Replicas), Partitions: int(config.Partitions), Copies: int(step.Assignment.GetCopiesWanted()), CheckpointEvery: config.CheckpointEvery,
+		IsStream: step.Stream != nil, IsScript: config.Command != nil, HasTrees: config.Model.Trees != nil,
+		IsAsync:         config.Mode == workflow.ModeAsync || config.Mode == workflow.ModeSSP,
+		IsModelParallel: config.Parallel.Shards > 1, KeepsReplicas: config.Rebalance != nil && !*config.Rebalance,
+	}
+}
+
+// ProfileMembers returns the settings and the assigned processes of a running training job. ok is false otherwise.
+func ProfileMembers(m *state.Machine, trainingID string) (job profile.Job, members []profile.Member, ok bool) {
+	_, step, err := m.FindTraining(trainingID)
+	if err != nil || !proc.IsAssignedTraining(step) {
+		return job, nil, false
+	}
+	tasks := make(map[string]*weirv1.Task, len(step.Tasks))
+	for _, task := range step.Tasks {
+		tasks[task.Id] = task
+	}
+	for _, assigned := range slices.Concat(step.Assignment.Workers, step.Assignment.Servers) {
+		if task := tasks[assigned.TaskId]; task != nil {
+			member := profile.Member{TaskID: task.Id, Node: task.Node, Straggler: proto.CloneOf(task.Straggler)}
+			if member.IsServer, member.Index = task.Role == weirv1.Role_ROLE_PS, task.Index; !member.IsServer {
+				member.Replicas = len(assigned.Indices)
+			}
+			members = append(members, member)
+		}
+	}
+	return ProfileJob(step), members, true
+}
