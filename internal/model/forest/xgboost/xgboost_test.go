@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// The same model in both formats. TestPythonTreesMatchTheirLibraries in package runtime compares predictions with
-// XGBoost's.
+// The same model in both formats.
 var (
 	//go:embed testdata/model.json
 	sample string
