@@ -1,12 +1,20 @@
 package rowfile
 
 import (
+	"errors"
 	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
 )
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
 
 func TestFindAgreesWithBinarySearch(t *testing.T) {
 	r := rand.New(rand.NewPCG(2, 0))
@@ -27,12 +35,31 @@ func TestFindAgreesWithBinarySearch(t *testing.T) {
 	}
 }
 
-func FuzzParse(f *testing.F) {
-	content, err := Encode([]uint64{1, 5, 9}, []float32{1, 2, 3, 4, 5, 6}, 2)
-	if err != nil {
-		f.Fatal(err)
+// A single value that needs 32 bits must be found wherever it is.
+func TestEncodeIsLossless(t *testing.T) {
+	const dimension = 1100
+	got := make([]float32, dimension)
+	for i := range dimension {
+		want := make([]float32, dimension)
+		want[i] = 0.1
+		if must(Parse(must(Encode([]uint64{1}, want, dimension)))).Row(got, 0); !slices.Equal(got, want) {
+			t.Fatalf("value %d is %v, want %v", i, got[i], want[i])
+		}
 	}
-	f.Add(content)
+}
+
+func TestOpenRequiresAscendingKeys(t *testing.T) {
+	for keys, want := range map[[3]uint64]error{{1, 2, 3}: nil, {1, 3, 2}: ErrDamaged, {1, 2, 2}: ErrDamaged} {
+		content := must(Encode(keys[:], make([]float32, len(keys)), 1))
+		table := Table{Dimension: 1, Files: []Entry{must(Describe(content))}}
+		if _, err := table.Open(0, content); !errors.Is(err, want) {
+			t.Errorf("keys %v: got %v, want %v", keys, err, want)
+		}
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	f.Add(must(Encode([]uint64{1, 5, 9}, []float32{1, 2, 3, 4, 5, 6}, 2)))
 	f.Fuzz(func(_ *testing.T, content []byte) {
 		if file, err := Parse(content); err == nil {
 			for _, key := range file.Keys() {
