@@ -100,6 +100,9 @@ func TestJoin(t *testing.T) {
 		testLostNodeCausesNoWrongLabel(newShop(t))
 		testIdleAndStoppedNodesCostNoRequest(newShop(t))
 		testRepeatedRequests(newShop(t))
+		testNewLeaderRecognizesAClosedRequest(newShop(t))
+		testRequestThatOutlivesItsFeedbackIsLeftOut(newShop(t))
+		testShorterWindowSparesOpenRequests(newShop(t))
 	})
 }
 
@@ -160,5 +163,38 @@ func testRepeatedRequests(s *shop) {
 	if counts := s.status(); counts.ConflictingRequests != 1 || counts.RepeatedRequests != 2 || counts.Unmatched != 0 {
 		s.t.Errorf("counts: %v", counts)
 	}
+	s.want("i1=1")
+}
+
+func testNewLeaderRecognizesAClosedRequest(s *shop) {
+	s.serve("1", "i1")
+	s.click("1")
+	s.pass(time.Minute)
+	s.joiner = nil
+	s.serve("1", "i1")
+	s.pass(time.Minute)
+	s.want("i1=1")
+}
+
+// Node a has been idle, so its absence is not taken for a loss of feedback.
+func testRequestThatOutlivesItsFeedbackIsLeftOut(s *shop) {
+	s.nodes["a"].awaySince = time.Now()
+	s.serve("1", "i1")
+	s.click("1")
+	s.pass(keepTime + time.Minute)
+	s.nodes["a"].awaySince = time.Time{}
+	s.pass(time.Minute)
+	if s.want(); s.status().LostRequests != 1 {
+		s.t.Errorf("counts: %v", s.status())
+	}
+}
+
+// The request was served before the deployment's window was shortened to 10 s.
+func testShorterWindowSparesOpenRequests(s *shop) {
+	const window = keepTime + 2*time.Minute
+	s.route.Labels[0].WindowMs = uint64(window.Milliseconds())
+	s.serve("1", "i1")
+	s.click("1")
+	s.pass(window + time.Minute)
 	s.want("i1=1")
 }
