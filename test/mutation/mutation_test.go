@@ -43,15 +43,17 @@ func (m mutant) source(t *testing.T) string {
 		t.Fatal(err)
 	}
 	if n := strings.Count(string(content), m.original); n != 1 {
-		t.Fatalf("%s: contains %q %d times, want once; update the mutant in mutants_test.go", m.file, m.original, n)
+		t.Fatalf("%s: contains %q %d times, want once; update the mutant", m.file, m.original, n)
 	}
 	return strings.Replace(string(content), m.original, m.replacement, 1)
 }
 
 func forEachMutant(t *testing.T, f func(*testing.T, mutant)) {
-	for _, area := range slices.Sorted(maps.Keys(mutants)) {
+	all := maps.Clone(mutants)
+	maps.Copy(all, libraryMutants)
+	for _, area := range slices.Sorted(maps.Keys(all)) {
 		t.Run(area, func(t *testing.T) {
-			for _, m := range mutants[area] {
+			for _, m := range all[area] {
 				t.Run(m.name, func(t *testing.T) { f(t, m) })
 			}
 		})
@@ -76,7 +78,7 @@ func TestMutantsApply(t *testing.T) {
 			return err == nil && strings.Contains(string(content), "\nfunc "+test+"(")
 		}
 		if !slices.ContainsFunc(entries, declaresTest) {
-			t.Errorf("%s: has no test %s; update the mutant in mutants_test.go", dir, test)
+			t.Errorf("%s: has no test %s; update the mutant", dir, test)
 		}
 	})
 }
@@ -130,8 +132,9 @@ func writeOverlay(t *testing.T, m mutant, outDir string) string {
 func build(t *testing.T, dir, outDir string, flags ...string) string {
 	t.Helper()
 	binary := filepath.Join(outDir, "package.test")
-	args := append([]string{"test", "-c", "-vet=off", "-gcflags=-N -l", "-ldflags=-s -w", "-o", binary}, flags...)
+	args := append([]string{"test", "-c", "-vet=off", "-gcflags=-N -l -dwarf=false", "-ldflags=-s -w", "-o", binary}, flags...)
 	cmd := exec.CommandContext(t.Context(), "go", args...)
+	cmd.Env = append(os.Environ(), "GOGC=400") // The compiler otherwise spends much of its time collecting garbage.
 	cmd.Dir = filepath.Join(root, dir)
 	if output, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("go %s: %v\n%s", strings.Join(args, " "), err, output)
