@@ -23,35 +23,30 @@ import (
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
-const (
-	heartbeatInterval = time.Second
-	// The reconnection backoff doubles after each failure and is reset by a success.
-	minBackoff = 50 * time.Millisecond
-	maxBackoff = time.Second
-)
+const heartbeatInterval = time.Second
 
 // maintainStream keeps a stream open to the current leader until ctx is canceled or the last exit has been reported.
 func (a *Agent) maintainStream(ctx context.Context) {
-	backoff := minBackoff
+	retry := backoff.Exponential{Initial: 50 * time.Millisecond, Max: time.Second}
 	var errorLog connectLogger
-	for {
+	for attempt := 1; ; attempt++ {
 		registered, err := a.runStream(ctx)
 		if registered {
-			backoff, errorLog = minBackoff, connectLogger{}
+			attempt, errorLog = 1, connectLogger{}
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-a.drained:
 			return
-		case <-time.After(backoff):
+		case <-time.After(retry.Delay(attempt)):
 		}
 		if !errors.Is(err, errCapacityChanged) {
 			errorLog.log(a.logger, err)
 		}
-		backoff = min(2*backoff, maxBackoff)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // chunksInFlight is the number of chunks that a Writer buffers at a time. Most are waiting for the disk, which is
@@ -291,18 +292,14 @@ func (p *partWriter) storeChunk(chunk *Chunk, r *chunkBuffer, known *Chunk) erro
 	return p.store.Put(p.ctx, key, r.stored)
 }
 
-const (
-	minBackoff = 100 * time.Millisecond
-	maxBackoff = 5 * time.Second
-)
-
 // retry calls f with exponential backoff until it succeeds or ctx is done. If w.Failed is nil, it calls f once.
 func (w *Writer) retry(ctx context.Context, f func() error) error {
-	for pause := minBackoff; ; pause = min(2*pause, maxBackoff) {
+	for attempt := 1; ; attempt++ {
 		err := f()
 		if err == nil || w.Failed == nil || ctx.Err() != nil {
 			return err
 		}
+		pause := backoff.Exponential{Initial: 100 * time.Millisecond, Max: 5 * time.Second}.Delay(attempt)
 		w.Failed(err, pause)
 		if !wait.Sleep(ctx, pause) {
 			return err

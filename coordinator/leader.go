@@ -43,6 +43,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // leaderState is everything that exists for one term only. The next leader rebuilds it from the replicated state and from
@@ -246,21 +247,21 @@ func (l *leaderState) writeMarker(ctx context.Context, attempted chan<- struct{}
 	}
 	prefix := markerPrefix + l.Config().ID + "/"
 	markerKey := prefix + rand.Text()
-	for delay := time.Duration(0); ctx.Err() == nil; {
+	interval := backoff.Exponential{Initial: consensus.RetryInterval, Max: retention.SweepInterval}
+	for attempt := 1; ctx.Err() == nil; attempt++ {
 		_, err := l.Blobs().Create(ctx, markerKey, nil)
 		if err != nil {
 			l.Logger().Debug("cannot write the cluster's marker file to the blob store yet", "error", err)
-			delay = min(max(2*delay, consensus.RetryInterval), retention.SweepInterval)
 		} else {
 			l.storeMark.Store(&markerKey)
-			delay = retention.SweepInterval
+			interval.Initial = interval.Max // Only the first write is urgent.
 		}
 		if attempted != nil {
 			close(attempted)
 			attempted = nil
 			l.deleteOldMarkers(ctx, prefix, markerKey)
 		}
-		wait.Until(ctx, nil, time.Now().Add(delay))
+		wait.Until(ctx, nil, time.Now().Add(interval.Delay(attempt)))
 	}
 }
 

@@ -16,13 +16,14 @@ import (
 	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/worker"
 )
 
+var reconnectBackoff = backoff.Exponential{Initial: 10 * time.Millisecond, Max: 500 * time.Millisecond}
+
 const (
-	minBackoff = 10 * time.Millisecond
-	maxBackoff = 500 * time.Millisecond
 	// pingInterval is the silence after which a server is pinged, and then repeatedly reported as unresponsive. A
 	// server that is merely waiting for a version responds to pings.
 	pingInterval = time.Second
@@ -63,9 +64,9 @@ type peer struct {
 	vectors      *vectors              // the client's vectors, which a local server shares too
 	r            *transport.Reader
 	received     wire.Header
-	gotFrame     bool          // a frame other than the challenge arrived in this attempt
-	failingSince time.Time     // when the server stopped responding; zero while it is healthy
-	backoff      time.Duration // delay before the next attempt
+	gotFrame     bool      // a frame other than the challenge arrived in this attempt
+	failingSince time.Time // when the server stopped responding; zero while it is healthy
+	retries      int       // since failingSince
 
 	writeMu  sync.Mutex // guards the fields below while two goroutines use the connection; see attempt
 	w        *transport.Writer
@@ -126,7 +127,7 @@ func (p *peer) roundTrip(x *exchange) error {
 			err = p.attempt(x)
 		}
 		if p.gotFrame {
-			p.failingSince, p.backoff = time.Time{}, minBackoff
+			p.failingSince, p.retries = time.Time{}, 0
 		}
 		if err == nil {
 			p.respondedAt = time.Now()
@@ -144,7 +145,7 @@ func (p *peer) roundTrip(x *exchange) error {
 		}
 		p.disconnect()
 		if p.failingSince.IsZero() {
-			p.failingSince, p.backoff = time.Now(), minBackoff
+			p.failingSince, p.retries = time.Now(), 0
 		}
 		if errors.Is(err, errSilent) || errors.Is(err, errStuck) || time.Since(p.failingSince) >= suspectAfter {
 			p.cfg.Accuse(p.server.GetTaskId(), err.Error())
@@ -175,10 +176,10 @@ func (p *peer) backOff() bool {
 		return false
 	}
 	defer p.endDial()
-	if !wait.Sleep(p.ctx, p.backoff) {
+	if !wait.Sleep(p.ctx, reconnectBackoff.Delay(p.retries+1)) {
 		return p.client == nil
 	}
-	p.backoff = min(2*p.backoff, maxBackoff)
+	p.retries++
 	return true
 }
 

@@ -275,7 +275,7 @@ func (l *serverLink) run(ctx context.Context) error {
 		if err := l.failStreams(err); err != nil {
 			return err
 		}
-		if !wait.Sleep(ctx, minBackoff) {
+		if !wait.Sleep(ctx, reconnectBackoff.Initial) {
 			return nil
 		}
 		var wakeups wakeList

@@ -11,15 +11,14 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // A failed load is retried with exponential backoff, because the blob store may be only temporarily unavailable.
-const (
-	minBackoff = time.Second
-	maxBackoff = time.Minute
-	// Up to resizeBackoff, a lack of memory is routine: the coordinators learn a model's size from it, and add memory.
-	resizeBackoff = 8 * time.Second
-)
+var loadBackoff = backoff.Exponential{Initial: time.Second, Max: time.Minute}
+
+// Up to resizeBackoff, a lack of memory is routine: the coordinators learn a model's size from it, and add memory.
+const resizeBackoff = 8 * time.Second
 
 // errStopped is returned when the coordinators order the task to stop.
 var errStopped = errors.New("stop requested")
@@ -47,7 +46,7 @@ type desiredVersion struct {
 	isLoading  bool
 	entry      *cacheEntry // pinned; nil until loaded
 	err        error       // from the last attempt
-	backoff    time.Duration
+	failures   int
 	reported   proto.Message // the last status that was queued
 }
 
@@ -147,7 +146,7 @@ func (r *reconciler) setDesired(deployment string, versions []*weirv1.ServedVers
 			next[i].version = v // Its layout may have changed.
 			continue
 		}
-		next[i] = &desiredVersion{deployment: deployment, version: v, backoff: minBackoff, isLoading: true}
+		next[i] = &desiredVersion{deployment: deployment, version: v, isLoading: true}
 		r.waiting = append(r.waiting, next[i])
 	}
 	for _, w := range old {
@@ -225,20 +224,20 @@ func (r *reconciler) finishLoad(ctx context.Context, got loadResult) {
 	}
 	logger := r.process.cfg.Logger.With("deployment", w.deployment, "model", w.version.GetModel(), "version", w.version.GetVersion())
 	if w.err != nil {
-		err := wrapLoading(w.version, w.err)
+		w.failures++
+		err, delay := wrapLoading(w.version, w.err), loadBackoff.Delay(w.failures)
 		r.process.index.setNotReadyReason(err.Error())
-		if memErr, ok := errors.AsType[*memoryError](w.err); ok && !r.isLegacy && w.backoff <= resizeBackoff {
+		if memErr, ok := errors.AsType[*memoryError](w.err); ok && !r.isLegacy && delay <= resizeBackoff {
 			logger.Info("asking for more memory to load the model", "needed_mib", ceilMiB(memErr.bytes))
 		} else {
-			logger.Warn("cannot load the model", "error", err, "retry", w.backoff)
+			logger.Warn("cannot load the model", "error", err, "retry", delay)
 		}
-		time.AfterFunc(w.backoff, func() {
+		time.AfterFunc(delay, func() {
 			select {
 			case r.retries <- w:
 			case <-ctx.Done():
 			}
 		})
-		w.backoff = min(2*w.backoff, maxBackoff)
 	} else {
 		logger.Info("model ready")
 		r.publish(w.deployment)

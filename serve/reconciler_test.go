@@ -38,7 +38,7 @@ func TestFailedLoadIsRetried(t *testing.T) {
 			t.Fatalf("status without files: %v", status)
 		}
 		// The same failure is not reported again.
-		time.Sleep(10 * maxBackoff)
+		time.Sleep(10 * loadBackoff.Max)
 		synctest.Wait()
 		if len(statuses) != 0 {
 			t.Errorf("duplicate report: %v", <-statuses)
@@ -48,8 +48,8 @@ func TestFailedLoadIsRetried(t *testing.T) {
 		if status := <-statuses; status.Version != 4 || status.Error != "" {
 			t.Errorf("status with files: %v", status)
 		}
-		if waited := time.Since(start); waited > maxBackoff {
-			t.Errorf("retried after %v, want at most %v", waited, maxBackoff)
+		if waited := time.Since(start); waited > loadBackoff.Max {
+			t.Errorf("retried after %v, want at most %v", waited, loadBackoff.Max)
 		}
 	})
 }
@@ -117,12 +117,12 @@ func TestLackOfMemoryIsRoutineAtFirst(t *testing.T) {
 		p := New(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		defer p.Close()
 		rec := newReconciler(p)
-		for backoff, want := range map[time.Duration]string{minBackoff: "INFO msg=\"asking for more memory", maxBackoff: "increase --memory"} {
+		for failures, want := range map[int]string{3: "INFO msg=\"asking for more memory", 4: "increase --memory"} {
 			log.Reset()
-			desired := &desiredVersion{version: &weirv1.ServedVersion{Model: "m"}, backoff: backoff}
+			desired := &desiredVersion{version: &weirv1.ServedVersion{Model: "m"}, failures: failures}
 			rec.finishLoad(t.Context(), loadResult{desired: desired, err: &memoryError{bytes: 2 << 20, capacity: 1 << 20}})
 			if !strings.Contains(log.String(), want) {
-				t.Errorf("backoff %v: logged %q, want %q", backoff, &log, want)
+				t.Errorf("after %d failures: logged %q, want %q", failures, &log, want)
 			}
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // stepTransitions are the legal transitions of a step. States without an entry are final, except for Retry.
@@ -56,12 +57,6 @@ func StepEnded(state weirv1.StepState) bool { return len(stepTransitions[state])
 // RunEnded reports whether state is a final state of a run.
 func RunEnded(state weirv1.RunState) bool { return len(runTransitions[state]) == 0 }
 
-// Bounds of the exponential backoff between the attempts of a step.
-const (
-	minBackoff = time.Second
-	maxBackoff = time.Minute
-)
-
 // DefaultGrace is the time between SIGTERM and SIGKILL for a step that does not set "grace".
 const DefaultGrace = 5 * time.Second
 
@@ -72,11 +67,7 @@ func Grace(graceMs uint64) time.Duration {
 
 // Pause returns the backoff after the given attempt, counted from 1.
 func Pause(attempt uint32) time.Duration {
-	d := minBackoff
-	for ; attempt > 1 && d < maxBackoff; attempt-- {
-		d *= 2
-	}
-	return min(d, maxBackoff)
+	return backoff.Exponential{Initial: time.Second, Max: time.Minute}.Delay(int(attempt))
 }
 
 // transitionStep moves a step to a new state and updates its timestamps. An illegal transition is an error and changes

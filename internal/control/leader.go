@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -16,12 +17,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
+// retryBackoff is the delay between rounds over all coordinators, and before a session reconnects.
+var retryBackoff = backoff.Exponential{Initial: 50 * time.Millisecond, Max: 500 * time.Millisecond}
+
 const (
-	// The backoff between rounds over all coordinators doubles from initialBackoff to maxBackoff. While coordinators
-	// respond but have no leader, an election is in progress, and the backoff is capped at electionBackoff.
-	initialBackoff  = 50 * time.Millisecond
-	electionBackoff = 100 * time.Millisecond
-	maxBackoff      = 500 * time.Millisecond
 	// attemptTimeout is how long a coordinator has to complete a unary call or accept a stream before the next one is
 	// tried.
 	attemptTimeout = 5 * time.Second
@@ -137,10 +136,9 @@ func timeoutToUnavailable(ctx, attempt context.Context, err error) error {
 // follows leader hints immediately, and backs off after each unsuccessful round.
 func (c *Client) callLeader(ctx context.Context, f func(conn *grpc.ClientConn, address string) error) error {
 	address := c.firstAddress(ctx)
-	delay := initialBackoff
 	var failed string // the last address that failed
 	var failure error
-	for {
+	for round := 1; ; round++ {
 		electing := false
 		for range len(c.Addresses()) + 1 { // one extra attempt to follow the last coordinator's hint
 			conn, err := c.conn(address)
@@ -175,12 +173,10 @@ func (c *Client) callLeader(ctx context.Context, f func(conn *grpc.ClientConn, a
 		if err := c.checkCluster(); err != nil {
 			return err
 		}
-		if electing {
-			delay = min(delay, electionBackoff)
+		if electing { // Coordinators that respond will soon have a leader, so the delay doubles only once.
+			round = min(round, 2)
 		}
-		if wait.Sleep(ctx, delay) {
-			delay = min(2*delay, maxBackoff)
-		}
+		wait.Sleep(ctx, retryBackoff.Delay(round))
 	}
 }
 

@@ -67,19 +67,16 @@ func withPingSupport(hello *weirv1.TaskHello) *weirv1.TaskHello {
 // Run keeps the session connected, and returns nil when ctx is done. It returns an error if the cluster rejects the
 // task, which a leader change would not fix.
 func (s *Session) Run(ctx context.Context) error {
-	delay := initialBackoff
-	for ctx.Err() == nil {
+	for attempt := 1; ctx.Err() == nil; attempt++ {
 		joined, err := s.runStream(ctx)
 		switch status.Code(err) {
 		case codes.Unauthenticated, codes.PermissionDenied, codes.InvalidArgument:
 			return fmt.Errorf("join as task %s: %w", s.hello.GetTaskId(), err)
 		}
 		if joined {
-			delay = initialBackoff
+			attempt = 1
 		}
-		if wait.Sleep(ctx, delay) {
-			delay = min(2*delay, maxBackoff)
-		}
+		wait.Sleep(ctx, retryBackoff.Delay(attempt))
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/requestid"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // This file is the fast path for simple HTTP/1.1 requests (X7), for which net/http takes several times as long as the
@@ -254,11 +255,10 @@ func (l *handoffListener) Addr() net.Addr { return &net.TCPAddr{} }
 
 // accept serves connections until the listener is closed.
 func (s *Server) accept(listener net.Listener) error {
-	backoff := time.Duration(0)
-	for {
+	for failures := 0; ; {
 		conn, err := listener.Accept()
 		if err == nil {
-			backoff = 0
+			failures = 0
 			s.active.Go(func() { s.serveConn(conn, auth.Caller{Local: pki.IsLocal(conn)}) })
 			continue
 		}
@@ -266,8 +266,9 @@ func (s *Server) accept(listener net.Listener) error {
 			return err
 		}
 		// Back off: the error may be temporary, such as running out of file descriptors.
-		backoff = min(max(2*backoff, 5*time.Millisecond), time.Second)
-		s.cfg.Logger.Warn("cannot accept a connection", "error", err, "retry", backoff)
-		time.Sleep(backoff)
+		failures++
+		delay := backoff.Exponential{Initial: 5 * time.Millisecond, Max: time.Second}.Delay(failures)
+		s.cfg.Logger.Warn("cannot accept a connection", "error", err, "retry", delay)
+		time.Sleep(delay)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -19,14 +20,14 @@ import (
 const (
 	// maxRejections is how many processes may reject a request before the rejection is returned to the client.
 	maxRejections = 3
-	// A request that gets no response is retried with exponential backoff, and whenever the routing table changes.
-	minBackoff = 20 * time.Millisecond
-	maxBackoff = 500 * time.Millisecond
 	// scaleUpTime is how long a deployment may take to add replicas.
 	scaleUpTime = 8 * time.Second
 	// shardWait is how long a request is held while a shard has no copy.
 	shardWait = 25 * time.Second
 )
+
+// A request that gets no response is retried after retryBackoff, and whenever the routing table changes.
+var retryBackoff = backoff.Exponential{Initial: 20 * time.Millisecond, Max: 500 * time.Millisecond}
 
 // dispatch sends a request to the destination's processes until one responds. Predictions are idempotent, so retrying
 // after a failure is safe (X3). If no process is available, because the deployment has scaled to zero or its processes
@@ -35,8 +36,7 @@ const (
 func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux.Request) *mux.Answer {
 	tracked := g.load.enter(d.Name)
 	defer tracked.leave()
-	backoff := minBackoff
-	start := time.Now()
+	start, attempt := time.Now(), 1
 	var unavailable *mux.Answer
 	for {
 		a := g.forward(ctx, d, r)
@@ -61,8 +61,8 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 			select {
 			case <-changed:
 				t = g.routes.table()
-			case <-time.After(backoff):
-				backoff = min(2*backoff, maxBackoff)
+			case <-time.After(retryBackoff.Delay(attempt)):
+				attempt++
 			case <-ctx.Done():
 			}
 		}

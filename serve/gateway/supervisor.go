@@ -20,6 +20,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // A gateway consists of two processes (X6). The supervisor only holds the listening socket, so it is unlikely to crash.
@@ -33,8 +34,6 @@ const (
 	inheritedVariable = "WEIR_GATEWAY_KEPT"
 
 	childStartTimeout = 30 * time.Second
-	// The backoff before restarting a child that failed at startup doubles between these bounds.
-	minRestartBackoff, maxRestartBackoff = 100 * time.Millisecond, 5 * time.Second
 )
 
 // supervisor holds a gateway's listening socket and restarts its child.
@@ -76,8 +75,8 @@ func Supervise(ctx context.Context, dir, address string, logger *slog.Logger) er
 	if err != nil {
 		return err
 	}
-	backoff := time.Duration(0)
-	for {
+	restart := backoff.Exponential{Initial: 100 * time.Millisecond, Max: 5 * time.Second}
+	for failures := 0; ; {
 		startedAt := time.Now()
 		if child == nil {
 			if child, err = g.start(ctx); err != nil {
@@ -98,10 +97,12 @@ func Supervise(ctx context.Context, dir, address string, logger *slog.Logger) er
 			child = nil
 			logger.Warn("gateway process exited; restarting it")
 		}
-		if backoff = min(max(2*backoff, minRestartBackoff), maxRestartBackoff); time.Since(startedAt) > time.Second {
-			backoff = 0 // A child that started successfully is restarted immediately.
+		if failures++; time.Since(startedAt) > time.Second {
+			failures = 0 // A child that started successfully is restarted immediately.
+		} else {
+			wait.Sleep(ctx, restart.Delay(failures))
 		}
-		if !wait.Sleep(ctx, backoff) {
+		if ctx.Err() != nil {
 			return nil
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"time"
+
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // gang is a set of pods that must start together. Kubernetes schedules pods individually, so two gangs could deadlock
@@ -31,12 +33,11 @@ type member struct {
 	uid      string // empty while the pod does not exist
 }
 
-const (
-	// partialTimeout is how long a partially scheduled gang keeps its nodes without progress.
-	partialTimeout = time.Minute
-	// The backoff after a gang has released its pods doubles from minBackoff to maxBackoff.
-	minBackoff, maxBackoff = 15 * time.Second, 5 * time.Minute
-)
+// partialTimeout is how long a partially scheduled gang keeps its nodes without progress.
+const partialTimeout = time.Minute
+
+// releaseBackoff is the delay after a gang has released its pods.
+var releaseBackoff = backoff.Exponential{Initial: 15 * time.Second, Max: 5 * time.Minute}
 
 // action is the next thing to do for a gang.
 type action int
@@ -96,8 +97,8 @@ func (g *gang) nextAction(pods map[string]pod, now time.Time) action {
 // backOff records that the pods were deleted. jitter, from 0 to 1, spreads out the retries of gangs that back off
 // together.
 func (g *gang) backOff(now time.Time, jitter float64) {
-	delay := min(minBackoff<<min(g.attempts, 10), maxBackoff)
 	g.attempts++
+	delay := releaseBackoff.Delay(g.attempts)
 	g.retryAt = now.Add(delay/2 + time.Duration(jitter*float64(delay)))
 	g.numScheduled, g.changedAt = 0, time.Time{}
 	for i := range g.members {

@@ -41,7 +41,7 @@ func TestGangStartsTogetherOrBacksOff(t *testing.T) {
 		t.Errorf("wait reason = %q", g.waitReason())
 	}
 	expect("during the backoff", 0, actionNone)
-	expect("the old pods still exist", maxBackoff, actionNone)
+	expect("the old pods still exist", releaseBackoff.Max, actionNone)
 	clear(pods)
 	expect("the old pods are gone", 0, actionRecreate)
 	g.retryAt = time.Time{}

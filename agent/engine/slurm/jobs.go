@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-ml/weir/agent/engine"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // job is one line of squeue's output.
@@ -142,8 +143,8 @@ const (
 // Watch implements engine.Engine by polling squeue.
 func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) error {
 	exits := make(map[string]*weirv1.Exit) // exits of finished jobs, by job id
-	interval := watchInterval
-	for {
+	interval := backoff.Exponential{Initial: watchInterval, Max: maxIdleInterval}
+	for idlePolls := 0; ; {
 		e.mu.Lock()
 		refresh := e.refresh
 		e.mu.Unlock()
@@ -169,18 +170,16 @@ func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) erro
 		maps.DeleteFunc(exits, func(id string, _ *weirv1.Exit) bool { return !known[id] })
 		e.prune(known)
 		update(all)
-		if slices.ContainsFunc(jobs, func(j job) bool { return !j.hasEnded() }) {
-			interval = watchInterval
-		} else {
-			interval = min(2*interval, maxIdleInterval)
+		if idlePolls++; slices.ContainsFunc(jobs, func(j job) bool { return !j.hasEnded() }) {
+			idlePolls = 0
 		}
-		timer := time.NewTimer(max(interval, watchFactor*time.Since(start)))
+		timer := time.NewTimer(max(interval.Delay(1+idlePolls), watchFactor*time.Since(start)))
 		select {
 		case <-ctx.Done():
 			timer.Stop()
 			return ctx.Err()
 		case <-refresh:
-			interval = watchInterval
+			idlePolls = 0
 		case <-timer.C:
 		}
 		timer.Stop()

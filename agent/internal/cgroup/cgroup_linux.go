@@ -17,6 +17,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/text/glob"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // Manager creates a cgroup for each task of an agent. The cgroup limits the total resources of the task's processes,
@@ -242,9 +243,9 @@ func RemoveIfEmpty(g Group) { _ = g.Remove() } // otherwise a later agent remove
 
 // Destroy kills all processes of a cgroup, including any that they fork meanwhile, and removes the cgroup.
 func Destroy(g Group) error {
-	const maxBackoff = 100 * time.Millisecond
+	retry := backoff.Exponential{Initial: time.Millisecond, Max: 100 * time.Millisecond}
 	deadline := time.Now().Add(10 * time.Second) // a process can be stuck in the kernel, for example on a dead disk
-	for backoff := time.Millisecond; ; backoff = min(2*backoff, maxBackoff) {
+	for attempt := 1; ; attempt++ {
 		processes, err := g.PIDs()
 		if errors.Is(err, os.ErrNotExist) {
 			return nil // already removed
@@ -263,6 +264,6 @@ func Destroy(g Group) error {
 				_ = unix.Kill(pid, unix.SIGKILL) // fails only if it has already exited
 			}
 		}
-		time.Sleep(backoff)
+		time.Sleep(retry.Delay(attempt))
 	}
 }

@@ -27,8 +27,6 @@ const (
 	gatherDelay = 500 * time.Millisecond
 	// RetryInterval is the delay before a failed call to the engine or the blob store is retried.
 	RetryInterval = 5 * time.Second
-	// maxSubmitBackoff bounds the exponential backoff between rejected submissions of a gang.
-	maxSubmitBackoff = 2 * time.Minute
 	// pollInterval is the time between polls of the stored task statuses. After a slow poll, the delay is pollFactor
 	// times the poll's duration.
 	pollInterval = time.Second
@@ -99,8 +97,8 @@ type task struct {
 	ctx context.Context
 	// submitAt is when to submit the task; zero once it has been submitted.
 	submitAt time.Time
-	// backoff is the delay that followed the last rejected submission.
-	backoff time.Duration
+	// rejections counts the rejected submissions of its gang.
+	rejections int
 	// submitting is set while a Submit call for the task is in flight.
 	submitting  bool
 	submittedAt time.Time

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // This file has the dispatcher's calls to the engine. They can be slow, so they run asynchronously.
@@ -66,9 +67,10 @@ func (d *Dispatcher) finishSubmit(ctx context.Context, tasks []*task, err error)
 	if err != nil && ctx.Err() == nil {
 		d.cfg.Logger.Warn("cannot submit tasks to the engine", "engine", d.cfg.Engine.Name(), "task", tasks[0].spec.GetTaskId(), "error", err)
 	}
-	backoff := RetryInterval // The same for all tasks, so that the gang is resubmitted as a whole.
+	retry := backoff.Exponential{Initial: RetryInterval, Max: 2 * time.Minute}
+	attempt := 1 // The same for all tasks, so that the gang is resubmitted as a whole.
 	for _, t := range tasks {
-		backoff = max(backoff, min(2*t.backoff, maxSubmitBackoff))
+		attempt = max(attempt, t.rejections+1)
 	}
 	for _, t := range tasks {
 		t.submitting = false
@@ -81,7 +83,7 @@ func (d *Dispatcher) finishSubmit(ctx context.Context, tasks []*task, err error)
 				TaskId: t.spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{Message: err.Error(), Permanent: true},
 			})
 		default:
-			t.submitAt, t.backoff = now.Add(backoff), backoff
+			t.submitAt, t.rejections = now.Add(retry.Delay(attempt)), attempt
 			d.setWaitReason(t, err.Error())
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // Routes maintains the routing table file that the gateway watches. The file is replaced atomically, so a gateway can
@@ -126,8 +127,8 @@ func (r *Routes) Confirm(ctx context.Context, reload func(context.Context) (uint
 		r.mu.Lock()
 		p, target := r.progress, r.progress.last
 		r.mu.Unlock()
-		start := time.Now()
-		for backoff := confirmInterval; ctx.Err() == nil; backoff = min(2*backoff, loadInterval) {
+		start, retry := time.Now(), backoff.Exponential{Initial: confirmInterval, Max: loadInterval}
+		for attempt := 1; ctx.Err() == nil; attempt++ {
 			index, err := reload(ctx)
 			// A gateway that is not running reads the table when it starts, and one of an earlier release polls the file.
 			// One that times out may be frozen, and could resume with its old table.
@@ -138,7 +139,7 @@ func (r *Routes) Confirm(ctx context.Context, reload func(context.Context) (uint
 				wait.Notify(confirmed)
 				break
 			}
-			wait.Sleep(ctx, backoff)
+			wait.Sleep(ctx, retry.Delay(attempt))
 		}
 	}
 }

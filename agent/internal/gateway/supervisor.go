@@ -31,6 +31,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // Config specifies a node's gateway.
@@ -66,16 +67,13 @@ type Supervisor struct {
 	upgradedPID     int              // the last process that was signaled to upgrade
 	drainingPID     int              // a process that is draining because the address changed
 	hasOldTracing   bool             // the adopted gateway started with other OTEL_ variables
-	backoff         time.Duration
+	starts          int              // since a gateway was last found alive
 	nextStart       time.Time        // earliest time for the next start
 	lastCertificate *tls.Certificate // the certificate that was last written
 }
 
 const (
 	loadInterval = time.Second
-	// The restart backoff for a gateway that keeps exiting doubles between these bounds.
-	minRestartBackoff = 100 * time.Millisecond
-	maxRestartBackoff = 10 * time.Second
 	// stopGrace is how long a stopping gateway may take to finish its requests.
 	stopGrace = 2 * time.Second
 )
@@ -90,7 +88,7 @@ func (s *Supervisor) info() discovery.GatewayInfo {
 // port, or else the previous one. If the address has changed, the old gateway is drained.
 func Open(cfg Config) (*Supervisor, error) {
 	var found childRecord
-	g := &Supervisor{cfg: cfg, backoff: minRestartBackoff}
+	g := &Supervisor{cfg: cfg}
 	g.updateCertificate()
 	g.client = &http.Client{Timeout: loadInterval, Transport: &http.Transport{DialContext: g.dial}}
 	if cfg.Launcher == nil {
@@ -174,7 +172,7 @@ func (s *Supervisor) Run(ctx context.Context, onLoad func(*weirv1.ServingLoad)) 
 		// A response does not prove that the gateway is alive: its serving child keeps running for a while after the
 		// process that owns the port has died.
 		if pid := s.info().PID; err == nil && pid != s.drainingPID && process.Identify(pid).Alive() {
-			s.backoff = minRestartBackoff
+			s.starts = 0
 			s.upgrade()
 		} else if ctx.Err() == nil && s.cfg.Launcher != nil && !s.isRunning() {
 			s.start()
@@ -286,7 +284,8 @@ func (s *Supervisor) start() {
 	if time.Now().Before(s.nextStart) {
 		return
 	}
-	s.nextStart, s.backoff = time.Now().Add(s.backoff), min(2*s.backoff, maxRestartBackoff)
+	s.starts++
+	s.nextStart = time.Now().Add(backoff.Exponential{Initial: 100 * time.Millisecond, Max: 10 * time.Second}.Delay(s.starts))
 	log := s.launch().Output
 	if s.child != nil && s.info().PID == s.child.PID() {
 		s.cfg.Logger.Warn("gateway exited; restarting it", "said", lastLine(log), "log", log)

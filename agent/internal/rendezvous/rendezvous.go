@@ -23,14 +23,11 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/host/portrange"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
-const (
-	// minPollInterval and maxPollInterval bound the backoff between polls for an address.
-	minPollInterval, maxPollInterval = 20 * time.Millisecond, time.Second
-	// maxAddressBytes bounds the size of a stored address.
-	maxAddressBytes = 1 << 10
-)
+// maxAddressBytes bounds the size of a stored address.
+const maxAddressBytes = 1 << 10
 
 // Node is the local side of a rendezvous.
 type Node struct {
@@ -80,7 +77,8 @@ func AddressKey(taskID string) string {
 
 // AwaitAddress polls the blob store until an address is published at key.
 func (n Node) AwaitAddress(ctx context.Context, key string) (string, error) {
-	for backoff := minPollInterval; ; backoff = min(2*backoff, maxPollInterval) {
+	retry := backoff.Exponential{Initial: 20 * time.Millisecond, Max: time.Second}
+	for attempt := 1; ; attempt++ {
 		content, err := n.Store.Get(ctx, key, maxAddressBytes)
 		if err == nil {
 			return string(content), nil
@@ -88,7 +86,7 @@ func (n Node) AwaitAddress(ctx context.Context, key string) (string, error) {
 		if !errors.Is(err, blob.ErrNotFound) && ctx.Err() == nil {
 			n.Logger.Debug("the address of process 0 is not known yet", "key", key, "error", err)
 		}
-		if !wait.Sleep(ctx, backoff) {
+		if !wait.Sleep(ctx, retry.Delay(attempt)) {
 			return "", context.Cause(ctx)
 		}
 	}

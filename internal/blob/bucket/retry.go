@@ -12,6 +12,7 @@ import (
 
 	weirblob "github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 const (
@@ -20,8 +21,7 @@ const (
 	attemptTimeout    = 10 * time.Second
 	minBytesPerSecond = 1 << 20
 	// maxAttempts limits the attempts per call. Within each attempt, the SDK sends a failing request up to three times.
-	maxAttempts    = 4
-	initialBackoff = 100 * time.Millisecond
+	maxAttempts = 4
 )
 
 // errTimeout is the cancellation cause of an attempt that timed out.
@@ -31,7 +31,7 @@ var errTimeout = errors.New("the request to the bucket timed out")
 // done. The context passed to f is canceled when the attempt times out. f calls extendDeadline to restart the timeout,
 // with extra time for transferring size bytes.
 func retry(ctx context.Context, f func(ctx context.Context, extendDeadline func(size int64)) error) error {
-	backoff := initialBackoff
+	pause := backoff.Exponential{Initial: 100 * time.Millisecond, Max: time.Second}
 	for attempt := 1; ; attempt++ {
 		attemptCtx, cancel := context.WithCancelCause(ctx)
 		timer := time.AfterFunc(attemptTimeout, func() { cancel(errTimeout) })
@@ -49,10 +49,9 @@ func retry(ctx context.Context, f func(ctx context.Context, extendDeadline func(
 		if err == nil || ctx.Err() != nil || attempt == maxAttempts || isPermanent(err) {
 			return err
 		}
-		if !wait.Sleep(ctx, backoff) {
+		if !wait.Sleep(ctx, pause.Delay(attempt)) {
 			return errors.Join(ctx.Err(), err)
 		}
-		backoff *= 2
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // The events. Their names are part of the YAML format, the replicated state and the JSON payload.
@@ -90,7 +91,7 @@ const (
 // Backoff returns the delay after a number of consecutive failures at one destination. retryAfterMS is the delay that
 // the receiver requested. There is no jitter, because a destination has only one sender.
 func Backoff(failures uint32, retryAfterMS uint64) time.Duration {
-	exponential := min(firstBackoff<<min(max(failures, 1)-1, 16), maxBackoff)
+	exponential := backoff.Exponential{Initial: firstBackoff, Max: maxBackoff}.Delay(int(failures))
 	requested := time.Duration(min(retryAfterMS, uint64(maxRetryAfter.Milliseconds()))) * time.Millisecond
 	return max(exponential, requested)
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/python"
@@ -230,8 +231,6 @@ const (
 	// stableUptime is the uptime after which the crash count is reset.
 	stableUptime      = time.Minute
 	immediateRestarts = 2
-	minBackoff        = time.Second
-	maxBackoff        = time.Minute
 )
 
 func (b *crashBackoff) add(now time.Time, cause error) {
@@ -242,7 +241,7 @@ func (b *crashBackoff) add(now time.Time, cause error) {
 	b.count++
 	b.cause, b.next = cause, now
 	if b.count > immediateRestarts {
-		b.next = now.Add(min(minBackoff<<min(b.count-immediateRestarts-1, 10), maxBackoff))
+		b.next = now.Add(backoff.Exponential{Initial: time.Second, Max: time.Minute}.Delay(b.count - immediateRestarts))
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 const (
@@ -24,8 +25,6 @@ const (
 	watchTimeout = 5 * time.Minute
 	// debounceDelay coalesces changes, so that a thousand changed pods do not cause a thousand updates.
 	debounceDelay = 50 * time.Millisecond
-	// The retry backoff doubles after each failure.
-	minBackoff, maxBackoff = 100 * time.Millisecond, 10 * time.Second
 )
 
 // ListAndWatch keeps a list of objects current until ctx is canceled, and reconnects after errors. It calls update with
@@ -74,8 +73,8 @@ func (w *watcher[T]) update(modify func()) {
 
 // run lists and watches in a loop until ctx is canceled.
 func (w *watcher[T]) run(ctx context.Context, logger *slog.Logger) {
-	backoff, warned := minBackoff, false
-	version := ""
+	retry := backoff.Exponential{Initial: 100 * time.Millisecond, Max: 10 * time.Second}
+	version, failures := "", 0
 	for ctx.Err() == nil {
 		var err error
 		if version == "" {
@@ -84,16 +83,12 @@ func (w *watcher[T]) run(ctx context.Context, logger *slog.Logger) {
 		if err == nil {
 			version, err = w.watch(ctx, version)
 		}
-		if err == nil {
-			backoff, warned = minBackoff, false
-		} else if ctx.Err() == nil && !warned {
-			warned = true
+		if failures++; err == nil {
+			failures = 0
+		} else if ctx.Err() == nil && failures == 1 {
 			logger.Warn("cannot list or watch Kubernetes objects", "path", w.path, "error", err)
 		}
-		wait.Sleep(ctx, backoff) // wait after a success too: a starting server may close each watch immediately
-		if err != nil {
-			backoff = min(2*backoff, maxBackoff)
-		}
+		wait.Sleep(ctx, retry.Delay(failures)) // wait after a success too: a starting server may close each watch immediately
 	}
 }
 

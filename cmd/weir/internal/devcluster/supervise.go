@@ -17,6 +17,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 )
 
 // child is a supervised process of the development cluster.
@@ -35,17 +36,14 @@ type child struct {
 const (
 	// stopTimeout is the grace period between SIGTERM and SIGKILL.
 	stopTimeout = 8 * time.Second
-	// The restart delay doubles from minRestartBackoff up to maxRestartBackoff.
-	minRestartBackoff = 100 * time.Millisecond
-	maxRestartBackoff = 5 * time.Second
 	// stableTime is the uptime after which the backoff is reset.
 	stableTime = 10 * time.Second
 )
 
 // run keeps the child running until ctx is canceled, and then stops it. It returns after the process has exited.
 func (c *child) run(ctx context.Context, logger *slog.Logger) error {
-	backoff := minRestartBackoff
-	for {
+	restart := backoff.Exponential{Initial: 100 * time.Millisecond, Max: 5 * time.Second}
+	for attempt := 1; ; attempt++ {
 		start := time.Now()
 		err := c.runOnce(ctx)
 		if ctx.Err() != nil {
@@ -55,13 +53,12 @@ func (c *child) run(ctx context.Context, logger *slog.Logger) error {
 			return err
 		}
 		if time.Since(start) > stableTime {
-			backoff = minRestartBackoff
+			attempt = 1
 		}
 		logger.Warn("process exited; restarting it", "process", c.name, "end", err, "said", lastLine(c.log), "log", c.log)
-		if !wait.Sleep(ctx, backoff) {
+		if !wait.Sleep(ctx, restart.Delay(attempt)) {
 			return nil
 		}
-		backoff = min(2*backoff, maxRestartBackoff)
 	}
 }
 

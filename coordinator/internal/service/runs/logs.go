@@ -19,16 +19,15 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 	"github.com/weir-ml/weir/workflow"
 )
 
-const (
-	// maxLinesPerMessage keeps a message below the gRPC size limit.
-	maxLinesPerMessage = 100
-	// The polling interval backs off from minPollInterval to maxPollInterval while there are no new lines.
-	minPollInterval = 250 * time.Millisecond
-	maxPollInterval = 2 * time.Second
-)
+// maxLinesPerMessage keeps a message below the gRPC size limit.
+const maxLinesPerMessage = 100
+
+// pollBackoff lengthens the polling interval while there are no new lines.
+var pollBackoff = backoff.Exponential{Initial: 250 * time.Millisecond, Max: 2 * time.Second}
 
 // ReadLogs streams the logs of tasks, merged by time. They are stored below "logs/<task id>/" in the blob store.
 func (h Handler) ReadLogs(request *weirv1.ReadLogsRequest, stream weirv1.Control_ReadLogsServer) error {
@@ -43,8 +42,7 @@ func (h Handler) ReadLogs(request *weirv1.ReadLogsRequest, stream weirv1.Control
 		logs.include = c.isVisibleServingLine
 	}
 	var numbers map[string]uint64 // run numbers of the descendant runs, by id
-	pollInterval := minPollInterval
-	for first := true; ; first = false {
+	for first, attempt := true, 1; ; first, attempt = false, attempt+1 {
 		// Check for completion before listing, so that the final listing misses nothing.
 		complete, busy, changed := c.logState(runID)
 		if request.GetTaskId() == "" {
@@ -70,16 +68,14 @@ func (h Handler) ReadLogs(request *weirv1.ReadLogsRequest, stream weirv1.Control
 			return nil
 		}
 		if sent {
-			pollInterval = minPollInterval
+			attempt = 1
 		}
-		next := time.Now().Add(pollInterval)
+		next := time.Now().Add(pollBackoff.Delay(attempt))
 		if !busy {
 			next = time.Time{} // Nothing can be written until the run changes.
 		}
-		if wait.Until(ctx, changed, next) {
-			pollInterval = min(2*pollInterval, maxPollInterval)
-		} else {
-			pollInterval = minPollInterval
+		if !wait.Until(ctx, changed, next) {
+			attempt = 0 // The run has changed.
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)

@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/serve/sample"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -79,11 +80,13 @@ func newPredictor(ctx context.Context, client weirv1.ControlClient, deployment s
 	return p, p.connect(ctx)
 }
 
+var retryBackoff = backoff.Exponential{Initial: 100 * time.Millisecond, Max: 2 * time.Second}
+
 // connect finds a working endpoint and fetches the model's metadata. If the replicas were ready but no longer respond,
 // it retries for up to retryTimeout while the coordinators replace them.
 func (p *predictor) connect(ctx context.Context) error {
 	start := time.Now()
-	for backoff := 100 * time.Millisecond; ; backoff = min(2*backoff, 2*time.Second) {
+	for attempt := 1; ; attempt++ {
 		found, err := findEndpoints(ctx, p.client, p.deployment)
 		if err != nil {
 			return err
@@ -106,7 +109,7 @@ func (p *predictor) connect(ctx context.Context) error {
 		if time.Since(start) > retryTimeout {
 			return exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("request to %s: %w", p.deployment, err))
 		}
-		if !wait.Sleep(ctx, backoff) {
+		if !wait.Sleep(ctx, retryBackoff.Delay(attempt)) {
 			return context.Cause(ctx)
 		}
 	}
@@ -302,7 +305,7 @@ func (p *predictor) send(ctx context.Context, b *batch) (code int, content []byt
 		return 0, nil, err
 	}
 	start := time.Now()
-	for backoff := 100 * time.Millisecond; ; backoff = min(2*backoff, 2*time.Second) {
+	for attempt := 1; ; attempt++ {
 		code, content, err := p.http.do(ctx, predictTimeout, http.MethodPost, p.url+"/infer", body, header)
 		if err == nil && code != http.StatusServiceUnavailable && code != http.StatusTooManyRequests {
 			p.wasReady = true
@@ -314,7 +317,7 @@ func (p *predictor) send(ctx context.Context, b *batch) (code int, content []byt
 			}
 			return 0, nil, fmt.Errorf("request to %s: %w", p.deployment, err)
 		}
-		if !wait.Sleep(ctx, backoff) {
+		if !wait.Sleep(ctx, retryBackoff.Delay(attempt)) {
 			return 0, nil, context.Cause(ctx)
 		}
 		if err != nil {
