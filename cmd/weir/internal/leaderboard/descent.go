@@ -9,6 +9,8 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/runtime/single"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/workflow/proposal"
@@ -98,91 +100,69 @@ func specOf(t proposal.Training) model.Spec {
 	return spec
 }
 
-// parameters is a vector with its optimizer.
-type parameters struct {
-	optimizer optim.Optimizer
-	values    []float32
-	state     [][]float32
-}
-
-func newParameters(o *proposal.Optimizer, n int, steps uint64) (*parameters, error) {
-	optimizer, err := optim.New(optim.Spec{
+func newOptimizer(o *proposal.Optimizer, steps uint64) (optim.Optimizer, error) {
+	return optim.New(optim.Spec{
 		Name: o.Name, Rate: float32(o.Rate), WeightDecay: float32(o.WeightDecay), L2: float32(o.L2),
 		Schedule: optim.Schedule{Name: "cosine"}.Over(steps),
 	})
-	p := &parameters{optimizer: optimizer, values: make([]float32, n)}
-	for range optimizer.Slots() {
-		p.state = append(p.state, make([]float32, n))
-	}
-	return p, err
 }
 
 // fit trains on a fold as a synchronous job would, and returns the predictions for its validation records.
 func (t *trial) fit(ctx context.Context, m *model.Model, training proposal.Training, f fold) ([]float32, error) {
 	plan := dataloader.Plan{Records: len(f.training), Replicas: 1, Batch: training.Batch * training.Replicas, Epochs: training.Epochs, Seed: seed}
-	dense, err := newParameters(training.Optimizer, m.NumParameters(), plan.Steps())
-	if err != nil {
-		return nil, err
-	}
-	m.Initialize(dense.values, 0, seed)
-	keys, width := t.scaled.Keys(), dimension(m)
-	table, err := newParameters(cmp.Or(training.Table, training.Optimizer), len(keys)*width, plan.Steps())
-	if err != nil {
+	optimizer, err := newOptimizer(training.Optimizer, plan.Steps())
+	rowOptimizer, rowErr := newOptimizer(cmp.Or(training.Table, training.Optimizer), plan.Steps())
+	if err := cmp.Or(err, rowErr); err != nil {
 		return nil, err
 	}
 	var (
+		keys, width  = t.scaled.Keys(), dimension(m)
+		trainer      = single.New(m, keys, seed, optimizer, rowOptimizer)
 		ws, gradient = model.NewWorkspace(), make([]float32, m.NumParameters())
 		trained      = make([]bool, len(keys))
-		positions    = make([]uint32, len(keys)) // in used, plus 1
-		rowState     = make([][]float32, len(table.state))
+		positions    = make([]uint32, len(keys)) // in ids, plus 1
 		batch        model.Batch
 		records      []int
-		used         []int // the offsets of the batch's rows in table
+		ids          []uint32 // the batch's embedding rows
 	)
-	for step := range plan.Steps() {
-		if err := ctx.Err(); err != nil {
-			return nil, err
+	load := func(records []int, isTraining bool) {
+		t.scaled.Batch(records, &batch)
+		ids = ids[:0]
+		for i, id := range batch.Categories {
+			if positions[id] == 0 {
+				ids = append(ids, id)
+				positions[id] = uint32(len(ids))
+			}
+			batch.Categories[i] = positions[id] - 1
 		}
+		batch.Table = sparse.Resize(batch.Table, len(ids)*width)
+		trainer.Gather(ids, batch.Table)
+		for i, id := range ids {
+			if positions[id], trained[id] = 0, trained[id] || isTraining; !trained[id] {
+				clear(batch.Table[i*width:][:width]) // An exported model has no row for a value that it has not seen.
+			}
+		}
+	}
+	err = trainer.Train(ctx, plan.Steps(), func(step uint64) (dense, rows []float32, scale float32, err error) {
 		records = plan.Draw(records, step, 0)
 		for i, r := range records {
 			records[i] = f.training[r]
 		}
-		t.scaled.Batch(records, &batch)
-		used, batch.Table = used[:0], batch.Table[:0]
-		for i, key := range batch.Categories {
-			if positions[key] == 0 {
-				row := table.values[int(key)*width:][:width]
-				if !trained[key] {
-					m.InitializeRow(row, keys[key], seed)
-				}
-				used, batch.Table = append(used, int(key)*width), append(batch.Table, row...)
-				positions[key], trained[key] = uint32(len(used)), true
-			}
-			batch.Categories[i] = positions[key] - 1
-		}
-		m.Gradient(ws, dense.values, batch, gradient)
-		rows := ws.TableGradient()
+		load(records, true)
+		m.Gradient(ws, trainer.Parameters, batch, gradient)
+		rows = ws.TableGradient()
 		norm := float32(math.Sqrt(float64(kernel.Dot(gradient, gradient) + kernel.Dot(rows, rows))))
-		scale := min(1/float32(len(records)), clipNorm/norm)
-		kernel.Scale(scale, gradient)
-		kernel.Scale(scale, rows)
-		dense.optimizer.Update(step+1, dense.values, dense.state, gradient)
-		update := table.optimizer.Step(0, step+1)
-		for i, at := range used {
-			for slot, state := range table.state {
-				rowState[slot] = state[at:][:width]
-			}
-			update.Update(table.values[at:][:width], rowState, rows[i*width:][:width])
-			positions[at/width] = 0
-		}
+		return gradient, rows, min(1/float32(len(records)), clipNorm/norm), nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	predictions := make([]float32, 0, len(f.validation)*t.outputs())
 	for records := range slices.Chunk(f.validation, 1024) {
-		t.scaled.Batch(records, &batch)
-		batch.Table = table.values
+		load(records, false)
 		first := len(predictions)
 		predictions = predictions[:first+len(records)*t.outputs()]
-		if err := m.Predict(ws, dense.values, batch, predictions[first:]); err != nil {
+		if err := m.Predict(ws, trainer.Parameters, batch, predictions[first:]); err != nil {
 			return nil, err
 		}
 	}
