@@ -185,8 +185,8 @@ type Agent struct {
 	diagnostics []*weirv1.ExaminationAnswer
 	// healthUnreported is set if the latest probe result has not been sent on this stream.
 	healthUnreported bool
-	// load is the gateway's latest load report, or nil if it has been sent.
-	load *weirv1.ServingLoad
+	// loads are the gateway's unsent load reports, oldest first.
+	loads []*weirv1.ServingLoad
 	// closing is set at shutdown, after which no task starts. The leader must learn of it before any exit, or it would
 	// place the replacement tasks on this node.
 	closing bool

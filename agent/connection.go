@@ -160,7 +160,7 @@ func (a *Agent) sendReports(ctx context.Context, stream weirv1.NodeService_Conne
 			return nil
 		case <-heartbeat.C:
 			a.cfg.Faults.At(fault.Heartbeat, fault.LatestVersion)
-			reports = append(reports, a.heartbeat())
+			reports = a.heartbeat()
 			if usage := a.meter.Report(); usage != nil {
 				reports = append(reports, usage)
 			}
@@ -190,16 +190,18 @@ func (a *Agent) sendReports(ctx context.Context, stream weirv1.NodeService_Conne
 	}
 }
 
-// heartbeat returns the report that is sent every second: the gateway's load if there is a new one, or else a plain
-// heartbeat.
-func (a *Agent) heartbeat() *weirv1.NodeReport {
+// heartbeat returns what is sent every second: the gateway's unsent load reports, or else a plain heartbeat.
+func (a *Agent) heartbeat() (reports []*weirv1.NodeReport) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	load := a.load
-	if a.load = nil; load != nil {
-		return &weirv1.NodeReport{Report: &weirv1.NodeReport_ServingLoad{ServingLoad: load}, LabelsStoredUntil: a.labels.StoredUntil()}
+	for _, load := range a.loads {
+		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_ServingLoad{ServingLoad: load}})
 	}
-	return &weirv1.NodeReport{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}, LabelsStoredUntil: a.labels.StoredUntil()}
+	if a.loads = nil; reports == nil {
+		reports = []*weirv1.NodeReport{{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}}}
+	}
+	reports[0].LabelsStoredUntil = a.labels.StoredUntil()
+	return reports
 }
 
 // checkFiles determines which input files exist on this node as they were submitted, and queues the reply for the

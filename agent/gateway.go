@@ -44,7 +44,7 @@ func (a *Agent) startServing() (stop func(), err error) {
 	outdated := a.adoptServing()
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	wg.Go(func() { a.gateway.Run(ctx, a.setLoad) })
+	wg.Go(func() { a.gateway.Run(ctx, a.queueLoad) })
 	wg.Go(func() { a.routes.Run(ctx) })
 	wg.Go(func() { a.routes.Confirm(ctx, a.gateway.ReloadRoutes, a.reportPending) })
 	wg.Go(func() { a.uploadFeedback(ctx) })
@@ -93,10 +93,16 @@ func (a *Agent) uploadJournals(ctx context.Context, interval time.Duration, uplo
 	}
 }
 
-// setLoad records the gateway's load over the last second, to be sent in place of the next heartbeat. A report that has
-// not been sent by then is dropped.
-func (a *Agent) setLoad(load *weirv1.ServingLoad) {
+// maxUnsentLoads bounds the queue of load reports. When it is full, the oldest is dropped.
+const maxUnsentLoads = 10
+
+// queueLoad queues the gateway's load over the last second, to be sent in place of the next heartbeat. Without a leader,
+// only the latest report is kept, because the next leader's autoscaler would mistake a backlog for a burst of requests.
+func (a *Agent) queueLoad(load *weirv1.ServingLoad) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.load = load
+	if !a.connected.Load() {
+		a.loads = nil
+	}
+	a.loads = append(a.loads[max(0, len(a.loads)+1-maxUnsentLoads):], load)
 }
