@@ -12,7 +12,7 @@ from difflib import get_close_matches
 from pathlib import Path
 from typing import Any
 
-from weir import directories, dtypes, frames, source, submission, trial
+from weir import directories, dtypes, frames, leaderboard, source, submission
 from weir.errors import Invalid
 from weir.spec import Spec
 from weir.transport import API
@@ -138,8 +138,9 @@ def _propose(cluster: API, data: Any, request: dict[str, Any]) -> tuple[str, dic
         response = cluster.call("POST", "/workflows/propose", request)
         response["notes"].append(f"{', '.join(categorical)}: this coordinator ignores categorical types; upgrade it, or set 'categories'")
     else:
-        if trial.applies(request):
-            response = trial.choose(cluster, inputs.get("data"), request | ({"categorical": categorical} if categorical else {}), response)
+        if leaderboard.applies(request):
+            accepted = request | ({"categorical": categorical} if categorical else {})
+            response = leaderboard.choose(cluster, inputs.get("data"), accepted, response)
     for note in response["notes"]:
         warnings.warn(note, stacklevel=5)
     return response["workflow"], inputs

@@ -33,10 +33,10 @@ type Key struct {
 
 // NewKey hashes a routing key. The hash is salted with the rollout's id and secret, so it differs between rollouts and
 // does not reveal the key.
-func NewKey(trial *weirv1.Trial, name string) Key {
+func NewKey(rollout *weirv1.Trial, name string) Key {
 	var d xxhash.Digest
 	d.Reset()
-	for _, part := range []string{trial.GetId(), string(trial.GetSecret())} {
+	for _, part := range []string{rollout.GetId(), string(rollout.GetSecret())} {
 		var length [4]byte
 		binary.LittleEndian.PutUint32(length[:], uint32(len(part)))
 		_, _ = d.Write(length[:]) // Writing to a hash cannot fail.
@@ -51,8 +51,8 @@ func RandomKey(random uint64) Key { return Key{Hash: random, Random: true} }
 
 // Assign returns the arm of a key (J1). Raising the rollout's share only moves keys to the candidate, and lowering it
 // moves the same keys back.
-func Assign(trial *weirv1.Trial, key Key) Arm {
-	if key.Hash%FullShare < uint64(trial.GetShare()) {
+func Assign(rollout *weirv1.Trial, key Key) Arm {
+	if key.Hash%FullShare < uint64(rollout.GetShare()) {
 		return Treatment
 	}
 	return Control

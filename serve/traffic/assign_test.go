@@ -70,7 +70,7 @@ func TestTokens(t *testing.T) {
 		if got, err := Verify(mine, token); err != nil || got != p {
 			t.Fatalf("got %+v, %v, want %+v", got, err, p)
 		}
-		if hash, err := TokenTrial(token); err != nil || hash != TrialHash("a") {
+		if hash, err := TokenRollout(token); err != nil || hash != RolloutHash("a") {
 			t.Fatalf("rollout hash %d, %v", hash, err)
 		}
 		if _, err := Verify(other, token); !errors.Is(err, ErrToken) {

@@ -167,6 +167,7 @@ func ParsePlan(content string) (Plan, error) {
 func (p Plan) Validate() error {
 	switch {
 	case p.Canary != nil && p.Test != nil:
+		// "Trial" means rollout. The replicated state may hold this text, so it is reworded only for display.
 		return errors.New("a trial is a canary or a test, not both: a canary can judge by feedback, too, with canary.metric")
 	case p.Canary != nil:
 		return p.Canary.Validate()

@@ -46,7 +46,7 @@ const (
 var ErrToken = errors.New("not a valid Weir-Prediction response header")
 
 // Sign returns the token of a prediction.
-func Sign(trial *weirv1.Trial, p Prediction) string {
+func Sign(rollout *weirv1.Trial, p Prediction) string {
 	var b [tokenBytes]byte
 	b[0] = tokenFormat
 	if p.Arm == Treatment {
@@ -55,29 +55,29 @@ func Sign(trial *weirv1.Trial, p Prediction) string {
 	if p.Key.Random {
 		b[0] |= tokenRandom
 	}
-	binary.BigEndian.PutUint64(b[1:], TrialHash(trial.GetId()))
+	binary.BigEndian.PutUint64(b[1:], RolloutHash(rollout.GetId()))
 	binary.BigEndian.PutUint64(b[9:], p.Key.Hash)
 	micros := uint64(p.Time.UnixMicro())
 	for i := range 7 {
 		b[17+i] = byte(micros >> (8 * (6 - i)))
 	}
 	binary.BigEndian.PutUint32(b[24:], uint32(p.Version))
-	copy(b[tokenSigned:], signature(trial, b[:tokenSigned]))
+	copy(b[tokenSigned:], signature(rollout, b[:tokenSigned]))
 	return base64.RawURLEncoding.EncodeToString(b[:])
 }
 
-func signature(trial *weirv1.Trial, content []byte) []byte {
-	h := hmac.New(sha256.New, trial.GetSecret())
+func signature(rollout *weirv1.Trial, content []byte) []byte {
+	h := hmac.New(sha256.New, rollout.GetSecret())
 	_, _ = h.Write(content) // Writing to a hash cannot fail.
 	return h.Sum(nil)[:tokenBytes-tokenSigned]
 }
 
-// TrialHash returns the hash that identifies a rollout in tokens.
-func TrialHash(id string) uint64 { return xxhash.Sum64String(id) }
+// RolloutHash returns the hash that identifies a rollout in tokens.
+func RolloutHash(id string) uint64 { return xxhash.Sum64String(id) }
 
-// TokenTrial returns the hash of the rollout that issued a token, so that the caller can look up its secret. It does
+// TokenRollout returns the hash of the rollout that issued a token, so that the caller can look up its secret. It does
 // not verify the token.
-func TokenTrial(token string) (uint64, error) {
+func TokenRollout(token string) (uint64, error) {
 	b, err := decodeToken(token)
 	if err != nil {
 		return 0, err
@@ -96,12 +96,12 @@ func decodeToken(token string) (b [tokenBytes]byte, err error) {
 }
 
 // Verify checks a token's signature with the rollout's secret and decodes it.
-func Verify(trial *weirv1.Trial, token string) (Prediction, error) {
+func Verify(rollout *weirv1.Trial, token string) (Prediction, error) {
 	b, err := decodeToken(token)
 	if err != nil {
 		return Prediction{}, err
 	}
-	if len(trial.GetSecret()) == 0 || !hmac.Equal(signature(trial, b[:tokenSigned]), b[tokenSigned:]) {
+	if len(rollout.GetSecret()) == 0 || !hmac.Equal(signature(rollout, b[:tokenSigned]), b[tokenSigned:]) {
 		return Prediction{}, ErrToken
 	}
 	var micros uint64

@@ -22,7 +22,8 @@ func entityName(words string) *regexp.Regexp {
 }
 
 const (
-	// minEntities leaves each fold of a trial an entity. A column whose name does not prove much needs manyEntities.
+	// minEntities leaves each fold of a model comparison an entity. A column whose name does not prove much needs
+	// manyEntities.
 	minEntities, manyEntities = 10, 20
 	// An entity with more than fewVisits records is worth learning by itself. The limit is manyVisits if it has a unitName,
 	// or if its records are adjacent, as they are when a table is collected entity by entity.

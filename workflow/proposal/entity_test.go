@@ -69,9 +69,9 @@ func TestAdoptKeepsChosenColumns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.Adopt(Trial{
-			Entries: []TrialEntry{{Model: "linear", Loss: 2, Training: new(p.Training)}, {Model: "trees", Skipped: "lists"}},
-			Reduced: []TrialEntry{{Model: "trees", Loss: 1, Training: &Training{Trees: new(boost.Params)}, Without: []string{"words(note)"}}},
+		p.Adopt(Leaderboard{
+			Entries: []Entry{{Model: "linear", Loss: 2, Training: new(p.Training)}, {Model: "trees", Skipped: "lists"}},
+			Reduced: []Entry{{Model: "trees", Loss: 1, Training: &Training{Trees: new(boost.Params)}, Without: []string{"words(note)"}}},
 		}, edition.Newest)
 		if (p.Training.Trees != nil) != wantTrees || (len(p.Ignore) == 1) != wantTrees || (len(p.Categories) == 0) != wantTrees {
 			t.Errorf("%s: got %+v, ignoring %v", settings, p.Training, p.Ignore)

@@ -144,13 +144,13 @@ func (p *Proposal) baseline(label dataloader.Column, records int, e edition.Edit
 }
 
 // strictBaseline is the condition for a model that may have learned nothing, and could beat the baseline by chance. It
-// requires a likelihood ratio of e³, about 20, on the test set; see Trial.isClearWin.
+// requires a likelihood ratio of e³, about 20, on the test set; see Leaderboard.isClearWin.
 func (p *Proposal) strictBaseline() Baseline {
 	condition := "steps.evaluate.log_loss < steps.evaluate.baseline - 3 / steps.evaluate.records"
 	if p.Deviation > 0 {
 		condition = "steps.evaluate.rmse < steps.evaluate.baseline * (1 - 3 / steps.evaluate.records)"
 	}
-	return Baseline{condition, "The trial found no clear signal, so the model must beat the best constant by more than chance."}
+	return Baseline{condition, "The model comparison found no clear signal, so the model must beat the best constant by more than chance."}
 }
 
 // baselineLogLoss returns the log loss of predicting the class frequencies, which is their entropy. A profile lists

@@ -2,7 +2,7 @@
 // to train.
 //
 // It is pure: the input is a dataloader.Profile, and the output is the settings or the YAML of a workflow. It uses a
-// few simple heuristics and trains nothing, but adopts the winner of a Trial. Each choice writes its reason into the
+// few simple heuristics and trains nothing, but adopts the winner of a Leaderboard. Each choice writes its reason into the
 // workflow as a comment. Start with New.
 package proposal
 
@@ -77,9 +77,9 @@ type Proposal struct {
 	FixedMemory bool
 
 	Training Training
-	// Trial is the comparison that Training won, or nil if a heuristic chose it.
-	Trial *Trial
-	// WithoutTrees is the heuristic's choice if trees won the trial. It keeps a script working that overrides epochs.
+	// Leaderboard is the comparison that Training won, or nil if a heuristic chose it.
+	Leaderboard *Leaderboard
+	// WithoutTrees is the heuristic's choice if trees won the comparison. It keeps a script working that overrides epochs.
 	WithoutTrees *Training
 	Bar          Baseline
 }

@@ -137,8 +137,8 @@ name: {{quote .Name}}
 seed: 1 # Deterministic: the same seed, data and settings produce the same model, even after failures.
 
 {{template "split" .Proposal}}
-{{- with .Trial}}
-{{- range .Leaderboard}}
+{{- with .Leaderboard}}
+{{- range .Lines}}
   # {{.}}
 {{- end}}
 {{- end}}

@@ -1000,7 +1000,7 @@ func (x *AnswersCompared) GetPassed() uint64 {
 	return 0
 }
 
-// TrialSums aggregates all reports up to some time, so that they need not be read again.
+// TrialSums aggregates all reports of a rollout up to some time, so that they need not be read again.
 type TrialSums struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The test that the aggregates belong to. A different test starts from scratch.
@@ -1157,7 +1157,7 @@ func (x *TrialSums) GetNamed() []string {
 	return nil
 }
 
-// TrialSide has the fields of traffic.Side.
+// TrialSide has the fields of traffic.Side for one version in a rollout.
 type TrialSide struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Seen     uint64                 `protobuf:"varint,1,opt,name=seen,proto3" json:"seen,omitempty"`
@@ -1259,7 +1259,7 @@ func (x *TrialSide) GetBuckets() []*TrialBucket {
 	return nil
 }
 
-// TrialBucket has the fields of traffic.Moments for the values in one bucket of a histogram.
+// TrialBucket has the fields of traffic.Moments for the values in one bucket of a rollout's histogram.
 type TrialBucket struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keys          uint64                 `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`

@@ -43,7 +43,7 @@ type ProposeWorkflowRequest struct {
 	Settings map[string]string `protobuf:"bytes,7,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Columns to treat as categorical even if their values look numeric, such as the categorical columns of a data frame.
 	Categorical []string `protobuf:"bytes,8,rep,name=categorical,proto3" json:"categorical,omitempty"`
-	// The output of 'weir trial', which compares models on the client. The workflow then trains the best one. If empty,
+	// The leaderboard, as output by 'weir trial' on the client. The workflow then trains its best model. If empty,
 	// the model is chosen from the shape of the data.
 	Trial         string `protobuf:"bytes,9,opt,name=trial,proto3" json:"trial,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -652,6 +652,7 @@ func (x *TrialStatus) GetChecks() string {
 	return ""
 }
 
+// TrialCondition is a condition that the candidate of a rollout must meet.
 type TrialCondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Short description, such as "errors at most 0.1 % above version 1".
@@ -706,7 +707,7 @@ func (x *TrialCondition) GetState() string {
 	return ""
 }
 
-// TrialComparison holds the difference of the means: candidate minus current version.
+// TrialComparison holds the difference of the means in a rollout: candidate minus current version.
 type TrialComparison struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Metric string                 `protobuf:"bytes,1,opt,name=metric,proto3" json:"metric,omitempty"`

@@ -221,18 +221,18 @@ func (ctl *Controller) latestFeedback(ctx context.Context, d *weirv1.Deployment,
 }
 
 // readFeedback refreshes r from the store. Only the end of the term cancels it.
-func (ctl *Controller) readFeedback(r *feedbackRead, trial *weirv1.Trial, now time.Time) {
+func (ctl *Controller) readFeedback(r *feedbackRead, rollout *weirv1.Trial, now time.Time) {
 	var found feedbackResult
-	if trial.Shadow {
-		differences, err := ctl.feedback.Differences(ctl.term.Context(), trial, now)
+	if rollout.Shadow {
+		differences, err := ctl.feedback.Differences(ctl.term.Context(), rollout, now)
 		found = feedbackResult{differences: &differences, err: err}
 	} else {
-		verdict, err := ctl.feedback.Verdict(ctl.term.Context(), trial, trial.ShareAt.AsTime(), now)
+		verdict, err := ctl.feedback.Verdict(ctl.term.Context(), rollout, rollout.ShareAt.AsTime(), now)
 		found = feedbackResult{verdict: &verdict, err: err}
 	}
 	if found.err != nil {
 		found = feedbackResult{err: found.err}
-		ctl.term.Logger().Warn("cannot read rollout feedback", "trial", trial.Id, "error", found.err)
+		ctl.term.Logger().Warn("cannot read rollout feedback", "rollout", rollout.Id, "error", found.err)
 	}
 	ctl.verdicts.mu.Lock()
 	defer ctl.verdicts.mu.Unlock()
@@ -276,12 +276,12 @@ func (ctl *Controller) Describe(ctx context.Context, d *weirv1.Deployment, now t
 	response := &weirv1.ShowDeploymentResponse{Deployment: d, Summary: routing.Summarize(d)}
 	defer ctl.term.View(func(m *state.Machine) { response.Summary = strings.TrimSpace(response.Summary + " " + m.HoldReason(d)) })
 	share := 1.0
-	if trial := d.Trial; trial.GetReady() {
-		share = float64(trial.Share) / traffic.FullShare
-		candidate := ctl.loads.stats(d.Name, trial.Version, trial.Shadow, now)
+	if rollout := d.Trial; rollout.GetReady() {
+		share = float64(rollout.Share) / traffic.FullShare
+		candidate := ctl.loads.stats(d.Name, rollout.Version, rollout.Shadow, now)
 		candidate.Share = share
 		response.Versions = append(response.Versions, candidate)
-		if share = 1 - share; trial.Shadow {
+		if share = 1 - share; rollout.Shadow {
 			share = 1
 		}
 		response.Verdict, response.Trial = ctl.describeRollout(ctx, d, now)

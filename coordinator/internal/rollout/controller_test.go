@@ -101,23 +101,23 @@ func rolloutReport(first, second, failed uint64) *weirv1.ServingLoad {
 func TestLoadTrackerCountsControlAndTreatment(t *testing.T) {
 	now := time.Unix(1000, 0)
 	current := &weirv1.ServedVersion{Model: "price", Version: 1, Digest: "d1"}
-	trial := &weirv1.Trial{Id: "7", Version: &weirv1.ServedVersion{Model: "price", Version: 2, Digest: "d2"}, Share: 1000}
+	rollout := &weirv1.Trial{Id: "7", Version: &weirv1.ServedVersion{Model: "price", Version: 2, Digest: "d2"}, Share: 1000}
 	l := newLoadTracker()
 	l.record("n1", rolloutReport(90, 9, 1), now)
-	if _, control, _ := l.rolloutStats("price", current, trial, now); control.Answered != 0 {
+	if _, control, _ := l.rolloutStats("price", current, rollout, now); control.Answered != 0 {
 		t.Errorf("the rollout counts %d responses from before it was observed", control.Answered)
 	}
 	l.record("n1", rolloutReport(90, 9, 1), now.Add(time.Second))
 	l.record("n2", rolloutReport(10, 1, 0), now.Add(time.Second))
-	since, control, treatment := l.rolloutStats("price", current, trial, now.Add(2*time.Second))
+	since, control, treatment := l.rolloutStats("price", current, rollout, now.Add(2*time.Second))
 	if !since.Equal(now) || control.Answered != 100 || treatment.Answered != 10 || treatment.Failed != 1 {
 		t.Errorf("since %v: %+v, %+v", since, control, treatment)
 	}
-	trial.Share = 5000 // Routing keys are reassigned, so the counts reset.
-	if _, control, _ := l.rolloutStats("price", current, trial, now.Add(3*time.Second)); control.Answered != 0 {
+	rollout.Share = 5000 // Routing keys are reassigned, so the counts reset.
+	if _, control, _ := l.rolloutStats("price", current, rollout, now.Add(3*time.Second)); control.Answered != 0 {
 		t.Errorf("the next step starts with %d responses, want 0", control.Answered)
 	}
-	f := l.stats("price", trial.Version, false, now.Add(10*time.Second))
+	f := l.stats("price", rollout.Version, false, now.Add(10*time.Second))
 	if f.Requests != 21 || f.RequestsPerSecond != 2.1 || f.Failed != 2./21 || f.MedianSeconds == 0 {
 		t.Errorf("stats = %v", f)
 	}

@@ -32,7 +32,7 @@ func (ctl *Controller) LiveFeedback(ctx context.Context, d *weirv1.Deployment, n
 		return nil
 	}
 	name, created, result := d.Name, d.CreatedAt.AsTime(), make(chan *weirv1.LiveFeedback, 1)
-	current, trial := proto.CloneOf(state.CurrentVersion(d)), proto.CloneOf(d.Trial)
+	current, rollout := proto.CloneOf(state.CurrentVersion(d)), proto.CloneOf(d.Trial)
 	ctl.term.Go(func() {
 		readCtx, cancel := context.WithTimeout(ctl.term.Context(), compactionInterval)
 		defer cancel()
@@ -40,9 +40,9 @@ func (ctl *Controller) LiveFeedback(ctx context.Context, d *weirv1.Deployment, n
 		if err != nil {
 			ctl.term.Logger().Warn("cannot read the feedback of a deployment", "deployment", name, "error", err)
 			live = &weirv1.LiveFeedback{Notes: []string{"Feedback cannot be read from the blob store; see the coordinator's log."}}
-		} else if live != nil && trial != nil {
+		} else if live != nil && rollout != nil {
 			live = proto.CloneOf(live)
-			live.Comparison = ctl.feedback.Compare(name, created, current, trial)
+			live.Comparison = ctl.feedback.Compare(name, created, current, rollout)
 		}
 		result <- live
 	})

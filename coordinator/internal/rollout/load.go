@@ -175,7 +175,9 @@ func (l *loadTracker) stats(deployment string, version *weirv1.ServedVersion, sh
 
 // rolloutStats returns this leader's observations of both versions of a rollout since its share last changed. Counting
 // starts with the first call.
-func (l *loadTracker) rolloutStats(deployment string, current *weirv1.ServedVersion, trial *weirv1.Trial, now time.Time) (since time.Time, control, treatment traffic.Observed) {
+func (l *loadTracker) rolloutStats(
+	deployment string, current *weirv1.ServedVersion, rollout *weirv1.Trial, now time.Time,
+) (since time.Time, control, treatment traffic.Observed) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	dl := l.byName[deployment]
@@ -183,14 +185,14 @@ func (l *loadTracker) rolloutStats(deployment string, current *weirv1.ServedVers
 		dl = newDeploymentLoad(now)
 		l.byName[deployment] = dl
 	}
-	if t := dl.rollout; t == nil || t.id != trial.Id || t.share != trial.Share {
+	if t := dl.rollout; t == nil || t.id != rollout.Id || t.share != rollout.Share {
 		dl.rollout = &rolloutLoad{
-			id: trial.Id, share: trial.Share, since: now,
+			id: rollout.Id, share: rollout.Share, since: now,
 			current: versionKey{current.GetDigest(), current.GetVersion(), false},
 		}
 	}
 	// A candidate that follows a training job changes during its rollout.
-	dl.rollout.candidate = versionKey{trial.GetVersion().GetDigest(), trial.GetVersion().GetVersion(), trial.Shadow}
+	dl.rollout.candidate = versionKey{rollout.GetVersion().GetDigest(), rollout.GetVersion().GetVersion(), rollout.Shadow}
 	return dl.rollout.since, dl.rollout.control, dl.rollout.treatment
 }
 

@@ -163,7 +163,7 @@ func Summarize(d *weirv1.Deployment) string {
 		}
 		return fmt.Sprintf("%s@%d", v.GetModel(), v.GetVersion())
 	}
-	current, next, trial := state.CurrentVersion(d), d.Next.GetVersion(), d.Trial
+	current, next, rollout := state.CurrentVersion(d), d.Next.GetVersion(), d.Trial
 	switch {
 	case current == nil && next != nil:
 		return fmt.Sprintf("%s is not serving yet: %s is loading.", d.Name, version(next))
@@ -177,25 +177,25 @@ func Summarize(d *weirv1.Deployment) string {
 		return fmt.Sprintf("%s is not serving %s: %s.", d.Name, version(current), strings.TrimSuffix(d.Reason, "."))
 	case next != nil && (next.Model != current.Model || next.Version != current.Version):
 		return fmt.Sprintf("%s is serving %s until %s is loaded and replaces it.", d.Name, version(current), version(next))
-	case trial == nil:
+	case rollout == nil:
 		return fmt.Sprintf("%s is serving %s.", d.Name, version(current))
-	case !trial.Ready:
-		return fmt.Sprintf("%s is serving %s; the candidate, %s, is loading.", d.Name, version(current), version(trial.Version))
+	case !rollout.Ready:
+		return fmt.Sprintf("%s is serving %s; the candidate, %s, is loading.", d.Name, version(current), version(rollout.Version))
 	}
-	share := strconv.FormatFloat(float64(trial.Share)*100/traffic.FullShare, 'f', -1, 64) + "%"
-	if trial.Shadow {
-		return fmt.Sprintf("%s is serving %s; %s shadows %s of requests.", d.Name, version(current), version(trial.Version), share)
+	share := strconv.FormatFloat(float64(rollout.Share)*100/traffic.FullShare, 'f', -1, 64) + "%"
+	if rollout.Shadow {
+		return fmt.Sprintf("%s is serving %s; %s shadows %s of requests.", d.Name, version(current), version(rollout.Version), share)
 	}
 	phase := "until you promote it or roll back"
-	switch plan, _ := traffic.ParsePlan(trial.Plan); {
+	switch plan, _ := traffic.ParsePlan(rollout.Plan); {
 	case plan.Canary != nil:
-		phase = fmt.Sprintf("in canary step %d of %d", 1+plan.Canary.Step(trial.Share), len(plan.Canary.Steps))
+		phase = fmt.Sprintf("in canary step %d of %d", 1+plan.Canary.Step(rollout.Share), len(plan.Canary.Steps))
 	case plan.Test != nil:
 		phase = fmt.Sprintf("in an A/B test of the metric %q", plan.Test.Metric)
 	}
 	sameModelNote := ""
-	if trial.Version.Digest != "" && trial.Version.Digest == current.Digest {
+	if rollout.Version.Digest != "" && rollout.Version.Digest == current.Digest {
 		sameModelNote = " Both are the same model, so this is an A/A test."
 	}
-	return fmt.Sprintf("%s is serving %s; %s gets %s of requests, %s.%s", d.Name, version(current), version(trial.Version), share, phase, sameModelNote)
+	return fmt.Sprintf("%s is serving %s; %s gets %s of requests, %s.%s", d.Name, version(current), version(rollout.Version), share, phase, sameModelNote)
 }

@@ -90,10 +90,10 @@ func TestAccessRulesFollowTokenRoles(t *testing.T) {
 
 func TestSummary(t *testing.T) {
 	version := func(n uint64) *weirv1.ServedVersion { return &weirv1.ServedVersion{Model: "price", Version: n} }
-	trial := func(share uint32, plan string) *weirv1.Trial {
+	rollout := func(share uint32, plan string) *weirv1.Trial {
 		return &weirv1.Trial{Version: version(2), Ready: true, Share: share, Plan: plan}
 	}
-	shadow := trial(traffic.FullShare, "")
+	shadow := rollout(traffic.FullShare, "")
 	shadow.Shadow = true
 	serving := func(mutate func(d *weirv1.Deployment)) *weirv1.Deployment {
 		d := &weirv1.Deployment{Name: "price", Model: "price", Version: 1}
@@ -112,13 +112,22 @@ func TestSummary(t *testing.T) {
 		{serving(func(d *weirv1.Deployment) { d.Name = "live" }), "live is serving price@1."},
 		{serving(func(d *weirv1.Deployment) { d.Next = &weirv1.Exchange{Version: version(2)} }), "price is serving version 1 until version 2 is loaded and replaces it."},
 		{serving(func(d *weirv1.Deployment) { d.Trial = &weirv1.Trial{Version: version(2)} }), "price is serving version 1; the candidate, version 2, is loading."},
-		{serving(func(d *weirv1.Deployment) { d.Trial = trial(1000, "") }), "price is serving version 1; version 2 gets 10% of requests, until you promote it or roll back."},
-		{serving(func(d *weirv1.Deployment) { d.Trial = trial(1000, `{"canary":{"steps":[0.1,0.5]}}`) }), "price is serving version 1; version 2 gets 10% of requests, in canary step 1 of 2."},
-		{serving(func(d *weirv1.Deployment) { d.Trial = trial(5000, `{"test":{"metric":"clicked"}}`) }), "price is serving version 1; version 2 gets 50% of requests, in an A/B test of the metric \"clicked\"."},
+		{
+			serving(func(d *weirv1.Deployment) { d.Trial = rollout(1000, "") }),
+			"price is serving version 1; version 2 gets 10% of requests, until you promote it or roll back.",
+		},
+		{
+			serving(func(d *weirv1.Deployment) { d.Trial = rollout(1000, `{"canary":{"steps":[0.1,0.5]}}`) }),
+			"price is serving version 1; version 2 gets 10% of requests, in canary step 1 of 2.",
+		},
+		{
+			serving(func(d *weirv1.Deployment) { d.Trial = rollout(5000, `{"test":{"metric":"clicked"}}`) }),
+			"price is serving version 1; version 2 gets 50% of requests, in an A/B test of the metric \"clicked\".",
+		},
 		{serving(func(d *weirv1.Deployment) { d.Trial = shadow }), "price is serving version 1; version 2 shadows 100% of requests."},
 		{
 			serving(func(d *weirv1.Deployment) {
-				d.Digest, d.Trial = "d", trial(5000, `{"test":{"metric":"clicked"}}`)
+				d.Digest, d.Trial = "d", rollout(5000, `{"test":{"metric":"clicked"}}`)
 				d.Trial.Version.Digest = "d"
 			}),
 			"price is serving version 1; version 2 gets 50% of requests, in an A/B test of the metric \"clicked\". Both are the same model, so this is an A/A test.",

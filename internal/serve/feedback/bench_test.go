@@ -19,7 +19,7 @@ func BenchmarkRecordPrediction(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	rollout := newTrial("")
+	rollout := newRollout("")
 	names := make([]string, 10_000)
 	for i := range names {
 		names[i] = "user-" + strconv.Itoa(i)

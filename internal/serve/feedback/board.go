@@ -117,7 +117,7 @@ func (b *Board) stateOf(rollout *weirv1.Trial) *rolloutState {
 func (b *Board) Prune(ctx context.Context, active []string, now time.Time) error {
 	ids, prefixes := make(map[string]bool), make(map[string]bool)
 	for _, id := range active {
-		ids[id], prefixes[rolloutPrefix(traffic.TrialHash(id))] = true, true
+		ids[id], prefixes[rolloutPrefix(traffic.RolloutHash(id))] = true, true
 	}
 	b.mu.Lock()
 	maps.DeleteFunc(b.rollouts, func(id string, _ *rolloutState) bool { return !ids[id] })
@@ -144,7 +144,7 @@ func (s *rolloutState) refresh(ctx context.Context, store blob.Store, rollout *w
 	} else if s.isFresh(now) {
 		return false, nil
 	}
-	err := s.read(ctx, store, rolloutPrefix(traffic.TrialHash(rollout.GetId())), now, func() aggregates {
+	err := s.read(ctx, store, rolloutPrefix(traffic.RolloutHash(rollout.GetId())), now, func() aggregates {
 		s.rolloutSums = rolloutSums{emptyTally.Empty(), &weirv1.AnswersCompared{}}
 		return &s.rolloutSums
 	})

@@ -149,7 +149,7 @@ func TestIncomparableResponses(t *testing.T) {
 
 func TestDifferencesOfAShadow(t *testing.T) {
 	dir, store := t.TempDir(), openStore(t)
-	rollout := newTrial("")
+	rollout := newRollout("")
 	rollout.Shadow = true
 	g := start(t, dir)
 	for range 10 {

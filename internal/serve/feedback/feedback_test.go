@@ -19,8 +19,8 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
-func newTrial(plan string) *weirv1.Trial {
-	return &weirv1.Trial{Id: "trial-1", Share: 5000, Secret: []byte("secret"), Plan: plan}
+func newRollout(plan string) *weirv1.Trial {
+	return &weirv1.Trial{Id: "rollout-1", Share: 5000, Secret: []byte("secret"), Plan: plan}
 }
 
 // gateway is a running Journal.
@@ -84,7 +84,7 @@ func TestFeedbackAcrossNodesYieldsVerdict(t *testing.T) {
 	dirs, store := []string{t.TempDir(), t.TempDir()}, openStore(t)
 	synctest.Test(t, func(t *testing.T) {
 		startedAt := time.Now()
-		rollout := newTrial(`{"test":{"metric":"clicked","window":"1m"}}`)
+		rollout := newRollout(`{"test":{"metric":"clicked","window":"1m"}}`)
 		one, other := start(t, dirs[0]), start(t, dirs[1])
 		clicks, items := [2]int{}, []string(nil)
 		for i := range 4000 {
@@ -144,7 +144,7 @@ func TestLeadersThatOverlap(t *testing.T) {
 	dir, store := t.TempDir(), openStore(t)
 	synctest.Test(t, func(t *testing.T) {
 		startedAt := time.Now()
-		rollout := newTrial(`{"test":{"window":"1s"}}`)
+		rollout := newRollout(`{"test":{"window":"1s"}}`)
 		g := start(t, dir)
 		boards := []*Board{NewBoard(store), NewBoard(store), NewBoard(store)}
 		requests := 0
@@ -175,7 +175,7 @@ func TestLeadersThatOverlap(t *testing.T) {
 // The test simulates a crash during a write by copying a live journal and appending a partial frame.
 func TestAcknowledgedFeedbackSurvivesCrash(t *testing.T) {
 	dir, crashDir, store := t.TempDir(), t.TempDir(), openStore(t)
-	rollout := newTrial("")
+	rollout := newRollout("")
 	g := start(t, dir)
 	defer g.stop()
 	g.sendFeedback(t, rollout, http.StatusOK, fmt.Sprintf(`{"prediction":%q,"value":1}`, g.predict(rollout, "a")))
@@ -207,7 +207,7 @@ func TestAcknowledgedFeedbackSurvivesCrash(t *testing.T) {
 }
 
 func TestFeedbackValidation(t *testing.T) {
-	rollout := newTrial("")
+	rollout := newRollout("")
 	g := start(t, t.TempDir())
 	token := g.predict(rollout, "a")
 	other := g.predict(&weirv1.Trial{Id: "other", Secret: []byte("x")}, "a")
@@ -247,7 +247,7 @@ func TestFeedbackValidation(t *testing.T) {
 
 // Feedback may include other values, but a request without the deciding metric often has a typo.
 func TestFeedbackWithoutDecidingMetricGetsNote(t *testing.T) {
-	rollout := newTrial(`{"test":{"metric":"sold"}}`)
+	rollout := newRollout(`{"test":{"metric":"sold"}}`)
 	g := start(t, t.TempDir())
 	token := g.predict(rollout, "a")
 	for values, want := range map[string]string{

@@ -109,7 +109,7 @@ func tryLock(file *os.File) error { return unix.Flock(int(file.Fd()), unix.LOCK_
 //	offset  bytes  meaning
 //	     0      4  payload length n
 //	     4      4  CRC-32C of the bytes from offset 8
-//	     8      8  hash of the rollout's id, see traffic.TrialHash
+//	     8      8  hash of the rollout's id, see traffic.RolloutHash
 //	    16      n  payload: a weirv1.TrialNews
 const frameHeader = 16
 

@@ -248,14 +248,14 @@ func (it *item) values() (map[string]float64, error) {
 
 // validate checks the token of an item, and converts it to a journal record of the rollout.
 func (it *item) validate(rollout *weirv1.Trial, values map[string]float64, now time.Time) (*weirv1.KeyFeedback, error) {
-	hash, err := traffic.TokenTrial(it.Prediction)
+	hash, err := traffic.TokenRollout(it.Prediction)
 	if err != nil {
 		return nil, fmt.Errorf("prediction: %w", err)
 	}
 	if len(values) == 0 {
 		return nil, errValueCount
 	}
-	if rollout == nil || hash != traffic.TrialHash(rollout.GetId()) {
+	if rollout == nil || hash != traffic.RolloutHash(rollout.GetId()) {
 		return nil, errRolloutFinished
 	}
 	p, err := traffic.Verify(rollout, it.Prediction)

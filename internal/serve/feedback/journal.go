@@ -81,7 +81,7 @@ func Open(dir string, logger *slog.Logger) (*Journal, error) {
 
 // eventsOf returns the pending events of a rollout and marks it active. The caller holds mu.
 func (j *Journal) eventsOf(rollout *weirv1.Trial) *pendingEvents {
-	hash := traffic.TrialHash(rollout.GetId())
+	hash := traffic.RolloutHash(rollout.GetId())
 	events := j.rollouts[hash]
 	if events == nil {
 		events = &pendingEvents{seen: make(map[uint64]struct{}), last: make(map[*weirv1.KeysAnswered]int64)}
@@ -126,7 +126,7 @@ func (e *pendingEvents) addKey(share uint32, p traffic.Prediction) {
 
 // eventsOfDeployment returns the pending events of a deployment. The caller holds mu.
 func (j *Journal) eventsOfDeployment(name string) *weirv1.TrialNews {
-	hash := traffic.TrialHash(DeploymentID(name))
+	hash := traffic.RolloutHash(DeploymentID(name))
 	if j.deployments[hash] == nil {
 		j.deployments[hash] = &weirv1.TrialNews{Time: uint64(time.Now().UnixMicro())}
 	}

@@ -68,7 +68,7 @@ func (b *Board) Compact(ctx context.Context, created map[string]time.Time, now t
 }
 
 func deploymentPrefix(name string) string {
-	return rolloutPrefix(traffic.TrialHash(DeploymentID(name)))
+	return rolloutPrefix(traffic.RolloutHash(DeploymentID(name)))
 }
 
 func (b *Board) readLive(ctx context.Context, name string, created, now time.Time, compact bool) (*weirv1.LiveFeedback, error) {

@@ -134,7 +134,7 @@ func (r *Recorder) upload(ctx context.Context) {
 			content, err = compress(content)
 		}
 		if err == nil {
-			err = r.store.Put(ctx, segmentKey(traffic.TrialHash(DeploymentID(deployment)), fmt.Sprintf("%s.%08d", r.session, r.seq)), content)
+			err = r.store.Put(ctx, segmentKey(traffic.RolloutHash(DeploymentID(deployment)), fmt.Sprintf("%s.%08d", r.session, r.seq)), content)
 		}
 		if err != nil {
 			r.logger.Warn("cannot store predictions; feedback on them will count as unknown", "deployment", deployment, "error", err)

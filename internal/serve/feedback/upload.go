@@ -107,12 +107,12 @@ func splitByRollout(journal []byte, node string) map[uint64][]byte {
 // prefix is the blob store directory for rollouts. Each has a subdirectory, named by the hash of its id, with segments
 // in news/GATEWAY.NUMBER and aggregates in sums/NUMBER. So has each deployment, under its DeploymentID.
 const (
-	prefix     = "trials/"
+	prefix     = "trials/" // the stored name for rollouts
 	segmentDir = "news/"
 )
 
 // Dir returns the blob store directory of a rollout, or of a DeploymentID.
-func Dir(id string) string { return rolloutPrefix(traffic.TrialHash(id)) }
+func Dir(id string) string { return rolloutPrefix(traffic.RolloutHash(id)) }
 
 func rolloutPrefix(rollout uint64) string { return fmt.Sprintf("%s%016x/", prefix, rollout) }
 

@@ -16,7 +16,7 @@ rng = numpy.random.default_rng(3)
 def warnings_of(name: str, frame: pandas.DataFrame, label: str) -> str:
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
-        weir.init(name, frame, label=label, settings={"train.epochs": 1})  # The setting skips the trial.
+        weir.init(name, frame, label=label, settings={"train.epochs": 1})  # The setting skips the model comparison.
     return "\n".join(str(warning.message) for warning in caught)
 
 

@@ -52,7 +52,7 @@ inputs = {"features": numpy.stack([hours * 3600, load], 1).astype(numpy.float32)
 assert numpy.allclose(onnxruntime.InferenceSession("model2/model.onnx").run(None, inputs)[0].ravel(), served, atol=1e-3)
 
 warnings.simplefilter("ignore")
-init = functools.partial(weir.init, settings={"train.epochs": 1})  # The setting skips the trial.
+init = functools.partial(weir.init, settings={"train.epochs": 1})  # The setting skips the model comparison.
 workflows = [init(f"{name}/depots", frame, label="cost") for name, frame in {"pandas": table, "polars": same}.items()]
 assert workflows[0].read_text("utf-8") == workflows[1].read_text("utf-8")
 pandas.testing.assert_frame_equal(*(pandas.read_csv(path.with_name("table.csv")) for path in workflows))

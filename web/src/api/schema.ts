@@ -4554,7 +4554,7 @@ export interface components {
             settings?: {
                 [key: string]: unknown;
             };
-            /** @description The output of 'weir trial', which compares models on the client. The workflow then trains the best one. If empty, the model is chosen from the shape of the data. */
+            /** @description The leaderboard, as output by 'weir trial' on the client. The workflow then trains its best model. If empty, the model is chosen from the shape of the data. */
             trial?: string;
         };
         ProposeWorkflowResponse: {
@@ -5999,7 +5999,7 @@ export interface components {
             /** @description "<run>/<step>" of the step that waits for the rollout to start or to be decided; empty for none. */
             waiting?: string;
         };
-        /** @description TrialComparison holds the difference of the means: candidate minus current version. */
+        /** @description TrialComparison holds the difference of the means in a rollout: candidate minus current version. */
         TrialComparison: {
             /** @description NaN, Infinity and -Infinity are strings. */
             confidence?: number | string;
@@ -6029,6 +6029,7 @@ export interface components {
             /** @description Set if extreme values were capped. outcome, difference, low and high then refer to the winsorized means; mean_before and mean_new are never capped. */
             winsorized?: components["schemas"]["WinsorizedMeans"];
         };
+        /** @description TrialCondition is a condition that the candidate of a rollout must meet. */
         TrialCondition: {
             /** @description "holds" (met), "waits" (undecided) or "broken" (violated). */
             state?: string;

@@ -22,7 +22,7 @@ import torch._dynamo  # The first optimizer would otherwise import it in each fo
 from torch import Tensor, nn
 
 WARM_UP_STEPS = 5
-TRIAL_SHARE = 0.1  # of the training steps, on which the variants are compared
+PILOT_SHARE = 0.1  # of the training steps, on which the variants are compared
 FACTOR_SCALE = 0.05  # as in model/table.go
 
 
@@ -189,7 +189,7 @@ def main(job: Job, cores: int, variant: str) -> None:
         variants = [f"1x{threads}" for threads in sorted({1, min(2, cores), cores})]
         if not job.shape["categories"]:  # DDP would send the whole table in every step.
             variants.append(f"2x{max(cores // 2, 1)}")
-        variant = min(variants, key=lambda each: run(job, each, TRIAL_SHARE)["seconds"])
+        variant = min(variants, key=lambda each: run(job, each, PILOT_SHARE)["seconds"])
     ranks, threads = variant.split("x")
     description = f"{torch.__version__}, {'' if ranks == '1' else f'DDP, {ranks} processes of '}{threads} thread{'s' * (threads != '1')}"
     print(json.dumps({**run(job, variant, 1), "variant": variant, "description": description}))

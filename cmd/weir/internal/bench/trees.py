@@ -187,10 +187,10 @@ def split_table(whole: pandas.DataFrame, by: str, seed: int) -> Split:
     return Split(table, len(table) * 4 // 5, table)
 
 
-def initialize(directory: Path, label: str, trial: bool) -> tuple[dict, str, float]:
+def initialize(directory: Path, label: str, compare: bool) -> tuple[dict, str, float]:
     """Run `weir init` on train.csv, and return the steps of its workflow, the model that it chose, and the seconds."""
     (directory / "workflow.yaml").unlink(missing_ok=True)
-    command = ["weir", "init", directory, "--data", directory / "train.csv", "--label", label, *([] if trial else ["--no-trial"])]
+    command = ["weir", "init", directory, "--data", directory / "train.csv", "--label", label, *([] if compare else ["--no-trial"])]
     start = time.monotonic()
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
@@ -206,8 +206,8 @@ def compare(cluster, directory: Path, data: Split, label: str, only: str, cached
     table, rows, for_peers = data
     table[:rows].to_csv(directory / "train.csv", index=False)
     table[rows:].to_csv(directory / "test.csv", index=False)
-    steps, choice, seconds = initialize(directory, label, trial=only != "trees")
-    # The final model trains on the same rows as the peers. The trial has seen only four fifths of them.
+    steps, choice, seconds = initialize(directory, label, compare=only != "trees")
+    # The final model trains on the same rows as the peers. The model comparison has seen only four fifths of them.
     split = {name: value for name, value in steps["split"]["with"].items() if not name.startswith("holdout")}
     split |= {"data": "train.csv", "test": "test.csv"}
     classify = split.get("predict") != "number"

@@ -117,7 +117,7 @@ produces a bit-for-bit identical model even if processes or machines fail.`,
 		}
 	}
 	add("Get started", local.NewQuickstartCommand(), local.NewDevCommand(), registry.NewInitCommand(), access.NewConsoleCommand(), admin.NewDoctorCommand())
-	root.AddCommand(registry.NewTrialCommand())
+	root.AddCommand(registry.NewLeaderboardCommand())
 	add("Run workflows", runs.NewSubmitCommand(), runs.NewValidateCommand(), runs.NewRunCommand(), runs.NewScheduleCommand(), registry.NewOperatorCommand(), access.NewSecretCommand(), access.NewNotifyCommand(), local.NewDrillCommand())
 	add("Data and models", registry.NewDataCommand(), registry.NewModelCommand(runs.NewEvaluationCommands()...), registry.NewCheckpointCommand())
 	add("Serve models", serving.NewDeployCommand(), serving.NewDeploymentCommand(), serving.NewPredictCommand())

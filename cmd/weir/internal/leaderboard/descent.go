@@ -28,8 +28,8 @@ const (
 // descent returns a candidate that is trained by gradient descent. The learning rate decays to 0 over the epochs, so an
 // earlier epoch of a long job is not what a shorter job would yield. Early stopping therefore trains for ever more
 // epochs, until that no longer helps.
-func (t *trial) descent(name string, propose func(proposal.Shape) proposal.Training) candidate {
-	return func(ctx context.Context) (proposal.TrialEntry, error) {
+func (t *testbed) descent(name string, propose func(proposal.Shape) proposal.Training) candidate {
+	return func(ctx context.Context) (proposal.Entry, error) {
 		shape := proposal.Shape{
 			Records: float64(t.raw.Records()), Regression: t.schema.IsNumber(), Categories: len(t.schema.Categories) > 0,
 			Words: slices.ContainsFunc(t.schema.Categories, func(c string) bool { return strings.HasPrefix(c, "words(") }),
@@ -37,9 +37,9 @@ func (t *trial) descent(name string, propose func(proposal.Shape) proposal.Train
 		training := propose(shape)
 		m, err := model.New(specOf(training), t.schema)
 		if err != nil {
-			return proposal.TrialEntry{}, err
+			return proposal.Entry{}, err
 		}
-		best, budget := proposal.TrialEntry{Model: name, Skipped: "the table is too wide"}, descentBudget
+		best, budget := proposal.Entry{Model: name, Skipped: "the table is too wide"}, descentBudget
 		perEpoch, usual := t.epochCost(m), training.Epochs
 		for _, epochs := range slices.Compact([]int{(usual + 7) / 8, (usual + 2) / 3, usual, 3 * usual}) {
 			if budget -= float64(perEpoch * float64(epochs)); budget < 0 || len(t.scaled.Keys())*dimension(m) > maxTableValues {
@@ -59,7 +59,7 @@ func (t *trial) descent(name string, propose func(proposal.Shape) proposal.Train
 				break
 			}
 			if math.IsNaN(loss) || math.IsInf(loss, 0) {
-				return proposal.TrialEntry{Model: name, Skipped: "training diverged"}, nil
+				return proposal.Entry{Model: name, Skipped: "training diverged"}, nil
 			}
 			shape.Records = float64(t.records)
 			final := propose(shape)
@@ -69,14 +69,14 @@ func (t *trial) descent(name string, propose func(proposal.Shape) proposal.Train
 			if name == "linear" && !shape.Words {
 				final.Why = "A linear model with one weight per column and value."
 			}
-			best = proposal.TrialEntry{Model: name, Loss: loss, FoldLosses: foldLosses, Training: &final}
+			best = proposal.Entry{Model: name, Loss: loss, FoldLosses: foldLosses, Training: &final}
 		}
 		return best, nil
 	}
 }
 
 // epochCost estimates the nanoseconds of one epoch on all folds.
-func (t *trial) epochCost(m *model.Model) float64 {
+func (t *testbed) epochCost(m *model.Model) float64 {
 	keys := len(t.scaled.Block(0, t.scaled.Records()).Categories)
 	perFold := t.scaled.Records()*(300+m.NumParameters()/5) + keys*(40+2*dimension(m))
 	return float64(perFold * len(t.folds) * (maxFolds - 1) / maxFolds)
@@ -108,7 +108,7 @@ func newOptimizer(o *proposal.Optimizer, steps uint64) (optim.Optimizer, error) 
 }
 
 // fit trains on a fold as a synchronous job would, and returns the predictions for its validation records.
-func (t *trial) fit(ctx context.Context, m *model.Model, training proposal.Training, f fold) ([]float32, error) {
+func (t *testbed) fit(ctx context.Context, m *model.Model, training proposal.Training, f fold) ([]float32, error) {
 	plan := dataloader.Plan{Records: len(f.training), Replicas: 1, Batch: training.Batch * training.Replicas, Epochs: training.Epochs, Seed: seed}
 	optimizer, err := newOptimizer(training.Optimizer, plan.Steps())
 	rowOptimizer, rowErr := newOptimizer(cmp.Or(training.Table, training.Optimizer), plan.Steps())

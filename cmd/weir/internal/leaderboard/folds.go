@@ -11,7 +11,7 @@ import (
 const (
 	// Below fewRecords, a fifth of the records is too few to score models, and independent draws could leave a fold empty.
 	fewRecords = 40
-	// A random fold holds a fifth of the records. A trial uses as many folds as it takes to score enoughRecords.
+	// A random fold holds a fifth of the records. A comparison uses as many folds as it takes to score enoughRecords.
 	maxFolds      = 5
 	enoughRecords = 4000
 	// minDependentFolds is the number of folds for groups and for periods, whose errors differ more than those of records.
@@ -25,7 +25,7 @@ type fold struct{ training, validation []int }
 
 // divide chooses folds that imitate the use of the model: on later records, on new groups, or on similar records.
 // isOrdered means that the test set follows the training set.
-func (t *trial) divide(isOrdered bool) {
+func (t *testbed) divide(isOrdered bool) {
 	records := t.raw.Records()
 	if records >= fewRecords && isOrdered {
 		positions := make([]float32, records)
@@ -42,7 +42,7 @@ func (t *trial) divide(isOrdered bool) {
 }
 
 // divideByTime sets the folds if the records form time series, as in a table that is sorted by city and then by year.
-func (t *trial) divideByTime() {
+func (t *testbed) divideByTime() {
 	features := t.schema.Unscaled().Features
 	values := t.raw.Block(0, t.raw.Records()).Features
 	for i, f := range slices.Backward(features) { // Elapsed times come last, and are finer than years.

@@ -36,8 +36,8 @@ func MaxRecords(schema model.Schema) int {
 	return max(1000, min(100_000, 2_000_000/max(1, len(schema.Features)+len(schema.Categories))))
 }
 
-// trial holds what the candidates share. It is immutable.
-type trial struct {
+// testbed holds what the candidates share. It is immutable.
+type testbed struct {
 	data dataloader.Dataset
 	// schema is that of data, or has fewer categories.
 	schema model.Schema
@@ -47,38 +47,38 @@ type trial struct {
 	labels, weights []float32
 	groups          []uint64 // nil without groups
 	folds           []fold
-	isForward       bool   // see proposal.Trial
-	time            string // see proposal.Trial
+	isForward       bool   // see proposal.Leaderboard
+	time            string // see proposal.Leaderboard
 	records         int    // of the whole training set
 	constantLoss    float64
 }
 
 // candidate trains a model on every fold. The entry's loss is the mean log loss or squared error.
-type candidate func(ctx context.Context) (proposal.TrialEntry, error)
+type candidate func(ctx context.Context) (proposal.Entry, error)
 
 // Run compares the given kinds of model on data, which is all or a sample of a training set with the given number of
 // records. The entries have hyperparameters for that whole set. It returns an error if it can try none of the models.
-func Run(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, records int, models []string) (proposal.Trial, error) {
+func Run(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, records int, models []string) (proposal.Leaderboard, error) {
 	t, err := load(ctx, open, data, records)
 	if err != nil {
-		return proposal.Trial{}, err
+		return proposal.Leaderboard{}, err
 	}
 	entries, err := t.compare(ctx, models)
 	if err != nil {
-		return proposal.Trial{}, err
+		return proposal.Leaderboard{}, err
 	}
 	reduced, err := t.reduce(ctx, open, entries)
 	if err != nil {
-		return proposal.Trial{}, err
+		return proposal.Leaderboard{}, err
 	}
 	if !slices.ContainsFunc(entries, isTrained) && reduced == nil {
-		return proposal.Trial{}, errors.New(entries[0].Skipped)
+		return proposal.Leaderboard{}, errors.New(entries[0].Skipped)
 	}
-	return t.result(rank(append(entries, proposal.TrialEntry{Model: "constant", Loss: t.constantLoss})), reduced), nil
+	return t.result(rank(append(entries, proposal.Entry{Model: "constant", Loss: t.constantLoss})), reduced), nil
 }
 
 // compare returns the ranked entries of the given kinds of model.
-func (t *trial) compare(ctx context.Context, models []string) ([]proposal.TrialEntry, error) {
+func (t *testbed) compare(ctx context.Context, models []string) ([]proposal.Entry, error) {
 	var candidates []candidate
 	if slices.Contains(models, "network") {
 		candidates = append(candidates, t.descent("network", proposal.Shape.Network))
@@ -89,7 +89,7 @@ func (t *trial) compare(ctx context.Context, models []string) ([]proposal.TrialE
 	if slices.Contains(models, "linear") {
 		candidates = append(candidates, t.descent("linear", proposal.Shape.Linear))
 	}
-	entries := make([]proposal.TrialEntry, len(candidates))
+	entries := make([]proposal.Entry, len(candidates))
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(runtime.GOMAXPROCS(0))
 	for i, c := range candidates {
@@ -105,19 +105,19 @@ func (t *trial) compare(ctx context.Context, models []string) ([]proposal.TrialE
 }
 
 // rank orders the entries, and keeps the best of each kind.
-func rank(entries []proposal.TrialEntry) (ranked []proposal.TrialEntry) {
-	slices.SortStableFunc(entries, proposal.TrialEntry.Compare)
+func rank(entries []proposal.Entry) (ranked []proposal.Entry) {
+	slices.SortStableFunc(entries, proposal.Entry.Compare)
 	for _, e := range entries {
-		if !slices.ContainsFunc(ranked, func(better proposal.TrialEntry) bool { return better.Model == e.Model }) {
+		if !slices.ContainsFunc(ranked, func(better proposal.Entry) bool { return better.Model == e.Model }) {
 			ranked = append(ranked, e)
 		}
 	}
 	return ranked
 }
 
-// result describes the trial, and converts the losses of its entries to its metric.
-func (t *trial) result(entries, reduced []proposal.TrialEntry) proposal.Trial {
-	result := proposal.Trial{
+// result returns the leaderboard, and converts the losses of its entries to its metric.
+func (t *testbed) result(entries, reduced []proposal.Entry) proposal.Leaderboard {
+	result := proposal.Leaderboard{
 		Metric: model.LogLoss, Folds: len(t.folds), Effective: t.effectiveRecords(), Entries: entries, Reduced: reduced,
 		IsForward: t.isForward, Time: t.time, Group: t.schema.Group,
 	}
@@ -128,7 +128,7 @@ func (t *trial) result(entries, reduced []proposal.TrialEntry) proposal.Trial {
 		return result
 	}
 	result.Metric = model.RMSE
-	for _, list := range [][]proposal.TrialEntry{entries, reduced} {
+	for _, list := range [][]proposal.Entry{entries, reduced} {
 		for i := range list {
 			list[i].Loss = math.Sqrt(list[i].Loss)
 			for j, loss := range list[i].FoldLosses {
@@ -141,7 +141,7 @@ func (t *trial) result(entries, reduced []proposal.TrialEntry) proposal.Trial {
 
 // effectiveRecords returns Kish's effective sample size of the scored records. A group counts as one record, since its
 // labels may all be alike.
-func (t *trial) effectiveRecords() float64 {
+func (t *testbed) effectiveRecords() float64 {
 	var sum, squares float64
 	groupWeights := make(map[uint64]float64)
 	for _, f := range t.folds {
@@ -157,11 +157,11 @@ func (t *trial) effectiveRecords() float64 {
 	return sum * sum / squares
 }
 
-func load(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, records int) (t *trial, err error) {
+func load(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, records int) (t *testbed, err error) {
 	if data.Records < minRecords {
 		return nil, fmt.Errorf("%d training records are too few to compare models", data.Records)
 	}
-	t = &trial{data: data, schema: data.Schema, records: records}
+	t = &testbed{data: data, schema: data.Schema, records: records}
 	if err := t.read(ctx, open); err != nil {
 		return nil, err
 	}
@@ -185,7 +185,7 @@ func load(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, 
 }
 
 // read loads the columns of t.schema.
-func (t *trial) read(ctx context.Context, open dataloader.Opener) (err error) {
+func (t *testbed) read(ctx context.Context, open dataloader.Opener) (err error) {
 	data := t.data
 	data.Schema = t.schema
 	if t.scaled, err = dataloader.Open(ctx, open, data); err != nil {
@@ -196,7 +196,7 @@ func (t *trial) read(ctx context.Context, open dataloader.Opener) (err error) {
 	return err
 }
 
-func (t *trial) weight(records []int) (sum float64) {
+func (t *testbed) weight(records []int) (sum float64) {
 	for _, r := range records {
 		sum += float64(t.weights[r])
 	}
@@ -204,7 +204,7 @@ func (t *trial) weight(records []int) (sum float64) {
 }
 
 // share returns the part of a fold in the mean loss over all folds.
-func (t *trial) share(f fold) float64 {
+func (t *testbed) share(f fold) float64 {
 	total := 0.0
 	for _, other := range t.folds {
 		total += t.weight(other.validation)
@@ -213,10 +213,10 @@ func (t *trial) share(f fold) float64 {
 }
 
 // outputs returns the number of values in a prediction.
-func (t *trial) outputs() int { return max(1, len(t.schema.Classes)) }
+func (t *testbed) outputs() int { return max(1, len(t.schema.Classes)) }
 
 // loss returns a fold's part of the mean loss, given the predictions for its validation records.
-func (t *trial) loss(f fold, predictions []float32) (sum float64) {
+func (t *testbed) loss(f fold, predictions []float32) (sum float64) {
 	for i, r := range f.validation {
 		var loss float64
 		if t.schema.IsNumber() {
@@ -233,7 +233,7 @@ func (t *trial) loss(f fold, predictions []float32) (sum float64) {
 }
 
 // constant returns the loss of predicting the mean, or the frequencies of the classes.
-func (t *trial) constant() (loss float64) {
+func (t *testbed) constant() (loss float64) {
 	for _, f := range t.folds {
 		sums, prediction := make([]float64, t.outputs()), make([]float32, t.outputs())
 		for _, r := range f.training {
@@ -257,8 +257,8 @@ func (t *trial) constant() (loss float64) {
 
 // improves reports whether a loss is so much lower than another that longer training is worthwhile. The second term
 // ends training on a label that can be predicted exactly, whose loss would fall forever.
-func (t *trial) improves(loss, other, share float64) bool {
+func (t *testbed) improves(loss, other, share float64) bool {
 	return loss < float64(other*(1-share))-float64(t.constantLoss*share/100)
 }
 
-func (t *trial) isSample() bool { return t.raw.Records() < t.records }
+func (t *testbed) isSample() bool { return t.raw.Records() < t.records }

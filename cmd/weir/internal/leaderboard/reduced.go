@@ -17,12 +17,12 @@ const minMonthlessGain = 0.1
 
 // reduce returns the entries that are better with fewer categories: trees without the lists, which they cannot use, and
 // the best model without the elapsed times or the months. entries has the ranked results with all categories.
-func (t *trial) reduce(ctx context.Context, open dataloader.Opener, entries []proposal.TrialEntry) (reduced []proposal.TrialEntry, err error) {
-	best := proposal.TrialEntry{}
+func (t *testbed) reduce(ctx context.Context, open dataloader.Opener, entries []proposal.Entry) (reduced []proposal.Entry, err error) {
+	best := proposal.Entry{}
 	if i := slices.IndexFunc(entries, isTrained); i >= 0 {
 		best = entries[i]
 	}
-	if slices.ContainsFunc(entries, func(e proposal.TrialEntry) bool { return e.Model == "trees" }) {
+	if slices.ContainsFunc(entries, func(e proposal.Entry) bool { return e.Model == "trees" }) {
 		if reduced, err = t.tryWithout(ctx, open, "trees", model.Category.IsList); err != nil {
 			return nil, err
 		}
@@ -33,10 +33,10 @@ func (t *trial) reduce(ctx context.Context, open dataloader.Opener, entries []pr
 	if !isTrained(best) || !t.schema.HasElapsed() {
 		return reduced, nil
 	}
-	adopt := func(e proposal.TrialEntry) {
-		best, reduced = e, append(slices.DeleteFunc(reduced, func(old proposal.TrialEntry) bool { return old.Model == e.Model }), e)
+	adopt := func(e proposal.Entry) {
+		best, reduced = e, append(slices.DeleteFunc(reduced, func(old proposal.Entry) bool { return old.Model == e.Model }), e)
 	}
-	without := func(kind string, omit func(model.Category) bool) ([]proposal.TrialEntry, error) {
+	without := func(kind string, omit func(model.Category) bool) ([]proposal.Entry, error) {
 		return t.tryWithout(ctx, open, kind, func(c model.Category) bool { return omit(c) || c.IsList() && kind == "trees" })
 	}
 	timeless, err := without(best.Model, model.Category.IsElapsed)
@@ -64,11 +64,11 @@ func (t *trial) reduce(ctx context.Context, open dataloader.Opener, entries []pr
 
 func isMonth(c model.Category) bool { return len(c.Terms) == 1 && c.Terms[0].Function == "month" }
 
-func isTrained(e proposal.TrialEntry) bool { return e.Training != nil }
+func isTrained(e proposal.Entry) bool { return e.Training != nil }
 
 // tryWithout returns the entry of one kind of model without some categories, on the same folds. It returns nil if there
 // are no such categories, or if the model cannot be trained without them.
-func (t *trial) tryWithout(ctx context.Context, open dataloader.Opener, kind string, omit func(model.Category) bool) ([]proposal.TrialEntry, error) {
+func (t *testbed) tryWithout(ctx context.Context, open dataloader.Opener, kind string, omit func(model.Category) bool) ([]proposal.Entry, error) {
 	other := *t
 	other.schema.Categories, other.schema.Features = nil, slices.Clone(t.schema.Features)
 	var omitted []string

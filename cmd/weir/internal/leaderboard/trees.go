@@ -23,10 +23,10 @@ const (
 )
 
 // trees returns one candidate per size of trees. Small trees suit noisy or additive labels, and large ones interactions.
-func (t *trial) trees() []candidate {
+func (t *testbed) trees() []candidate {
 	skip := func(reason string) []candidate {
-		return []candidate{func(context.Context) (proposal.TrialEntry, error) {
-			return proposal.TrialEntry{Model: "trees", Skipped: reason}, nil
+		return []candidate{func(context.Context) (proposal.Entry, error) {
+			return proposal.Entry{Model: "trees", Skipped: reason}, nil
 		}}
 	}
 	categories, _ := t.schema.ParseCategories(t.schema.Categories) // Opening the table has parsed them.
@@ -51,7 +51,7 @@ func (t *trial) trees() []candidate {
 			c.LearningRate = min(0.3, math.Round(5*slowRounds/float64(max(c.Rounds, 1)))/100)
 		}
 		if c.Rounds >= minRounds && c.Validate() == nil {
-			candidates = append(candidates, func(ctx context.Context) (proposal.TrialEntry, error) { return t.boost(ctx, c) })
+			candidates = append(candidates, func(ctx context.Context) (proposal.Entry, error) { return t.boost(ctx, c) })
 		}
 	}
 	if candidates == nil {
@@ -61,7 +61,7 @@ func (t *trial) trees() []candidate {
 }
 
 // roundCost estimates the nanoseconds of one round on all folds: the passes over the rows, and the scans of the bins.
-func (t *trial) roundCost(c boost.Config) float64 {
+func (t *testbed) roundCost(c boost.Config) float64 {
 	records, features, trees := t.raw.Records(), c.Numbers+c.Categories, 1
 	if c.Classes > 2 {
 		trees = c.Classes
@@ -70,8 +70,8 @@ func (t *trial) roundCost(c boost.Config) float64 {
 }
 
 // boost trains on all folds in lockstep, and stops early by their mean loss, which is less noisy than that of any one.
-func (t *trial) boost(ctx context.Context, c boost.Config) (proposal.TrialEntry, error) {
-	entry := proposal.TrialEntry{Model: "trees"}
+func (t *testbed) boost(ctx context.Context, c boost.Config) (proposal.Entry, error) {
+	entry := proposal.Entry{Model: "trees"}
 	jobs, shares := make([]*boost.Local, len(t.folds)), make([]float64, len(t.folds))
 	for i, f := range t.folds {
 		var err error
@@ -99,17 +99,17 @@ func (t *trial) boost(ctx context.Context, c boost.Config) (proposal.TrialEntry,
 	}
 	final := proposal.Training{Trees: &c.Params}
 	if t.isSample() || c.Rounds < maxRounds && best+proposal.TreePatience > c.Rounds {
-		// The trial cannot tell how many rounds the whole training set needs.
+		// The comparison cannot tell how many rounds the whole training set needs.
 		final.Why, final.Patience, c.Rounds = "Gradient-boosted trees.", proposal.TreePatience, maxRounds
 	} else {
-		final.Why = "Gradient-boosted trees, with 10% more rounds than were best in the trial, which had fewer records."
+		final.Why = "Gradient-boosted trees, with 10% more rounds than were best in the model comparison, which had fewer records."
 		c.Rounds = best + best/10
 	}
 	entry.Training = &final
 	return entry, nil
 }
 
-func (t *trial) rows(records []int) boost.Rows {
+func (t *testbed) rows(records []int) boost.Rows {
 	var b model.Batch
 	t.raw.Batch(records, &b)
 	rows := boost.Rows{Numbers: b.Features, Weights: b.Weights}

@@ -102,11 +102,11 @@ func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWor
 		return nil, err
 	}
 	if request.GetTrial() != "" && request.GetClass() == "" {
-		var trial proposal.Trial
-		if err := json.Unmarshal([]byte(request.GetTrial()), &trial); err != nil {
+		var board proposal.Leaderboard
+		if err := json.Unmarshal([]byte(request.GetTrial()), &board); err != nil {
 			return nil, status.Errorf(codes.InvalidArgument, "trial: %v; pass the output of 'weir trial'", err)
 		}
-		p.Adopt(trial, c.Edition())
+		p.Adopt(board, c.Edition())
 	}
 	overrides := proposal.Overrides{
 		Name: cmp.Or(request.GetName(), nameOfData(name)), Class: request.GetClass(), Deploy: request.Deploy, Settings: request.GetSettings(),

@@ -43,7 +43,7 @@ func TestInitOnDependentRecords(t *testing.T) {
 		}, "", 0, 4, []string{"without month(date) (chosen)", "- elapsed(date)"}},
 		"one series after another": {"city,year,y", func(i int, r *rand.Rand) string {
 			return fmt.Sprintf("c%d,%d,%.2f", i/100, 1900+i%100, float64(i%100)+r.NormFloat64())
-		}, "trees", 5, 15, []string{"of later times", "column year: the trial forecasts later times"}},
+		}, "trees", 5, 15, []string{"of later times", "column year: the model comparison forecasts later times"}},
 		"Unix times": {"tick,load", func(_ int, r *rand.Rand) string {
 			second := r.IntN(200)
 			return fmt.Sprintf("%d,%.2f", 1_700_000_000+second, 5*math.Sin(float64(second)/10)+r.NormFloat64())

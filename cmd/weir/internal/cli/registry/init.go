@@ -33,15 +33,15 @@ choice. The model is a classifier, or a regression model if the label column has
 distinct numeric values. A table of only users, items and times gets a retrieval model,
 unless you set --label. Without --data, the data file in DIR is used.
 
-To choose the model, the command runs a trial on this machine: it compares a constant, a
-linear model, gradient-boosted trees and a neural network on records outside the test
-set, and prints the leaderboard. The trial uses a sample of a large table. It scores
+To choose the model, the command compares several on this machine: a constant, a
+linear model, gradient-boosted trees and a neural network. It uses records outside the
+test set, or a sample of them if the table is large, and prints the leaderboard. It scores
 models on later records if the table is in order of time, and on new entities if a column
 such as patient_id repeats.
 
 The command reads all records; 'weir data inspect' shows the statistics that it collects.
-For very large data, --records reads only the first records and skips the trial, but you
-may then have to adjust the workflow for values that appear only later in the data.`,
+For very large data, --records reads only the first records and skips the comparison, but
+you may then have to adjust the workflow for values that appear only later in the data.`,
 		Example: `  weir init churn --data churn.csv --label churned
   weir init churn --data churn.csv --model trees
   weir init clicks --data 'days/*.parquet' --records 100000
@@ -55,7 +55,7 @@ may then have to adjust the workflow for values that appear only later in the da
 	cmd.Flags().StringVar(&opts.class, "class", "", "PyTorch module to train, such as net:Net for the class Net in DIR/net.py")
 	cmd.Flags().StringVar(&opts.label, "label", "", "column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
 	cmd.Flags().StringVar(&opts.model, "model", "", "kind of model to try: linear, trees or network (default: all, keeping the best)")
-	cmd.Flags().BoolVar(&opts.noTrial, "no-trial", false, "skip the trial, and choose a linear model or a network from the shape of the data")
+	cmd.Flags().BoolVar(&opts.noComparison, "no-trial", false, "skip the model comparison, and choose a linear model or a network from the shape of the data")
 	opts.addFlags(cmd)
 	return cmd
 }
@@ -65,9 +65,9 @@ type initOptions struct {
 	data, label string
 	// class is the user's PyTorch module; if it is empty, a built-in model is chosen for the data.
 	class string
-	// model restricts the trial to one kind of model.
-	model   string
-	noTrial bool
+	// model restricts the comparison to one kind of model.
+	model        string
+	noComparison bool
 	readOptions
 }
 
@@ -143,8 +143,8 @@ func printProposal(p *proposal.Proposal, out io.Writer, target string, profile *
 		task = fmt.Sprintf("recommends values of %s to each %s (retrieval)", r.Item, r.User)
 	}
 	fmt.Fprintf(out, "wrote %s: %s, based on %s\n", target, task, describeRecordCount(profile))
-	if p.Trial != nil {
-		fmt.Fprintf(out, "%s\n", strings.Join(p.Trial.Leaderboard(), "\n"))
+	if p.Leaderboard != nil {
+		fmt.Fprintf(out, "%s\n", strings.Join(p.Leaderboard.Lines(), "\n"))
 	}
 	for _, warning := range p.ColumnWarnings(nil) {
 		fmt.Fprintln(out, warning)

@@ -41,7 +41,7 @@ func TestInitDetectsRegressionOrClassification(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(directory, "data.csv"), []byte(text.String()), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := writeWorkflow(t.Context(), directory, initOptions{noTrial: true}, io.Discard, io.Discard); err != nil {
+		if err := writeWorkflow(t.Context(), directory, initOptions{noComparison: true}, io.Discard, io.Discard); err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}

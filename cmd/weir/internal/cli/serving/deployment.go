@@ -343,8 +343,8 @@ func ListDeployments(deployments []*weirv1.Deployment) output.List {
 			address = login.BaseURL(d.GetAddresses()[0], d.GetClosed())
 		}
 		candidate := "-"
-		if trial := d.GetTrial(); trial != nil {
-			candidate = fmt.Sprintf("version %d", trial.GetVersion().GetVersion())
+		if rollout := d.GetTrial(); rollout != nil {
+			candidate = fmt.Sprintf("version %d", rollout.GetVersion().GetVersion())
 		}
 		l.Rows = append(l.Rows, []string{
 			d.GetName(), d.GetModel(), strconv.FormatUint(d.GetVersion(), 10), fmt.Sprintf("%d/%d", ready, d.GetReplicas()*max(d.GetShards(), 1)), address,

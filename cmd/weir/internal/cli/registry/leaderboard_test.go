@@ -70,9 +70,9 @@ func TestInitChoosesByEvidence(t *testing.T) {
 		"times are validated in order": {"at,x,y", func(i int, r *rand.Rand) string {
 			return fmt.Sprintf("2025-01-%02d %02d:00,%s", 1+i/24, i%24, staircase(i, r))
 		}, []string{"--model", "trees"}, []string{"108 records in 3 folds of later times"}, nil},
-		"one kind": {"x,y", staircase, []string{"--model", "linear"}, []string{"A linear model", "constant"}, []string{"trees", "layers:"}},
-		"no trial": {"x,y", staircase, []string{"--no-trial"}, []string{"layers:"}, []string{"Leaderboard"}},
-		"a part":   {"x,y", staircase, []string{"--records", "100"}, []string{"no trial: --records"}, []string{"Leaderboard"}},
+		"one kind":      {"x,y", staircase, []string{"--model", "linear"}, []string{"A linear model", "constant"}, []string{"trees", "layers:"}},
+		"no comparison": {"x,y", staircase, []string{"--no-trial"}, []string{"layers:"}, []string{"Leaderboard"}},
+		"a part":        {"x,y", staircase, []string{"--records", "100"}, []string{"no model comparison: --records"}, []string{"Leaderboard"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -121,7 +121,7 @@ func TestOverridesReplaceProposedTrees(t *testing.T) {
 	}
 }
 
-func TestTrialIgnoresTheTestSet(t *testing.T) {
+func TestLeaderboardIgnoresTheTestSet(t *testing.T) {
 	t.Parallel()
 	numbered := func(i int, r *rand.Rand) string { return fmt.Sprintf("%d,%s", i, staircase(i, r)) }
 	path := writeTable(t, "i,x,y", 120, numbered)
@@ -144,7 +144,7 @@ func TestTrialIgnoresTheTestSet(t *testing.T) {
 		heldOut[int(record[0])] = true
 	}
 	leaderboard := func(spoil func(i int) bool) string {
-		trial, err := runTrial(t.Context(), text, writeTable(t, "i,x,y", 120, func(i int, r *rand.Rand) string {
+		board, err := compareModels(t.Context(), text, writeTable(t, "i,x,y", 120, func(i int, r *rand.Rand) string {
 			if line := numbered(i, r); !spoil(i) {
 				return line
 			}
@@ -153,7 +153,7 @@ func TestTrialIgnoresTheTestSet(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return strings.Join(trial.Leaderboard(), "\n")
+		return strings.Join(board.Lines(), "\n")
 	}
 	want := leaderboard(func(int) bool { return false })
 	if got := leaderboard(func(i int) bool { return heldOut[i] }); got != want {
@@ -177,7 +177,7 @@ func TestInitTriesModelsOnASmallTable(t *testing.T) {
 	}
 }
 
-func TestInitWithoutAPossibleTrial(t *testing.T) {
+func TestInitWithoutAPossibleComparison(t *testing.T) {
 	path := writeTable(t, "x,y", 8, staircase)
 	if printed, _ := initWorkflow(t, path); !strings.Contains(printed, "training records are too few to compare models") {
 		t.Errorf("a tiny table yields\n%s", printed)

@@ -1,4 +1,4 @@
-"""Choose the model of a generated workflow by a trial, which the `weir` binary runs on this machine."""
+"""Choose the model of a generated workflow by a model comparison, which the `weir` binary runs on this machine."""
 
 from __future__ import annotations
 
@@ -24,17 +24,17 @@ def applies(request: Mapping[str, Any]) -> bool:
 
 
 def choose(cluster: API, table: Any, request: Mapping[str, Any], proposed: dict[str, Any]) -> dict[str, Any]:
-    """Return the proposal for the winner of a trial, and print the leaderboard. Without a trial, return `proposed`.
+    """Return the proposal for the best model, and print the leaderboard. Without a comparison, return `proposed`.
 
     Args:
         cluster: The cluster that generates the workflow.
         table: A path or a data frame, or None for a dataset.
         request: The request that yielded `proposed`.
-        proposed: The cluster's proposal, whose split step the trial follows.
+        proposed: The cluster's proposal, whose split step the comparison follows.
     """
 
     def skipped(reason: str) -> dict[str, Any]:
-        print(f"no trial: {reason}; the model was chosen from the shape of the data", file=sys.stderr)
+        print(f"no model comparison: {reason}; the model was chosen from the shape of the data", file=sys.stderr)
         return proposed
 
     if table is None:
@@ -44,6 +44,7 @@ def choose(cluster: API, table: Any, request: Mapping[str, Any], proposed: dict[
     except Unreachable:
         return skipped("the weir binary is not installed")
     path = Path(frames.as_file(table) if frames.is_frame(table) else table).absolute()
+    # The command and the API call the leaderboard a "trial".
     done = subprocess.run([binary, "trial", path], input=proposed["workflow"], capture_output=True, encoding="utf-8", check=False)
     if done.returncode:
         return skipped(done.stderr.strip().partition("\n")[0].removeprefix("weir: "))

@@ -22,8 +22,9 @@ import (
 	"github.com/weir-ml/weir/workflow/proposal"
 )
 
-// NewTrialCommand returns the hidden command 'weir trial', through which the Python package runs the trial of 'weir init'.
-func NewTrialCommand() *cobra.Command {
+// NewLeaderboardCommand returns the hidden command 'weir trial', through which the Python package compares models
+// as 'weir init' does. The names of the command and of its JSON key are released; both mean the leaderboard.
+func NewLeaderboardCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "trial DATA", Short: "Compare models for the generated workflow on standard input", Hidden: true, Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -31,11 +32,11 @@ func NewTrialCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t, err := runTrial(cmd.Context(), string(text), args[0], leaderboard.Models())
+			board, err := compareModels(cmd.Context(), string(text), args[0], leaderboard.Models())
 			if err != nil {
 				return err
 			}
-			return json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"trial": t, "leaderboard": t.Leaderboard()})
+			return json.NewEncoder(cmd.OutOrStdout()).Encode(map[string]any{"trial": board, "leaderboard": board.Lines()})
 		},
 	}
 }
@@ -45,28 +46,28 @@ func (o initOptions) checkModel() error {
 	case o.model == "":
 	case !slices.Contains(leaderboard.Models(), o.model):
 		return exitcode.Usagef("--model must be linear, trees or network, got %q", o.model)
-	case o.class != "" || o.noTrial || o.records > 0:
-		return exitcode.Usagef("--model restricts the trial, which --class, --no-trial and --records skip; remove one of them")
+	case o.class != "" || o.noComparison || o.records > 0:
+		return exitcode.Usagef("--model restricts the model comparison, which --class, --no-trial and --records skip; remove one of them")
 	}
 	return nil
 }
 
-// chooseModel runs a trial and makes p adopt its winner. If no trial is possible, p keeps its model, unless the user
+// chooseModel compares models and makes p adopt the winner. If that is not possible, p keeps its model, unless the user
 // asked for another.
 func (o initOptions) chooseModel(ctx context.Context, p *proposal.Proposal, profile *dataloader.Profile, progress io.Writer) error {
-	if o.class != "" || o.noTrial || p.Retrieval != nil || p.Ratings && o.model == "" { // A trial has no factorization.
+	if o.class != "" || o.noComparison || p.Retrieval != nil || p.Ratings && o.model == "" { // The leaderboard has no factorization.
 		return nil
 	}
 	models := leaderboard.Models()
 	if o.model != "" {
 		models = []string{o.model}
 	}
-	t, err := proposal.Trial{}, errors.New("--records limits the reading")
+	board, err := proposal.Leaderboard{}, errors.New("--records limits the reading")
 	if !profile.Partial {
-		if profile.Records >= slowTrialRecords {
+		if profile.Records >= slowComparisonRecords {
 			fmt.Fprintln(progress, "comparing models, which can take up to a minute (--no-trial skips it)")
 		}
-		t, err = runTrial(ctx, p.Workflow("trial"), p.Data, models)
+		board, err = compareModels(ctx, p.Workflow("leaderboard"), p.Data, models)
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -74,35 +75,35 @@ func (o initOptions) chooseModel(ctx context.Context, p *proposal.Proposal, prof
 	case err != nil && o.model != "":
 		return exitcode.Usagef("--model %s: %v", o.model, err)
 	case err != nil:
-		fmt.Fprintf(progress, "no trial: %v; the model was chosen from the shape of the data\n", err)
+		fmt.Fprintf(progress, "no model comparison: %v; the model was chosen from the shape of the data\n", err)
 	default:
-		p.Adopt(t, edition.Newest)
+		p.Adopt(board, edition.Newest)
 	}
 	return nil
 }
 
-// slowTrialRecords is the size of a table from which a trial takes long enough to announce it.
-const slowTrialRecords = 3000
+// slowComparisonRecords is the size of a table from which a comparison takes long enough to announce it.
+const slowComparisonRecords = 3000
 
-// runTrial runs the split step of a generated workflow on a local table, and compares models on its training set.
-func runTrial(ctx context.Context, text, data string, models []string) (proposal.Trial, error) {
+// compareModels runs the split step of a generated workflow on a local table, and compares models on its training set.
+func compareModels(ctx context.Context, text, data string, models []string) (proposal.Leaderboard, error) {
 	quoted, err := json.Marshal(data)
 	if err != nil {
-		return proposal.Trial{}, err
+		return proposal.Leaderboard{}, err
 	}
 	compiled, err := workflow.Compile("workflow.yaml", text, workflow.Options{Inputs: map[string]string{"data": string(quoted)}})
 	if err != nil {
-		return proposal.Trial{}, err
+		return proposal.Leaderboard{}, err
 	}
 	training, err := runSplit(ctx, compiled, "train", 0)
 	if err != nil {
-		return proposal.Trial{}, err
+		return proposal.Leaderboard{}, err
 	}
 	sample := training
 	if limit := leaderboard.MaxRecords(training.Schema); training.Records > limit {
 		// A validation set is a sample that avoids the test set, and that can be read without holding the other records.
 		if sample, err = runSplit(ctx, compiled, "validation", min(float64(limit)/float64(training.Records), 0.9)); err != nil {
-			return proposal.Trial{}, err
+			return proposal.Leaderboard{}, err
 		}
 	}
 	return leaderboard.Run(ctx, source.New(nil, nil).Open, sample, training.Records, models)

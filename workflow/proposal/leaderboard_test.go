@@ -1,0 +1,44 @@
+package proposal
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/weir-ml/weir/internal/edition"
+)
+
+func TestAWinMustExceedChance(t *testing.T) {
+	for name, c := range map[string]struct {
+		board  Leaderboard
+		models int
+		loss   float64 // The constant's is 1.
+		clear  bool
+	}{
+		"many records":         {Leaderboard{Metric: "log_loss", Records: 4000}, 3, 0.99, true},
+		"few records":          {Leaderboard{Metric: "log_loss", Records: 350}, 3, 0.99, false},
+		"a single candidate":   {Leaderboard{Metric: "log_loss", Records: 350}, 1, 0.99, true},
+		"few groups":           {Leaderboard{Metric: "log_loss", Records: 4000, Effective: 50}, 3, 0.99, false},
+		"a negligible gain":    {Leaderboard{Metric: "log_loss", Records: 100_000}, 3, 0.999, false},
+		"a lucky regression":   {Leaderboard{Metric: "rmse", Records: 400}, 3, 0.993, false},
+		"a perfect regression": {Leaderboard{Metric: "rmse", Records: 10}, 3, 0, true},
+	} {
+		label := binaryLabel(500, 500)
+		if c.board.Metric == "rmse" {
+			label = numberColumn("y", 0)
+		}
+		p, _ := propose(t, table(1000, numberColumn("x", 0), label))
+		for range c.models {
+			c.board.Entries = append(c.board.Entries, Entry{Model: "network", Loss: c.loss, Training: new(p.Training)})
+		}
+		c.board.Entries = append(c.board.Entries, Entry{Model: "constant", Loss: 1})
+		p.Adopt(c.board, edition.Newest)
+		text, err := p.WorkflowFor(Overrides{Name: "orders"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		isStrict := strings.Contains(text, "when: steps.evaluate."+c.board.Metric+" < steps.evaluate.baseline ")
+		if isStrict == c.clear || strings.Contains(text, "no model was clearly better") == c.clear {
+			t.Errorf("%s: want a clear win: %t, got\n%s", name, c.clear, text)
+		}
+	}
+}
