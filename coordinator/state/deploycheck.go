@@ -165,13 +165,13 @@ func (c change) settleRollout(run *weirv1.Run, step *weirv1.Step) {
 		return
 	}
 	if d := c.deployment(config.Name); d != nil && d.Trial != nil && d.Trial.Waiting == run.Id+"/"+step.Name {
-		trial := d.Trial
+		rollout := d.Trial
 		d.Trial = nil
-		if trial.Ready {
-			c.addNote(d, &weirv1.DeploymentNote{What: deploy.NoteRolledBack, Text: c.phrase.Step(step), Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
+		if rollout.Ready {
+			c.addNote(d, &weirv1.DeploymentNote{What: deploy.NoteRolledBack, Text: c.phrase.Step(step), Model: rollout.Version.Model, Version: rollout.Version.Version, Change: rollout.Change})
 			return
 		}
-		c.concludeDeploy(d, trial.Version, deploy.NoteFailed, c.phrase.Step(step))
+		c.concludeDeploy(d, rollout.Version, deploy.NoteFailed, c.phrase.Step(step))
 	}
 }
 
@@ -206,35 +206,35 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 	if d == nil {
 		return fmt.Errorf("%w: deployment %q", rules.ErrNotFound, request.GetName())
 	}
-	trial := d.Trial
-	if request.Trial != "" && (trial.GetId() != request.Trial || trial.GetShare() != request.TrialShare) {
+	rollout := d.Trial
+	if request.Trial != "" && (rollout.GetId() != request.Trial || rollout.GetShare() != request.TrialShare) {
 		return fmt.Errorf("%w: the rollout of %s has changed", rules.ErrStale, d.Name)
 	}
-	if trial == nil && request.Action != weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK {
+	if rollout == nil && request.Action != weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK {
 		return fmt.Errorf("%w: deployment %s has no rollout in progress", rules.ErrInvalid, d.Name)
 	}
-	note := &weirv1.DeploymentNote{Text: request.Reason, Model: trial.GetVersion().GetModel(), Version: trial.GetVersion().GetVersion(), User: user, Change: trial.GetChange()}
+	note := &weirv1.DeploymentNote{Text: request.Reason, Model: rollout.GetVersion().GetModel(), Version: rollout.GetVersion().GetVersion(), User: user, Change: rollout.GetChange()}
 	switch request.Action {
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC:
 		share := traffic.Share(request.Share)
-		if share == 0 || share > traffic.FullShare || share == traffic.FullShare && !trial.Shadow {
+		if share == 0 || share > traffic.FullShare || share == traffic.FullShare && !rollout.Shadow {
 			return fmt.Errorf("%w: traffic fraction %v must be greater than 0 and less than 1; to send all requests to the candidate, promote it; to send none, roll back", rules.ErrInvalid, request.Share)
 		}
-		trial.Share, trial.ShareAt = share, c.timestamp()
-		note.What, note.Text = deploy.NoteShare, cmp.Or(request.Reason, c.sharePhrase(trial, wording.Share, wording.ShadowShare))
+		rollout.Share, rollout.ShareAt = share, c.timestamp()
+		note.What, note.Text = deploy.NoteShare, cmp.Or(request.Reason, c.sharePhrase(rollout, wording.Share, wording.ShadowShare))
 		c.addNote(d, note)
 		return nil
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_PROMOTE:
-		if !trial.Ready {
-			return fmt.Errorf("%w: version %d is still loading; wait until it is ready", rules.ErrInvalid, trial.Version.Version)
+		if !rollout.Ready {
+			return fmt.Errorf("%w: version %d is still loading; wait until it is ready", rules.ErrInvalid, rollout.Version.Version)
 		}
 		note.What, note.Text, note.Change = deploy.NoteDeploying, c.phrase(wording.Promoted, request.Reason), 0
 		c.addNote(d, note)
 		c.notifyDecision(d, outcomePromoted, request.Reason, user)
 		c.concludeFollowedTest(d, true)
-		return c.switchVersion(d, trial.Version, false)
+		return c.switchVersion(d, rollout.Version, false)
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK:
-		if trial != nil {
+		if rollout != nil {
 			c.notifyDecision(d, outcomeRolledBack, request.Reason, user)
 			return c.abortRollout(d, request.Reason, nil)
 		}

@@ -20,7 +20,7 @@ import (
 
 // A deploy either replaces the current version or starts a rollout of a candidate beside it. In both cases processes
 // load the new version before it gets any request, and the current version keeps serving until then. The API calls a
-// rollout a trial.
+// rollout a rollout.
 
 const (
 	// maxPreviousVersions limits how far a deployment can be rolled back, and maxNotes limits its history.
@@ -129,11 +129,11 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 		}
 		return d, c.startExchange(d, next)
 	}
-	trial, err := req.rollout()
+	rollout, err := req.rollout()
 	if err != nil {
 		return nil, err
 	}
-	d.Trial, trial.Change = trial, c.index
+	d.Trial, rollout.Change = rollout, c.index
 	c.addNote(d, req.note(deploy.NoteDeploying, c.phrase(wording.Candidate, current.Version)))
 	return d, nil
 }
@@ -154,13 +154,13 @@ func (req *deployRequest) rollout() (*weirv1.Trial, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 	}
-	trial := &weirv1.Trial{
+	rollout := &weirv1.Trial{
 		Id: req.id, Version: req.version(), Share: traffic.Share(req.config.Share()), Shadow: req.config.Shadow > 0, By: req.config.By, Secret: req.secret, Plan: string(plan),
 	}
 	if req.step != nil {
-		trial.Waiting, trial.UntilDecided = req.run.Id+"/"+req.step.Name, req.config.AwaitDecision
+		rollout.Waiting, rollout.UntilDecided = req.run.Id+"/"+req.step.Name, req.config.AwaitDecision
 	}
-	return trial, nil
+	return rollout, nil
 }
 
 // continueRollout reports whether the deployment already has the requested rollout. If so, the rollout continues with
@@ -238,28 +238,28 @@ func (c change) concludeDeploy(d *weirv1.Deployment, version *weirv1.ServedVersi
 // candidateLoaded starts the rollout once enough processes have loaded its candidate, or fails it if problem is not
 // empty.
 func (c change) candidateLoaded(d *weirv1.Deployment, problem string) error {
-	trial := d.Trial
-	if trial == nil || trial.Ready {
+	rollout := d.Trial
+	if rollout == nil || rollout.Ready {
 		return nil
 	}
-	waiting := trial.Waiting
+	waiting := rollout.Waiting
 	if problem != "" {
 		d.Trial = nil
-		c.concludeDeploy(d, trial.Version, deploy.NoteFailed, problem)
+		c.concludeDeploy(d, rollout.Version, deploy.NoteFailed, problem)
 	} else {
-		trial.Ready, trial.StartedAt, trial.ShareAt = true, c.timestamp(), c.timestamp()
-		c.concludeDeploy(d, trial.Version, deploy.NoteRollout, c.sharePhrase(trial, wording.Receives, wording.Shadows))
-		if trial.UntilDecided {
+		rollout.Ready, rollout.StartedAt, rollout.ShareAt = true, c.timestamp(), c.timestamp()
+		c.concludeDeploy(d, rollout.Version, deploy.NoteRollout, c.sharePhrase(rollout, wording.Receives, wording.Shadows))
+		if rollout.UntilDecided {
 			return nil
 		}
-		trial.Waiting = ""
+		rollout.Waiting = ""
 	}
-	return c.finishWaitingStep(d, trial, waiting, problem, nil)
+	return c.finishWaitingStep(d, rollout, waiting, problem, nil)
 }
 
 // finishWaitingStep finishes the step, "<run>/<step>" in waiting, that waited for a rollout to start or be decided. The
 // step fails if problem is not empty. within is the run that the caller is already updating, or nil.
-func (c change) finishWaitingStep(d *weirv1.Deployment, trial *weirv1.Trial, waiting, problem string, within *weirv1.Run) error {
+func (c change) finishWaitingStep(d *weirv1.Deployment, rollout *weirv1.Trial, waiting, problem string, within *weirv1.Run) error {
 	runID, name, _ := strings.Cut(waiting, "/")
 	run := c.run(runID)
 	step := proc.FindStep(run, name)
@@ -270,7 +270,7 @@ func (c change) finishWaitingStep(d *weirv1.Deployment, trial *weirv1.Trial, wai
 		if problem != "" {
 			c.failDeploy(run, step, problem)
 		} else {
-			c.succeedDeploy(run, step, d, trial.Version)
+			c.succeedDeploy(run, step, d, rollout.Version)
 		}
 		return nil
 	}
@@ -281,9 +281,9 @@ func (c change) finishWaitingStep(d *weirv1.Deployment, trial *weirv1.Trial, wai
 }
 
 // sharePhrase reports the percentage of the traffic that a candidate receives or shadows.
-func (c change) sharePhrase(trial *weirv1.Trial, receives, shadows *wording.Code) string {
-	percent := float64(trial.Share) * 100 / traffic.FullShare
-	if trial.Shadow {
+func (c change) sharePhrase(rollout *weirv1.Trial, receives, shadows *wording.Code) string {
+	percent := float64(rollout.Share) * 100 / traffic.FullShare
+	if rollout.Shadow {
 		return c.phrase(shadows, percent)
 	}
 	return c.phrase(receives, percent)
@@ -292,18 +292,18 @@ func (c change) sharePhrase(trial *weirv1.Trial, receives, shadows *wording.Code
 // abortRollout ends the rollout of a deployment, if any, and returns all traffic to the current version. within is as
 // for finishWaitingStep.
 func (c change) abortRollout(d *weirv1.Deployment, reason string, within *weirv1.Run) error {
-	trial := d.Trial
-	if trial == nil {
+	rollout := d.Trial
+	if rollout == nil {
 		return nil
 	}
 	c.concludeFollowedTest(d, false)
 	d.Trial = nil
-	if trial.Ready {
-		c.addNote(d, &weirv1.DeploymentNote{What: deploy.NoteRolledBack, Text: reason, Model: trial.Version.Model, Version: trial.Version.Version, Change: trial.Change})
-		return c.finishWaitingStep(d, trial, trial.Waiting, fmt.Sprintf("version %d was taken back%s", trial.Version.Version, deploy.ReasonSuffix(c.plain(reason))), within)
+	if rollout.Ready {
+		c.addNote(d, &weirv1.DeploymentNote{What: deploy.NoteRolledBack, Text: reason, Model: rollout.Version.Model, Version: rollout.Version.Version, Change: rollout.Change})
+		return c.finishWaitingStep(d, rollout, rollout.Waiting, fmt.Sprintf("version %d was taken back%s", rollout.Version.Version, deploy.ReasonSuffix(c.plain(reason))), within)
 	}
-	c.concludeDeploy(d, trial.Version, deploy.NoteFailed, reason)
-	return c.finishWaitingStep(d, trial, trial.Waiting, c.plain(reason), within)
+	c.concludeDeploy(d, rollout.Version, deploy.NoteFailed, reason)
+	return c.finishWaitingStep(d, rollout, rollout.Waiting, c.plain(reason), within)
 }
 
 // afterSwap updates the history after a version has replaced previous, which is nil for the first version. isRollback

@@ -15,9 +15,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
@@ -25,6 +22,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/notify"
+	"github.com/weir-ml/weir/internal/state/outbox"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 func must[T any](v T, err error) T {
@@ -126,8 +126,8 @@ func TestDeliveryIsNotSentToAReplacedURL(t *testing.T) {
 		h := newHarness(t)
 		h.putDestination("a", "/old")
 		h.failRun("R", "a")
-		var due []state.Delivery
-		h.term.View(func(m *state.Machine) { due, _ = m.DueDeliveries(time.Now(), nil) })
+		var due []outbox.Delivery
+		h.term.View(func(m *state.Machine) { due, _ = m.Outboxes().DueDeliveries(time.Now(), nil) })
 		h.putDestination("a", "/new")
 		attempt := Send(t.Context(), h.term, due[0].Destination, due[0].Notification)
 		if got := h.received(); got != nil || !strings.Contains(attempt.Error, "was changed") {
@@ -138,10 +138,10 @@ func TestDeliveryIsNotSentToAReplacedURL(t *testing.T) {
 
 func TestFindingsReportOverdueAndRecentlyLostNotifications(t *testing.T) {
 	at := timestamppb.New(time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC))
-	pending, lost := state.OutboxStatus{Oldest: &weirv1.Notification{Time: at}}, state.OutboxStatus{Lost: &weirv1.Notification{EndedAt: at}}
+	pending, lost := outbox.Status{Oldest: &weirv1.Notification{Time: at}}, outbox.Status{Lost: &weirv1.Notification{EndedAt: at}}
 	for age, want := range map[time.Duration][2]int{59 * time.Second: {0, 1}, time.Minute: {1, 1}, 23 * time.Hour: {1, 1}, 24 * time.Hour: {1, 0}} {
-		for i, status := range []state.OutboxStatus{pending, lost} {
-			if got := Findings([]state.OutboxStatus{status}, at.AsTime().Add(age)); len(got) != want[i] {
+		for i, status := range []outbox.Status{pending, lost} {
+			if got := Findings([]outbox.Status{status}, at.AsTime().Add(age)); len(got) != want[i] {
 				t.Errorf("%+v after %v: got %v, want %d findings", status, age, got, want[i])
 			}
 		}

@@ -142,8 +142,8 @@ func SameVersion(a, b *weirv1.ServedVersion) bool {
 }
 
 // PlanOf returns the plan that decides a rollout. An unparsable plan yields the zero plan, which decides nothing.
-func PlanOf(trial *weirv1.Trial) traffic.Plan {
-	plan, err := traffic.ParsePlan(trial.GetPlan())
+func PlanOf(rollout *weirv1.Trial) traffic.Plan {
+	plan, err := traffic.ParsePlan(rollout.GetPlan())
 	if err != nil {
 		return traffic.Plan{}
 	}

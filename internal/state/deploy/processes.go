@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/internal/wait/backoff"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -131,11 +132,7 @@ func ReplacementTime(lost *weirv1.Task) time.Time {
 	if failed == 0 {
 		return endedAt
 	}
-	backoff := minReplicaBackoff
-	for n := failed; n > 1 && backoff < maxBackoff; n-- {
-		backoff *= 2
-	}
-	return endedAt.Add(min(backoff, maxBackoff))
+	return endedAt.Add(backoff.Exponential{Initial: minReplicaBackoff, Max: maxBackoff}.Delay(int(failed)))
 }
 
 // IsReady reports whether enough processes have reported, through the log, that they serve the pending version.

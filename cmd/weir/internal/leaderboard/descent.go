@@ -9,6 +9,8 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/runtime/single"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/workflow/proposal"
@@ -26,8 +28,8 @@ const (
 // descent returns a candidate that is trained by gradient descent. The learning rate decays to 0 over the epochs, so an
 // earlier epoch of a long job is not what a shorter job would yield. Early stopping therefore trains for ever more
 // epochs, until that no longer helps.
-func (t *trial) descent(name string, propose func(proposal.Shape) proposal.Training) candidate {
-	return func(ctx context.Context) (proposal.TrialEntry, error) {
+func (t *testbed) descent(name string, propose func(proposal.Shape) proposal.Training) candidate {
+	return func(ctx context.Context) (proposal.Entry, error) {
 		shape := proposal.Shape{
 			Records: float64(t.raw.Records()), Regression: t.schema.IsNumber(), Categories: len(t.schema.Categories) > 0,
 			Words: slices.ContainsFunc(t.schema.Categories, func(c string) bool { return strings.HasPrefix(c, "words(") }),
@@ -35,9 +37,9 @@ func (t *trial) descent(name string, propose func(proposal.Shape) proposal.Train
 		training := propose(shape)
 		m, err := model.New(specOf(training), t.schema)
 		if err != nil {
-			return proposal.TrialEntry{}, err
+			return proposal.Entry{}, err
 		}
-		best, budget := proposal.TrialEntry{Model: name, Skipped: "the table is too wide"}, descentBudget
+		best, budget := proposal.Entry{Model: name, Skipped: "the table is too wide"}, descentBudget
 		perEpoch, usual := t.epochCost(m), training.Epochs
 		for _, epochs := range slices.Compact([]int{(usual + 7) / 8, (usual + 2) / 3, usual, 3 * usual}) {
 			if budget -= float64(perEpoch * float64(epochs)); budget < 0 || len(t.scaled.Keys())*dimension(m) > maxTableValues {
@@ -57,7 +59,7 @@ func (t *trial) descent(name string, propose func(proposal.Shape) proposal.Train
 				break
 			}
 			if math.IsNaN(loss) || math.IsInf(loss, 0) {
-				return proposal.TrialEntry{Model: name, Skipped: "training diverged"}, nil
+				return proposal.Entry{Model: name, Skipped: "training diverged"}, nil
 			}
 			shape.Records = float64(t.records)
 			final := propose(shape)
@@ -67,14 +69,14 @@ func (t *trial) descent(name string, propose func(proposal.Shape) proposal.Train
 			if name == "linear" && !shape.Words {
 				final.Why = "A linear model with one weight per column and value."
 			}
-			best = proposal.TrialEntry{Model: name, Loss: loss, FoldLosses: foldLosses, Training: &final}
+			best = proposal.Entry{Model: name, Loss: loss, FoldLosses: foldLosses, Training: &final}
 		}
 		return best, nil
 	}
 }
 
 // epochCost estimates the nanoseconds of one epoch on all folds.
-func (t *trial) epochCost(m *model.Model) float64 {
+func (t *testbed) epochCost(m *model.Model) float64 {
 	keys := len(t.scaled.Block(0, t.scaled.Records()).Categories)
 	perFold := t.scaled.Records()*(300+m.NumParameters()/5) + keys*(40+2*dimension(m))
 	return float64(perFold * len(t.folds) * (maxFolds - 1) / maxFolds)
@@ -98,91 +100,69 @@ func specOf(t proposal.Training) model.Spec {
 	return spec
 }
 
-// parameters is a vector with its optimizer.
-type parameters struct {
-	optimizer optim.Optimizer
-	values    []float32
-	state     [][]float32
-}
-
-func newParameters(o *proposal.Optimizer, n int, steps uint64) (*parameters, error) {
-	optimizer, err := optim.New(optim.Spec{
+func newOptimizer(o *proposal.Optimizer, steps uint64) (optim.Optimizer, error) {
+	return optim.New(optim.Spec{
 		Name: o.Name, Rate: float32(o.Rate), WeightDecay: float32(o.WeightDecay), L2: float32(o.L2),
 		Schedule: optim.Schedule{Name: "cosine"}.Over(steps),
 	})
-	p := &parameters{optimizer: optimizer, values: make([]float32, n)}
-	for range optimizer.Slots() {
-		p.state = append(p.state, make([]float32, n))
-	}
-	return p, err
 }
 
 // fit trains on a fold as a synchronous job would, and returns the predictions for its validation records.
-func (t *trial) fit(ctx context.Context, m *model.Model, training proposal.Training, f fold) ([]float32, error) {
+func (t *testbed) fit(ctx context.Context, m *model.Model, training proposal.Training, f fold) ([]float32, error) {
 	plan := dataloader.Plan{Records: len(f.training), Replicas: 1, Batch: training.Batch * training.Replicas, Epochs: training.Epochs, Seed: seed}
-	dense, err := newParameters(training.Optimizer, m.NumParameters(), plan.Steps())
-	if err != nil {
-		return nil, err
-	}
-	m.Initialize(dense.values, 0, seed)
-	keys, width := t.scaled.Keys(), dimension(m)
-	table, err := newParameters(cmp.Or(training.Table, training.Optimizer), len(keys)*width, plan.Steps())
-	if err != nil {
+	optimizer, err := newOptimizer(training.Optimizer, plan.Steps())
+	rowOptimizer, rowErr := newOptimizer(cmp.Or(training.Table, training.Optimizer), plan.Steps())
+	if err := cmp.Or(err, rowErr); err != nil {
 		return nil, err
 	}
 	var (
+		keys, width  = t.scaled.Keys(), dimension(m)
+		trainer      = single.New(m, keys, seed, optimizer, rowOptimizer)
 		ws, gradient = model.NewWorkspace(), make([]float32, m.NumParameters())
 		trained      = make([]bool, len(keys))
-		positions    = make([]uint32, len(keys)) // in used, plus 1
-		rowState     = make([][]float32, len(table.state))
+		positions    = make([]uint32, len(keys)) // in ids, plus 1
 		batch        model.Batch
 		records      []int
-		used         []int // the offsets of the batch's rows in table
+		ids          []uint32 // the batch's embedding rows
 	)
-	for step := range plan.Steps() {
-		if err := ctx.Err(); err != nil {
-			return nil, err
+	load := func(records []int, isTraining bool) {
+		t.scaled.Batch(records, &batch)
+		ids = ids[:0]
+		for i, id := range batch.Categories {
+			if positions[id] == 0 {
+				ids = append(ids, id)
+				positions[id] = uint32(len(ids))
+			}
+			batch.Categories[i] = positions[id] - 1
 		}
+		batch.Table = sparse.Resize(batch.Table, len(ids)*width)
+		trainer.Gather(ids, batch.Table)
+		for i, id := range ids {
+			if positions[id], trained[id] = 0, trained[id] || isTraining; !trained[id] {
+				clear(batch.Table[i*width:][:width]) // An exported model has no row for a value that it has not seen.
+			}
+		}
+	}
+	err = trainer.Train(ctx, plan.Steps(), func(step uint64) (dense, rows []float32, scale float32, err error) {
 		records = plan.Draw(records, step, 0)
 		for i, r := range records {
 			records[i] = f.training[r]
 		}
-		t.scaled.Batch(records, &batch)
-		used, batch.Table = used[:0], batch.Table[:0]
-		for i, key := range batch.Categories {
-			if positions[key] == 0 {
-				row := table.values[int(key)*width:][:width]
-				if !trained[key] {
-					m.InitializeRow(row, keys[key], seed)
-				}
-				used, batch.Table = append(used, int(key)*width), append(batch.Table, row...)
-				positions[key], trained[key] = uint32(len(used)), true
-			}
-			batch.Categories[i] = positions[key] - 1
-		}
-		m.Gradient(ws, dense.values, batch, gradient)
-		rows := ws.TableGradient()
+		load(records, true)
+		m.Gradient(ws, trainer.Parameters, batch, gradient)
+		rows = ws.TableGradient()
 		norm := float32(math.Sqrt(float64(kernel.Dot(gradient, gradient) + kernel.Dot(rows, rows))))
-		scale := min(1/float32(len(records)), clipNorm/norm)
-		kernel.Scale(scale, gradient)
-		kernel.Scale(scale, rows)
-		dense.optimizer.Update(step+1, dense.values, dense.state, gradient)
-		update := table.optimizer.Step(0, step+1)
-		for i, at := range used {
-			for slot, state := range table.state {
-				rowState[slot] = state[at:][:width]
-			}
-			update.Update(table.values[at:][:width], rowState, rows[i*width:][:width])
-			positions[at/width] = 0
-		}
+		return gradient, rows, min(1/float32(len(records)), clipNorm/norm), nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	predictions := make([]float32, 0, len(f.validation)*t.outputs())
 	for records := range slices.Chunk(f.validation, 1024) {
-		t.scaled.Batch(records, &batch)
-		batch.Table = table.values
+		load(records, false)
 		first := len(predictions)
 		predictions = predictions[:first+len(records)*t.outputs()]
-		if err := m.Predict(ws, dense.values, batch, predictions[first:]); err != nil {
+		if err := m.Predict(ws, trainer.Parameters, batch, predictions[first:]); err != nil {
 			return nil, err
 		}
 	}

@@ -16,7 +16,7 @@ import (
 )
 
 // compareTrees runs the trees on a CSV table with the numeric label y.
-func compareTrees(t *testing.T, content []byte, d dataloader.Description) proposal.Trial {
+func compareTrees(t *testing.T, content []byte, d dataloader.Description) proposal.Leaderboard {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "table.csv")
 	if err := os.WriteFile(path, content, 0o600); err != nil {
