@@ -13,7 +13,7 @@ import (
 type Program struct {
 	// Class names a class in a Python file, such as net:Net for the class Net in net.py.
 	Class string `json:"class,omitempty"`
-	// Command starts any other program that implements the protocol in docs/guides/plugins.md.
+	// Command starts any other program that implements the protocol in docs/reference/plugins.md.
 	Command []string `json:"command,omitempty"`
 	// Arguments is a JSON object for the class's constructor, or for the command.
 	Arguments json.RawMessage `json:"arguments,omitempty"`

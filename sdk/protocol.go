@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// This file implements the program's side of the plugin protocol in docs/guides/plugins.md.
+// This file implements the program's side of the plugin protocol in docs/reference/plugins.md.
 
 type request struct {
 	Verb string `json:"verb"`

@@ -40,7 +40,7 @@ type programArguments struct {
 	Raises bool
 }
 
-// fakeProgram implements the protocol of docs/guides/plugins.md with package model, so a job that uses it must be
+// fakeProgram implements the protocol of docs/reference/plugins.md with package model, so a job that uses it must be
 // bit-for-bit identical to one with built-in layers. Each category becomes an embedding as wide as a row of the
 // built-in model's table.
 func fakeProgram() {

@@ -28,7 +28,7 @@ import (
 )
 
 // scriptPool runs the processes of the "replicate" operator. Each runs one replica with its own training loop and data.
-// A script sends requests and the worker responds (see docs/guides/plugins.md): it joins, then repeatedly submits the
+// A script sends requests and the worker responds (see docs/reference/plugins.md): it joins, then repeatedly submits the
 // gradient of a step and receives the next version. A script that starts late therefore continues at the job's current
 // version.
 type scriptPool struct {
@@ -394,7 +394,7 @@ func (s *scriptPool) finish(replicas []*replica, version uint64, parameters []fl
 		}
 		if s.stop > 0 && s.receive(p) == nil { // It would wait forever for a response.
 			return nil, Permanent(fmt.Errorf("%s continued after step %d, where successive halving pauses it; "+
-				"end the loop at the 'stop' field of the responses (see docs/guides/plugins.md)", p.title(), s.stop))
+				"end the loop at the 'stop' field of the responses (see docs/reference/plugins.md)", p.title(), s.stop))
 		}
 		select {
 		case <-p.process.Exited():

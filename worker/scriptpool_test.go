@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// fakeScript is a training script that implements the protocol of docs/guides/plugins.md. Its gradients depend on the
+// fakeScript is a training script that implements the protocol of docs/reference/plugins.md. Its gradients depend on the
 // values, the step and the replica. failure is the step in which it exits with an error, "nan" to send invalid JSON, or
 // "no stop" to ignore the stop field. With "epochs", it has loops of five steps. "uneven" also does, but only replica 0
 // runs the last. "interrupted" also does, but is interrupted at the end of the second, unless it has started there.

@@ -1,5 +1,5 @@
 // Package plugin runs a user program as a subprocess and communicates with it through JSON lines on pipes and shared
-// memory, as docs/guides/plugins.md specifies. Its callers define the messages, for serving, training and custom loops.
+// memory, as docs/reference/plugins.md specifies. Its callers define the messages, for serving, training and custom loops.
 //
 // A Process is used by one goroutine at a time, except for Stop, Exited, Kill and LastOutput. Start with Start. A
 // ForkServer makes Python programs start quickly.

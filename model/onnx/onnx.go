@@ -5,8 +5,8 @@
 // prepared once, when a model is opened. Start with Open, with OpenNetwork for graphs exported from a training program,
 // or with Write to export a native model.
 //
-// Results are within 1e-5 of onnxruntime's; docs/guides/models.md lists the exceptions. Unlike those of native models,
-// they are not guaranteed to be bit-for-bit identical across machines.
+// Results are within 1e-5 of onnxruntime's; docs/reference/imported-models.md lists the exceptions. Unlike those of native
+// models, they are not guaranteed to be bit-for-bit identical across machines.
 package onnx
 
 import (

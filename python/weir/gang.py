@@ -1,6 +1,6 @@
 """Synchronize the replicas of a custom training loop, or run the same updates locally.
 
-docs/guides/plugins.md describes the protocol and the shared memory.
+docs/reference/plugins.md describes the protocol and the shared memory.
 """
 
 from __future__ import annotations

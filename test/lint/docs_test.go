@@ -11,7 +11,11 @@ import (
 	"testing"
 )
 
-const maxPageBytes = 25_000
+const (
+	maxPageBytes = 25_000
+	// A guide shows how to do one job. Exact rules and limits belong in the reference.
+	maxGuideBytes, maxAllGuidesBytes = 10_000, 250_000
+)
 
 var (
 	fencedCode   = regexp.MustCompile("(?ms)^ *```.*?^ *```$")
@@ -91,8 +95,13 @@ func TestLinksResolve(t *testing.T) {
 }
 
 func TestPagesAreShortAndIndexed(t *testing.T) {
-	pages := textFiles(t, ".md")
+	pages, allGuides := textFiles(t, ".md"), 0
 	for name, page := range pages {
+		if strings.HasPrefix(name, "docs/guides/") {
+			if allGuides += len(page); len(page) > maxGuideBytes {
+				t.Errorf("%s has %d bytes, the limit is %d; move exact rules to docs/reference", name, len(page), maxGuideBytes)
+			}
+		}
 		if len(page) > maxPageBytes && !strings.HasPrefix(page, "<!-- Generated") {
 			t.Errorf("%s has %d bytes; split it into pages of at most %d", name, len(page), maxPageBytes)
 		}
@@ -100,5 +109,8 @@ func TestPagesAreShortAndIndexed(t *testing.T) {
 			!strings.Contains(pages["docs/index.md"], "]("+relative+") |") {
 			t.Errorf("%s is missing from the tables in docs/index.md", name)
 		}
+	}
+	if allGuides > maxAllGuidesBytes {
+		t.Errorf("the guides have %d bytes, the limit is %d", allGuides, maxAllGuidesBytes)
 	}
 }

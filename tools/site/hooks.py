@@ -12,13 +12,16 @@ INDEX_ROW = re.compile(r"^\| \[([^]]+)\]\(([^)]+\.md)\)", re.MULTILINE)
 CODE_SPAN = re.compile(r"`[^`]+`")
 
 
+def entries(text: str, marker: str) -> list[object]:
+    """Return the rows of the tables in text, followed by one group for each heading that starts with marker."""
+    rows, *sections = text.split(f"\n{marker} ")
+    pages: list[object] = [{title: path} for title, path in INDEX_ROW.findall(rows)]
+    return pages + [{section.partition("\n")[0]: entries(section, marker + "#")} for section in sections]
+
+
 def on_config(config: MkDocsConfig) -> None:
     """Build the navigation from the index page: one section per heading, one entry per table row."""
-    navigation: list[object] = [{"Home": "index.md"}]
-    for section in Path(config.docs_dir, "index.md").read_text(encoding="utf-8").split("\n## ")[1:]:
-        heading = section.partition("\n")[0]
-        navigation.append({heading: [{title: path} for title, path in INDEX_ROW.findall(section)]})
-    config.nav = navigation
+    config.nav = [{"Home": "index.md"}, *entries(Path(config.docs_dir, "index.md").read_text(encoding="utf-8"), "##")]
 
 
 def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, **_: object) -> str:

@@ -2,7 +2,7 @@
 // batching, deadlines and versions.
 //
 // LightGBM and XGBoost models, and ONNX models that use common operators, run in-process. All others run in a separate
-// runtime process, using the protocol in docs/guides/plugins.md. Start with Load, or with Inspect for a model that is
+// runtime process, using the protocol in docs/reference/plugins.md. Start with Load, or with Inspect for a model that is
 // not yet registered.
 package imported
 

@@ -24,7 +24,7 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// program supervises the runtime process of one model; see docs/guides/plugins.md. Calls to Run are serialized.
+// program supervises the runtime process of one model; see docs/reference/plugins.md. Calls to Run are serialized.
 type program struct {
 	module   string // Python module to run
 	dir      string // holds the model and the Python package; removed by Close

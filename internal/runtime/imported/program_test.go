@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// TestMain lets the test binary double as a runtime process; see docs/guides/plugins.md.
+// TestMain lets the test binary double as a runtime process; see docs/reference/plugins.md.
 func TestMain(m *testing.M) {
 	if os.Getenv("WEIR_PYTHON") == os.Args[0] && len(os.Args) > 1 && os.Args[1] == "-m" {
 		fakeRuntime()

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// TestMain lets the test binary double as a model program (see docs/guides/plugins.md) and as a worker.
+// TestMain lets the test binary double as a model program (see docs/reference/plugins.md) and as a worker.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 2 && os.Args[1] == "model" {
 		runLinearModel()

@@ -1,4 +1,4 @@
-"""The plugin side of the protocol between Weir and a model runtime. docs/guides/plugins.md describes the protocol."""
+"""The plugin side of the protocol between Weir and a model runtime. docs/reference/plugins.md describes the protocol."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Makes random tables and random formulas, and computes the formulas with DuckDB.
 
 Usage: formulas.py DIRECTORY SEED COUNT. It writes table.csv, table.parquet and cases.json. The macros in MACROS and the
-notes below are all differences between Weir's formulas and SQL; docs/guides/tables.md lists them for users.
+notes below are all differences between Weir's formulas and SQL; docs/reference/expressions.md lists them for users.
 """
 
 from __future__ import annotations
