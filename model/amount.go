@@ -4,13 +4,13 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/weir-ml/weir/model/internal/amount"
+	"github.com/weir-ml/weir/internal/text/canonical"
 )
 
 // Amount extracts the number from a currency amount such as $1,000.50, 12,50 € or ($5), or from a percentage (12.5 %
 // yields 12.5), in a form that package strconv parses. It returns "" if text is neither, or is ambiguous: €1.234 can
 // mean 1.234 or 1234.
-func Amount(text string) string { return amount.Number(text) }
+func Amount(text string) string { return canonical.Amount(text) }
 
 // IsDigits reports whether text is non-empty and contains only ASCII digits.
 func IsDigits(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }

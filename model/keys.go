@@ -8,7 +8,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/weir-ml/weir/model/internal/canonical"
+	"github.com/weir-ml/weir/internal/text/canonical"
 )
 
 // Keys computes the embedding keys of records from their fields. Data loading and serving both use it, so a record

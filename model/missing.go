@@ -6,8 +6,8 @@ import (
 	"strconv"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/text/canonical"
 	"github.com/weir-ml/weir/internal/text/datetime"
-	"github.com/weir-ml/weir/model/internal/canonical"
 )
 
 // Markers are the strings that denote a missing value, in addition to the empty string. Files, requests and commands

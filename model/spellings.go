@@ -1,13 +1,13 @@
 package model
 
-import "github.com/weir-ml/weir/model/internal/canonical"
+import "github.com/weir-ml/weir/model/internal/spellings"
 
 // MaxVocabulary is the maximum number of values that are tracked per column.
-const MaxVocabulary = canonical.MaxVocabulary
+const MaxVocabulary = spellings.MaxVocabulary
 
 // Spellings detects the values of a column that occur in several spellings, such as 7 and 7.0. It tracks up to
 // MaxVocabulary values, and samples beyond that. The zero value is ready to use. It is not safe for concurrent use.
-type Spellings struct{ seen canonical.Spellings }
+type Spellings struct{ seen spellings.Detector }
 
 // Several returns the number of values with several spellings, and two spellings of one of them. The number is an
 // estimate if there are more than MaxVocabulary values.

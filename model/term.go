@@ -13,9 +13,9 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/text/canonical"
 	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/model/internal/binning"
-	"github.com/weir-ml/weir/model/internal/canonical"
 	"github.com/weir-ml/weir/model/internal/lex"
 )
 

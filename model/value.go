@@ -3,7 +3,7 @@ package model
 import (
 	"strings"
 
-	"github.com/weir-ml/weir/model/internal/canonical"
+	"github.com/weir-ml/weir/internal/text/canonical"
 )
 
 // PlainValue returns the canonical form of a value. Category keys and class labels derive from it, so that 7 and 7.0

@@ -10,7 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/weir-ml/weir/model/internal/canonical"
+	"github.com/weir-ml/weir/internal/text/canonical"
 )
 
 func TestPlainValueMergesSpellings(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 var numeric = []string{
 	"model", "model/internal/...", "model/onnx", "worker/...", "training/codec", "training/optim", "training/shard",
 	"dataloader", "dataloader/synth", "dataloader/internal/tabular", "dataloader/internal/format/...",
-	"internal/model/evaluation", "internal/text/formula", "internal/kernel", "internal/kernel/random",
+	"internal/model/evaluation", "internal/text/canonical", "internal/text/formula", "internal/kernel", "internal/kernel/random",
 	"internal/model/forest/...", "internal/model/boost", "cmd/weir/internal/leaderboard", "internal/data/sqlquery",
 }
 

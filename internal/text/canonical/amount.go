@@ -1,5 +1,4 @@
-// Package amount parses currency amounts and percentages.
-package amount
+package canonical
 
 import (
 	"strings"
@@ -7,8 +6,8 @@ import (
 	"unicode/utf8"
 )
 
-// Number returns the number in an amount, or "" if there is none. model.Amount lists the notations.
-func Number(text string) string {
+// Amount returns the number in a currency amount or a percentage, or "" if there is none. model.Amount lists the notations.
+func Amount(text string) string {
 	text = strings.TrimSpace(text)
 	if percent, ok := strings.CutSuffix(text, "%"); ok {
 		percent = strings.TrimSpace(percent)

@@ -1,4 +1,5 @@
-package canonical
+// Package spellings detects the values of a column that occur in several spellings, such as 7 and 7.0.
+package spellings
 
 import (
 	"cmp"
@@ -8,10 +9,9 @@ import (
 	"github.com/weir-ml/weir/internal/model/sparse"
 )
 
-// Spellings detects the values of a column that occur in several spellings, such as 7 and 7.0. It tracks up to
-// MaxVocabulary values. Beyond that it samples the values whose hashes end in enough zero bits, and extrapolates. The
-// zero value is ready to use. It is not safe for concurrent use.
-type Spellings struct {
+// A Detector tracks up to MaxVocabulary values. Beyond that it samples the values whose hashes end in enough zero bits,
+// and extrapolates. The zero value is ready to use. It is not safe for concurrent use.
+type Detector struct {
 	indices      sparse.Index // index in values, by hash
 	values       []spellingEntry
 	sampleBits   uint // trailing zero bits that a sampled hash must have
@@ -31,7 +31,7 @@ type spellingEntry struct {
 const MaxVocabulary = 4096
 
 // Add records one spelling of a value, given the value's hash and canonical form.
-func (s *Spellings) Add(hash uint64, text, canonical string) {
+func (s *Detector) Add(hash uint64, text, canonical string) {
 	if hash&(1<<s.sampleBits-1) != 0 {
 		return
 	}
@@ -58,7 +58,7 @@ func (s *Spellings) Add(hash uint64, text, canonical string) {
 }
 
 // downsample halves the sampling rate.
-func (s *Spellings) downsample() {
+func (s *Detector) downsample() {
 	s.sampleBits++
 	all := s.values
 	s.indices, s.values, s.numAmbiguous = sparse.Index{}, nil, 0
@@ -75,12 +75,12 @@ func (s *Spellings) downsample() {
 
 // Several returns the number of values with several spellings, and two spellings of one of them. The number is an
 // estimate if there are more than MaxVocabulary values.
-func (s *Spellings) Several() (values int, example [2]string) {
+func (s *Detector) Several() (values int, example [2]string) {
 	return s.numAmbiguous << s.sampleBits, s.example
 }
 
 // Vocabulary returns all values in canonical form, sorted. It returns nil if there are too many or none.
-func (s *Spellings) Vocabulary() []string {
+func (s *Detector) Vocabulary() []string {
 	if s.sampleBits > 0 {
 		return nil
 	}

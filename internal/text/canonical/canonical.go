@@ -1,5 +1,5 @@
-// Package canonical maps equivalent spellings of a value, such as 7 and 7.0, to one form. model.PlainValue lists the
-// rules.
+// Package canonical maps equivalent spellings of a value, such as 7 and 7.0, or $1,000 and 1000, to one form.
+// model.PlainValue and model.Amount list the rules.
 package canonical
 
 import (
