@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-ml/weir/internal/runtime/trainspec"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
@@ -25,7 +26,7 @@ type stepTimer struct {
 // noteArrival is called with the header of each push and offer. A gradient that waits for room is not late.
 func (s *host) noteArrival(f *server.Frame) {
 	t, h := &s.steps, &f.Header
-	if h.Partition != 0 || h.Flags&training.FlagStandIn != 0 || s.spec.Mode != training.Sync {
+	if h.Partition != 0 || h.Flags&training.FlagStandIn != 0 || s.spec.Mode != trainspec.Sync {
 		return
 	}
 	t.mu.Lock()

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/internal/runtime/trainspec"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/server"
 )
@@ -20,7 +20,7 @@ func (e reservationError) Error() string {
 
 // checkReservation compares a server's memory with what its dense parameters need. It returns a reservationError if the
 // server has the default memory and needs more, and refuses a job that cannot fit a fixed amount.
-func checkReservation(task *weirv1.TaskSpec, job *training.Spec, logger *slog.Logger) error {
+func checkReservation(task *weirv1.TaskSpec, job *trainspec.Spec, logger *slog.Logger) error {
 	has := task.GetResources().GetMemoryBytes()
 	least, enough := memoryNeeds(job)
 	switch {
@@ -37,7 +37,7 @@ func checkReservation(task *weirv1.TaskSpec, job *training.Spec, logger *slog.Lo
 
 // memoryNeeds returns the bytes below which the fullest server cannot train even without backups, and the bytes that
 // suffice whichever nodes the workers run on.
-func memoryNeeds(job *training.Spec) (least, enough uint64) {
+func memoryNeeds(job *trainspec.Spec) (least, enough uint64) {
 	const (
 		runtimeBytes  = 8 << 20
 		overhead      = 64 << 20

@@ -27,13 +27,13 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/runtime/trainspec"
 	"github.com/weir-ml/weir/internal/runtime/warmstart"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
-	"github.com/weir-ml/weir/training"
 )
 
 // Config configures a server.
@@ -138,7 +138,7 @@ type host struct {
 	ctx   context.Context
 	// spec is set by the first order and is constant after the first assignment. warmStart is the model to start from,
 	// if any.
-	spec      *training.Spec
+	spec      *trainspec.Spec
 	warmStart *warmstart.Model
 	// deferred is set until a worker has stored the model description; only runOrders uses it. connected signals that a
 	// worker has connected.
@@ -160,7 +160,7 @@ type host struct {
 
 // newSpec decodes a task spec, and opens the model for a warm start if there is one. Invalid settings yield a
 // permanentError, and store errors do not.
-func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*training.Spec, *warmstart.Model, error) {
+func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*trainspec.Spec, *warmstart.Model, error) {
 	config, err := trainConfigOf(ctx, store, spec)
 	if err != nil {
 		return nil, nil, err
@@ -174,7 +174,7 @@ func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*tra
 	if err := applyDescription(ctx, store, spec, &config); err != nil {
 		return nil, nil, err
 	}
-	t, err := training.NewSpec(config, spec.GetSeed(), warmStart.Updates())
+	t, err := trainspec.New(config, spec.GetSeed(), warmStart.Updates())
 	if err != nil {
 		return nil, nil, permanentError{err}
 	}

@@ -11,6 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/runtime/trainspec"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
@@ -101,7 +102,7 @@ func (ls *serverLinks) find(task string) *serverLink {
 	ctx, cancel := context.WithCancel(ls.host.ctx)
 	b = &serverLink{host: ls.host, member: member, wake: make(chan struct{}, 1), cancel: cancel}
 	b.fillBuf, b.drained.L, b.updates = transport.NewWriter(b), &b.mu, make([]int, ls.gang.GetPartitions())
-	if b.maxUpdates = maxBacklogSteps; ls.host.spec.Mode == training.Async { // Each replica's gradient may be a separate update.
+	if b.maxUpdates = maxBacklogSteps; ls.host.spec.Mode == trainspec.Async { // Each replica's gradient may be a separate update.
 		b.maxUpdates *= int(ls.gang.GetReplicas())
 	}
 	ls.byTask[task] = b

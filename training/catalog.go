@@ -6,7 +6,7 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Catalog holds the setting "catalog". DecodeConfig copies its part of the model to Config.Model.
+// Catalog holds the setting "catalog". workflow.DecodeTrain copies its part of the model to TrainConfig.Model.
 type Catalog struct {
 	model.CatalogSpec
 	// Data names a table with one record per item. It is optional.

@@ -2,6 +2,9 @@ package training
 
 import "github.com/weir-ml/weir/internal/transport/wire"
 
+// Unbounded is the staleness of a training job whose replicas never wait.
+const Unbounded = 1 << 62
+
 // Frames between workers and servers. The server opens a connection with a challenge. After the hello, every frame from
 // a worker carries a fence and a lineage. Each request gets one response with the same request ID. A push gets none
 // unless it is refused, because the response to the next pull acknowledges it.

@@ -1,5 +1,5 @@
-// Package training defines what servers, workers and coordinators share about a training job: its decoded settings
-// (Spec), the placement of partition copies (Gang), and the frame types. The subpackages server and worker implement
+// Package training defines what servers, workers and coordinators share about a training job: the placement of
+// partition copies (Gang), the division of replicas, and the frame types. The subpackages server and worker implement
 // the two sides of the protocol. None of the three packages uses a goroutine, a lock, a clock or a socket.
 //
 // training/DESIGN.md defines the rules that comments cite, such as rules C2 and P3.

@@ -35,7 +35,7 @@ func (t *trainer) useCatalog(catalog *model.Catalog) error {
 	}
 	items, err := retrieval.Encode(catalog, t.model)
 	if err == nil {
-		t.sampler, err = retrieval.NewSampler(&t.config, t.model, items, t.table, t.plan.Seed)
+		t.sampler, err = retrieval.NewSampler(t.config.Model, t.config.Negatives, t.model, items, t.table, t.plan.Seed)
 	}
 	if err != nil {
 		return Permanent(err)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/model/boost"
-	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/internal/runtime/trainspec"
 	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )
@@ -26,14 +26,14 @@ const (
 // treeData holds the rows of a job that trains trees. A replica owns a fixed range of the training rows, and one of the
 // validation rows (GB1).
 type treeData struct {
-	config               *training.Trees
+	config               *trainspec.Trees
 	replicas             int
 	training, validation *dataloader.Table // validation may be nil
 	problem              *boost.Problem
 }
 
 // openTreeData loads the datasets and derives the bins, which are the same in every worker. The caller must call release.
-func (t *trainer) openTreeData(ctx context.Context, config *training.Trees) (d *treeData, release func(), err error) {
+func (t *trainer) openTreeData(ctx context.Context, config *trainspec.Trees) (d *treeData, release func(), err error) {
 	d = &treeData{config: config, replicas: t.config.Replicas}
 	if err := operator.RequireMemory(t.step.Spec, t.treeMemory(config)); err != nil {
 		return nil, nil, err
@@ -62,7 +62,7 @@ func (t *trainer) openTreeData(ctx context.Context, config *training.Trees) (d *
 }
 
 // treeMemory estimates the bytes that a worker needs while it also runs the replicas of one lost peer.
-func (t *trainer) treeMemory(c *training.Trees) int64 {
+func (t *trainer) treeMemory(c *trainspec.Trees) int64 {
 	const overhead, perRow, perOutput, histogram = 128 << 20, 32, 32, 4 << 10
 	rows, features, outputs := int64(t.config.Data.Records), int64(c.Numbers+c.Categories), int64(c.PerRound())
 	if v := t.config.Validation; v != nil {

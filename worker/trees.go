@@ -9,10 +9,10 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/runtime/trainspec"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
-	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/training/treelog"
 	"github.com/weir-ml/weir/worker/internal/operator"
@@ -41,7 +41,7 @@ var noRows = []paramserver.Rows{{}}
 
 // trainTrees implements the "train" operator for a model of trees.
 func (t *trainer) trainTrees(ctx context.Context) (map[string]any, error) {
-	config, err := training.NewTrees(&t.config, t.step.Spec.GetSeed())
+	config, err := trainspec.NewTrees(&t.config, t.step.Spec.GetSeed())
 	if err == nil {
 		t.model, err = model.New(t.config.Model, t.config.Data.Schema)
 	}

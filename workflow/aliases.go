@@ -5,7 +5,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -45,7 +44,7 @@ type (
 
 // The settings of the built-in operators as a task receives them, with references resolved and defaults filled in.
 type (
-	TrainConfig     = training.Config
+	TrainConfig     = operator.TrainConfig
 	SplitConfig     = operator.SplitConfig
 	EvaluateConfig  = operator.EvaluateConfig
 	ExportConfig    = operator.ExportConfig
@@ -101,14 +100,14 @@ const (
 
 // The values of TrainConfig.Mode.
 const (
-	ModeSync  = training.ModeSync
-	ModeLocal = training.ModeLocal
-	ModeSSP   = training.ModeSSP
-	ModeAsync = training.ModeAsync
+	ModeSync  = operator.ModeSync
+	ModeLocal = operator.ModeLocal
+	ModeSSP   = operator.ModeSSP
+	ModeAsync = operator.ModeAsync
 )
 
 // DecodeTrain decodes the settings of a training job, and fits its learning rate schedules to the length of the job.
-func DecodeTrain(settings string) (TrainConfig, error) { return training.DecodeConfig(settings) }
+func DecodeTrain(settings string) (TrainConfig, error) { return operator.DecodeTrain(settings) }
 
 // Operators returns the built-in operators. The caller must not modify them.
 func Operators() []Operator { return operator.All() }

@@ -15,10 +15,11 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/boost"
+	"github.com/weir-ml/weir/internal/runtime/trainspec"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/onnx"
 	"github.com/weir-ml/weir/test/python"
-	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/workflow"
 )
 
 const (
@@ -63,8 +64,8 @@ func sweepTrees(t *testing.T, seed uint64, isConstrained bool) (s sweptTrees) {
 	if isConstrained {
 		spec.Monotone = map[string]string{"up": "increasing", "down": "decreasing"}
 	}
-	job := training.Config{Data: dataloader.Dataset{Schema: schema}, Model: spec}
-	config, err := training.NewTrees(&job, seed)
+	job := workflow.TrainConfig{Data: dataloader.Dataset{Schema: schema}, Model: spec}
+	config, err := trainspec.NewTrees(&job, seed)
 	must(t, err)
 	categories, err := schema.ParseCategories(schema.Categories)
 	must(t, err)

@@ -18,10 +18,10 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/model/boost"
+	"github.com/weir-ml/weir/internal/runtime/trainspec"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -115,7 +115,7 @@ func trainInProcess(t *testing.T, run *weirv1.Run) (string, *boost.Result) {
 		}
 		return rows
 	}
-	config, err := training.NewTrees(&training.Config{Data: dataloader.Dataset{Schema: trained.Schema}, Model: trained.Spec, Patience: settings.Patience}, 3)
+	config, err := trainspec.NewTrees(&workflow.TrainConfig{Data: dataloader.Dataset{Schema: trained.Schema}, Model: trained.Spec, Patience: settings.Patience}, 3)
 	if err != nil {
 		t.Fatal(err)
 	}

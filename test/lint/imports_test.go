@@ -29,7 +29,7 @@ var areas = []area{
 	{"model", "model internal/model", "platform"},
 	{"data", "dataloader internal/data", "platform model"},
 	{"checkpoint", "checkpoint", "platform model"},
-	{"training", "training", "platform model data"},
+	{"training", "training", "platform model"},
 	{"slurm", "slurm internal/slurm", ""},
 	{"inference", "internal/serve serve/door serve/protocol serve/traffic", "platform model"},
 	{"workflow", "workflow", "model data training slurm inference"},

@@ -23,7 +23,8 @@ const numUsers, numItems = 6, 20
 
 // fixture is a small job with features in both towers, weights and random parameters.
 type fixture struct {
-	config      training.Config
+	spec        model.Spec
+	schema      model.Schema
 	model       *model.Model
 	catalog     *model.Catalog
 	train, test *dataloader.Table
@@ -68,10 +69,10 @@ func newFixture(t testing.TB, spec model.Spec, negatives training.Negatives) *fi
 		t.Fatal(err)
 	}
 	spec.Catalog = &catalogSpec
-	f := &fixture{config: training.Config{Data: parts.Train, Model: spec, Negatives: negatives}, catalog: catalog}
+	f := &fixture{spec: spec, schema: parts.Train.Schema, catalog: catalog}
 	f.model = must(model.New(spec, parts.Train.Schema))
 	f.train, f.test = must(dataloader.Open(t.Context(), open, parts.Train)), must(dataloader.Open(t.Context(), open, parts.Test))
-	f.sampler = must(NewSampler(&f.config, f.model, must(Encode(catalog, f.model)), f.train, 7))
+	f.sampler = must(NewSampler(spec, negatives, f.model, must(Encode(catalog, f.model)), f.train, 7))
 	for range f.model.NumParameters() {
 		f.params = append(f.params, rng.Float32()-0.5)
 	}
@@ -185,7 +186,7 @@ func TestRankerAgreesWithSortedPredictions(t *testing.T) {
 		Weights{Parameters: f.params, Rows: f.rows(f.test.Keys())}, f.catalog.Vectors))
 
 	rows := must(f.model.NewRows(f.sampler.Keys(), f.rows(f.sampler.Keys())))
-	predictor := must(model.NewPredictor(&model.Bundle{Spec: f.config.Model, Schema: f.config.Data.Schema, Parameters: f.params, Rows: rows, Catalog: f.catalog}, f.model))
+	predictor := must(model.NewPredictor(&model.Bundle{Spec: f.spec, Schema: f.schema, Parameters: f.params, Rows: rows, Catalog: f.catalog}, f.model))
 	sum, total := 0.0, 0.0
 	for user, q := range ranker.queries {
 		names := append(slices.Clone(f.catalog.Names), "new")
@@ -231,7 +232,7 @@ func TestRanksCountTies(t *testing.T) {
 
 func TestFilesRoundTripAndDetectDamage(t *testing.T) {
 	f := newFixture(t, model.Spec{Factors: 2}, training.Negatives{})
-	content, spec := must(Marshal(f.catalog)), *f.config.Model.Catalog
+	content, spec := must(Marshal(f.catalog)), *f.spec.Catalog
 	spec.Digest = cas.Digest(content)
 	read := must(Unmarshal(content, &spec))
 	if !reflect.DeepEqual(read, f.catalog) {
@@ -254,7 +255,7 @@ func FuzzUnmarshal(f *testing.F) {
 	fixture := newFixture(f, model.Spec{Factors: 2}, training.Negatives{})
 	f.Add(must(Marshal(fixture.catalog)))
 	f.Fuzz(func(_ *testing.T, content []byte) {
-		spec := *fixture.config.Model.Catalog
+		spec := *fixture.spec.Catalog
 		spec.Digest = cas.Digest(content)
 		if c, err := Unmarshal(content, &spec); err == nil {
 			_, _ = Encode(c, fixture.model) // It must not panic.

@@ -43,12 +43,12 @@ type Sampler struct {
 	queryIDs, itemIDs []uint32 // position in keys of each key of the table, and of the items
 }
 
-// NewSampler returns the Sampler of a training job. table holds config.Data.
-func NewSampler(config *training.Config, m *model.Model, items *Items, table *dataloader.Table, seed uint64) (*Sampler, error) {
+// NewSampler returns the Sampler of a training job, whose training set is table.
+func NewSampler(spec model.Spec, negatives training.Negatives, m *model.Model, items *Items, table *dataloader.Table, seed uint64) (*Sampler, error) {
 	s := &Sampler{
 		interactions: interactions{table, m.Towers(), items.catalog}, items: items, seed: seed,
-		history: NewHistory(m, items.catalog, config.Model.Catalog.Repeats, table),
-		samples: config.Negatives.PerRecord(), softmax: cmp.Or(config.Model.Loss, model.SoftmaxLoss) == model.SoftmaxLoss,
+		history: NewHistory(m, items.catalog, spec.Catalog.Repeats, table),
+		samples: negatives.PerRecord(), softmax: cmp.Or(spec.Loss, model.SoftmaxLoss) == model.SoftmaxLoss,
 	}
 	weights, records := make([]float32, len(s.history.counts)), uint64(0)
 	for i, count := range s.history.counts {
@@ -58,7 +58,7 @@ func NewSampler(config *training.Config, m *model.Model, items *Items, table *da
 		return nil, errors.New("catalog: the training data has items that the catalog lacks; check that its files have not changed")
 	}
 	kernel.Log(weights, weights)
-	kernel.Scale(config.Negatives.Exponent(), weights)
+	kernel.Scale(negatives.Exponent(), weights)
 	s.correction = make([]float32, len(weights))
 	if s.softmax {
 		kernel.Axpy(-1, weights, s.correction)

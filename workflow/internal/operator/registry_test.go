@@ -9,13 +9,12 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
 )
 
 // configs are the structs into which tasks decode the settings of each operator.
 var configs = map[string]any{
-	"split": SplitConfig{}, "train": training.Config{}, "evaluate": EvaluateConfig{},
+	"split": SplitConfig{}, "train": TrainConfig{}, "evaluate": EvaluateConfig{},
 	"export": ExportConfig{}, "deploy": DeployConfig{}, "command": CommandConfig{},
 	"compare": CompareConfig{}, "predict": PredictConfig{}, "check": CheckConfig{}, "transform": TransformConfig{}, "replicate": ReplicateConfig{},
 	"decision_threshold": ThresholdConfig{},

@@ -8,7 +8,6 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -46,20 +45,20 @@ const MaxLoopSteps = 1 << 40
 
 // Training returns the settings of the equivalent training job. Each step of a replica counts as one record, regardless
 // of its real batch size.
-func (c *ReplicateConfig) Training(l Loop, layout *model.Layout, by edition.Edition) (training.Config, error) {
+func (c *ReplicateConfig) Training(l Loop, layout *model.Layout, by edition.Edition) (TrainConfig, error) {
 	if l.Steps < 1 || l.Steps > MaxLoopSteps {
-		return training.Config{}, fmt.Errorf("the script declares %d training steps; the step count must be between 1 and 2^40", l.Steps)
+		return TrainConfig{}, fmt.Errorf("the script declares %d training steps; the step count must be between 1 and 2^40", l.Steps)
 	}
 	if err := l.Optimizer.Validate(); err != nil {
-		return training.Config{}, err
+		return TrainConfig{}, err
 	}
 	if len(layout.Tensors) == 0 {
-		return training.Config{}, errors.New("the script has no parameters to train")
+		return TrainConfig{}, errors.New("the script has no parameters to train")
 	}
-	config := training.Config{
+	config := TrainConfig{
 		Data:      dataloader.Dataset{Records: l.Steps * c.Replicas, Schema: model.Schema{Edition: by}},
 		Model:     model.Spec{Program: &model.Program{Command: c.Command, Folder: c.Code, Layout: layout}},
-		Optimizer: l.Optimizer, Mode: training.ModeSync, Batch: 1, Epochs: 1, Order: "file",
+		Optimizer: l.Optimizer, Mode: ModeSync, Batch: 1, Epochs: 1, Order: "file",
 		Replicas: c.Replicas, Partitions: c.Partitions, Workers: c.Workers, Servers: c.Servers, Copies: c.Copies,
 		CheckpointEvery: c.CheckpointEvery, CheckpointKeep: c.CheckpointKeep, ClipNorm: c.ClipNorm, NonFinite: c.NonFinite,
 	}

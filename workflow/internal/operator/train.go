@@ -6,7 +6,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -45,7 +44,7 @@ var _ = register(Operator{
 		gangSetting("checkpoint_keep"),
 		gangSetting("clip_norm"),
 		gangSetting("non_finite"),
-		Setting{Name: "mode", Default: training.ModeSync, Type: OneOf(training.ModeSync, training.ModeLocal, training.ModeSSP, training.ModeAsync), Doc: "Synchronization between replicas. 'sync' sums their gradients in every training step. 'local' (local SGD) trains each replica independently and averages the parameters periodically, which reduces network traffic and is also deterministic. 'async' applies each gradient on arrival, and 'ssp' (stale synchronous parallel) does so with bounded staleness. With 'async' and 'ssp', replicas do not wait for stragglers in every step, but the result depends on timing."},
+		Setting{Name: "mode", Default: ModeSync, Type: OneOf(ModeSync, ModeLocal, ModeSSP, ModeAsync), Doc: "Synchronization between replicas. 'sync' sums their gradients in every training step. 'local' (local SGD) trains each replica independently and averages the parameters periodically, which reduces network traffic and is also deterministic. 'async' applies each gradient on arrival, and 'ssp' (stale synchronous parallel) does so with bounded staleness. With 'async' and 'ssp', replicas do not wait for stragglers in every step, but the result depends on timing."},
 		Setting{Name: "average_every", Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "For mode 'local': training steps between parameter averages. Each average counts as one update. Default: 8."},
 		Setting{Name: "staleness", Type: Type{Kind: Integer, Range: Between(0, 1<<20)}, Doc: "For mode 'ssp': maximum number of training steps by which a replica can be ahead of the slowest one. Default: 4."},
 		Setting{Name: "model_parallel", Type: parallelType, Doc: "Model parallelism: shard a dense model that is too large for one worker."},
@@ -124,7 +123,7 @@ func scoreRule(config map[string]any) (setting, problem string) {
 		}
 		return "", ""
 	}
-	if mode := config["mode"]; mode == training.ModeSSP || mode == training.ModeAsync {
+	if mode := config["mode"]; mode == ModeSSP || mode == ModeAsync {
 		return "validation", fmt.Sprintf("validation is not supported in mode '%s', where the best model would depend on timing; use mode 'sync' or 'local', or add an evaluate step", mode)
 	}
 	if syntax.ToUint64(config["model_parallel"].(map[string]any)["shards"]) > 1 {
@@ -145,7 +144,7 @@ func warmStartRule(config map[string]any, with *syntax.Node) (setting, problem s
 		return "", ""
 	case syntax.ToUint64(config["model_parallel"].(map[string]any)["shards"]) > 1:
 		return "from", "a warm start ('from') is not supported with model_parallel, because the servers would need the whole earlier model; remove model_parallel"
-	case config["optimizer_state"] == true && config["mode"] != training.ModeSync:
+	case config["optimizer_state"] == true && config["mode"] != ModeSync:
 		return "optimizer_state", fmt.Sprintf("optimizer_state is not supported in mode '%v', which has no shared step count; use mode 'sync', or remove optimizer_state", config["mode"])
 	}
 	return "", ""
@@ -164,7 +163,7 @@ func modeRule(config, optimizer map[string]any) (setting, problem string) {
 	for _, specific := range []struct {
 		setting, mode string
 		fallback      int
-	}{{"average_every", training.ModeLocal, defaultAverageEvery}, {"staleness", training.ModeSSP, defaultStaleness}} {
+	}{{"average_every", ModeLocal, defaultAverageEvery}, {"staleness", ModeSSP, defaultStaleness}} {
 		_, isSet := config[specific.setting]
 		switch {
 		case isSet && mode != specific.mode:
@@ -173,12 +172,12 @@ func modeRule(config, optimizer map[string]any) (setting, problem string) {
 			config[specific.setting] = specific.fallback
 		}
 	}
-	if config["codec"] == "topk" && mode != training.ModeSSP && mode != training.ModeAsync {
+	if config["codec"] == "topk" && mode != ModeSSP && mode != ModeAsync {
 		return "codec", "codec 'topk' requires mode 'ssp' or 'async', because it delays part of each gradient and a failure would change the result; change the mode, or use codec 'fp16', 'bf16' or 'int8'"
 	}
 	_, hasClipNorm := config["clip_norm"]
 	switch mode {
-	case training.ModeLocal:
+	case ModeLocal:
 		if hasClipNorm {
 			return "clip_norm", "clip_norm is not supported in mode 'local', which has no global gradient"
 		}
@@ -186,7 +185,7 @@ func modeRule(config, optimizer map[string]any) (setting, problem string) {
 		case "adagrad", "ftrl":
 			return "optimizer.name", name.(string) + " accumulates state over the whole training job, but mode 'local' resets the optimizer after every average; use sgd, momentum or adam"
 		}
-	case training.ModeSSP, training.ModeAsync:
+	case ModeSSP, ModeAsync:
 		_, hasDoubleAfter := config["double_after"]
 		switch {
 		case hasDoubleAfter:

@@ -52,7 +52,7 @@ func catalogRule(config map[string]any, with *syntax.Node) (setting, problem str
 		return "score", fmt.Sprintf("score '%s' needs a label, which a model with a catalog lacks; use ndcg@10, recall@10 or mrr", score)
 	case hasTrees(config, with):
 		return "catalog", "trees cannot be used with a catalog; remove 'trees', and set 'factors'"
-	case config["mode"] == training.ModeLocal || syntax.ToUint64(parallel["shards"]) > 1:
+	case config["mode"] == ModeLocal || syntax.ToUint64(parallel["shards"]) > 1:
 		return "catalog", "a model with a catalog has an embedding table, which mode 'local' and model_parallel do not support; remove them"
 	case catalog["data"] == nil && (catalog["categories"] != nil || catalog["numbers"] != nil):
 		return "catalog", "item features require catalog.data; name a table with one record per item"

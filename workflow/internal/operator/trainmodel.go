@@ -8,7 +8,6 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -108,7 +107,7 @@ func parallelRule(config map[string]any, with *syntax.Node) (setting, problem st
 	}
 	_, hasDoubleAfter := config["double_after"]
 	switch mode, replicas, partitions := config["mode"], syntax.ToUint64(config["replicas"]), syntax.ToUint64(config["partitions"]); {
-	case mode != training.ModeSync:
+	case mode != ModeSync:
 		return "model_parallel.shards", fmt.Sprintf("model_parallel requires mode 'sync', because the shards compute each training step together; got mode '%v'", mode)
 	case hasDoubleAfter:
 		return "double_after", "speculate_after is not supported with model_parallel, because another worker cannot compute a sharded replica; remove speculate_after"

@@ -5,7 +5,6 @@ import (
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/boost"
-	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -60,7 +59,7 @@ var notForTrees = []struct{ setting, advice string }{
 func SuitsTrees(path []string, value any) bool {
 	switch {
 	case path[0] == "mode":
-		return value == training.ModeSync
+		return value == ModeSync
 	case path[0] == "model" && len(path) == 1:
 		model, _ := value.(map[string]any)
 		return model["trees"] != nil
@@ -98,7 +97,7 @@ func treesRule(config map[string]any, with *syntax.Node) (setting, problem strin
 		}
 		delete(config, s.setting)
 	}
-	if mode := config["mode"]; mode != training.ModeSync {
+	if mode := config["mode"]; mode != ModeSync {
 		return "mode", fmt.Sprintf("trees require mode 'sync', got '%v'; remove 'mode'", mode)
 	}
 	if setting, problem := modelRule(config["model"]); problem != "" {

@@ -10,7 +10,7 @@ type Traits struct {
 	// records its goodput and can be the subject of a drill or of successive halving.
 	Trains bool
 	// CustomLoop marks a training job whose loop, data and optimizer come from a user's script. Its settings are a
-	// ReplicateConfig instead of a training.Config, and its checkpoints hold parameters but no model that can be served.
+	// ReplicateConfig instead of a TrainConfig, and its checkpoints hold parameters but no model that can be served.
 	CustomLoop bool
 	// RunsCommand marks an operator whose processes are a user's program, which also defines the outputs.
 	RunsCommand bool
@@ -43,7 +43,7 @@ type Traits struct {
 	SideEffects bool
 }
 
-// BuiltInLoop reports whether the operator trains with Weir's own loop, so that its settings are a training.Config.
+// BuiltInLoop reports whether the operator trains with Weir's own loop, so that its settings are a TrainConfig.
 func (t Traits) BuiltInLoop() bool { return t.Trains && !t.CustomLoop }
 
 // Processless reports whether the replicated state machine performs the operator's steps, so that they have no gang.

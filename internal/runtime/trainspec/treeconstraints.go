@@ -1,4 +1,4 @@
-package training
+package trainspec
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package training
+package operator
 
 import (
 	"testing"
@@ -16,7 +16,7 @@ func TestVersionsOfFraction(t *testing.T) {
 		{100, 60, [3]uint64{60, 60, 100}},
 		{100, 500, [3]uint64{100, 100, 100}},
 	} {
-		config := &Config{Replicas: 1, Batch: 1, Epochs: 1, ValidateEvery: test.validateEvery}
+		config := &TrainConfig{Replicas: 1, Batch: 1, Epochs: 1, ValidateEvery: test.validateEvery}
 		config.Data.Records = test.records
 		if test.validateEvery > 0 {
 			config.Validation = &config.Data

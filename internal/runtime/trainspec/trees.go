@@ -1,4 +1,4 @@
-package training
+package trainspec
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/training/treelog"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // maxTotalLeaves bounds the leaves of all trees of a job, so that the model fits in the push of the last step.
@@ -26,7 +27,7 @@ type Trees struct {
 
 // NewTrees validates the settings of a job whose model has trees. It also makes the job's schema unscaled: trees split
 // raw numbers, and learn where missing values belong.
-func NewTrees(c *Config, seed uint64) (*Trees, error) {
+func NewTrees(c *workflow.TrainConfig, seed uint64) (*Trees, error) {
 	if c.Optimizer.Name != "" { // Only a model that is the output of another step escapes the compiler's check.
 		return nil, errors.New("trees take no optimizer; write 'model: {trees: …}' in the train step itself, and remove 'optimizer'")
 	}

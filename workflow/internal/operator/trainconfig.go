@@ -1,4 +1,4 @@
-package training
+package operator
 
 import (
 	"encoding/json"
@@ -6,20 +6,21 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// Config holds the settings of a training job, with references resolved and defaults filled in.
-type Config struct {
+// TrainConfig holds the settings of a training job, with references resolved and defaults filled in.
+type TrainConfig struct {
 	Data      dataloader.Dataset `json:"data"`
 	Model     model.Spec         `json:"model"`
 	Optimizer optim.Spec         `json:"optimizer"`
 	// Table configures the embedding table of the categorical features.
 	Table shard.TableSpec `json:"table,omitzero"`
 	// Catalog makes the model a retrieval model, and Negatives selects its negative examples.
-	Catalog   *Catalog  `json:"catalog,omitempty"`
-	Negatives Negatives `json:"negatives,omitzero"`
+	Catalog   *training.Catalog  `json:"catalog,omitempty"`
+	Negatives training.Negatives `json:"negatives,omitzero"`
 	// Replicas is R, the number of logical data-parallel workers. It affects the result.
 	Replicas int `json:"replicas,omitempty"`
 	// Partitions is P, the number of slices of the parameters. It can affect the result.
@@ -85,9 +86,9 @@ type Config struct {
 	Environment map[string]string `json:"environment,omitempty"`
 }
 
-// DecodeConfig decodes the settings of a training job, and fits its learning rate schedules to the length of the job.
-func DecodeConfig(settings string) (Config, error) {
-	var c Config
+// DecodeTrain decodes the settings of a training job, and fits its learning rate schedules to the length of the job.
+func DecodeTrain(settings string) (TrainConfig, error) {
+	var c TrainConfig
 	if err := json.Unmarshal([]byte(settings), &c); err != nil {
 		return c, fmt.Errorf("decode the training settings: %w", err)
 	}
@@ -110,7 +111,7 @@ func DecodeConfig(settings string) (Config, error) {
 }
 
 // SetData replaces the dataset of decoded settings. A schedule that spans the job is fitted to its new length.
-func (c *Config) SetData(data dataloader.Dataset) {
+func (c *TrainConfig) SetData(data dataloader.Dataset) {
 	steps := c.Plan(0).Steps()
 	c.Data = data
 	for _, o := range []*optim.Spec{&c.Optimizer, &c.Table.Optimizer} {
@@ -122,7 +123,7 @@ func (c *Config) SetData(data dataloader.Dataset) {
 }
 
 // Plan returns the assignment of records to replicas and training steps.
-func (c *Config) Plan(seed uint64) dataloader.Plan {
+func (c *TrainConfig) Plan(seed uint64) dataloader.Plan {
 	if c.Data.Stream != nil { // Only the size of a step is known in advance; see stream.Layout.
 		return dataloader.Plan{Records: endlessRecords, Replicas: c.Replicas, Batch: c.Batch, Epochs: 1, Seed: seed, EarlierEpochs: c.EarlierEpochs}
 	}
@@ -132,7 +133,7 @@ func (c *Config) Plan(seed uint64) dataloader.Plan {
 	}
 }
 
-// The values of Config.Mode.
+// The values of TrainConfig.Mode.
 const (
 	ModeSync  = "sync"  // Every training step sums the gradients of all replicas.
 	ModeLocal = "local" // Replicas train independently, and their parameters are averaged periodically.
@@ -156,7 +157,7 @@ const (
 )
 
 // PerVersion returns the number of training steps per version.
-func (c *Config) PerVersion() uint64 {
+func (c *TrainConfig) PerVersion() uint64 {
 	if c.Mode == ModeLocal {
 		return uint64(max(c.AverageEvery, 1))
 	}
@@ -164,7 +165,7 @@ func (c *Config) PerVersion() uint64 {
 }
 
 // Versions returns the number of versions that the job produces, unless it stops early.
-func (c *Config) Versions() uint64 {
+func (c *TrainConfig) Versions() uint64 {
 	plan := c.Plan(0)
 	if plan.Validate() != nil {
 		return 0
@@ -175,7 +176,7 @@ func (c *Config) Versions() uint64 {
 // VersionsOf returns the version at which the job pauses after 1/fraction of its length, or Versions if fraction is 0.
 // With validation, it rounds up to a version that is scored anyway, because an extra score could change which version
 // is finally selected.
-func (c *Config) VersionsOf(fraction uint32) uint64 {
+func (c *TrainConfig) VersionsOf(fraction uint32) uint64 {
 	all := c.Versions()
 	if fraction == 0 {
 		return all
@@ -185,7 +186,7 @@ func (c *Config) VersionsOf(fraction uint32) uint64 {
 }
 
 // PointEvery returns the number of versions between recorded loss values: 1, 2, 5, 10 and so on.
-func (c *Config) PointEvery() uint64 {
+func (c *TrainConfig) PointEvery() uint64 {
 	if c.Data.Stream != nil {
 		return streamPointEvery
 	}
@@ -200,7 +201,7 @@ func (c *Config) PointEvery() uint64 {
 
 // ScoreEvery returns the number of versions between validations, or 0 without a validation set. The last version is
 // always scored.
-func (c *Config) ScoreEvery() uint64 {
+func (c *TrainConfig) ScoreEvery() uint64 {
 	if c.Validation == nil {
 		return 0
 	}

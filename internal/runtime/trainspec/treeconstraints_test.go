@@ -1,4 +1,4 @@
-package training
+package trainspec
 
 import (
 	"strings"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
 )
 
 func TestTreesRejectConstraintsThatCannotHold(t *testing.T) {
@@ -25,7 +26,7 @@ func TestTreesRejectConstraintsThatCannotHold(t *testing.T) {
 		if spec.Trees = new(model.Trees); spec.Loss == "cross_entropy" {
 			schema.Target, schema.Classes = nil, []string{"a", "b", "c"}
 		}
-		if _, err := NewTrees(&Config{Data: dataloader.Dataset{Schema: schema}, Model: spec}, 0); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := NewTrees(&workflow.TrainConfig{Data: dataloader.Dataset{Schema: schema}, Model: spec}, 0); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

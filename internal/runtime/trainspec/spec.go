@@ -1,4 +1,6 @@
-package training
+// Package trainspec turns the settings of a training job into what its workers and servers compute with: the model,
+// the optimizers, the codec and the configuration of each partition. Start with New.
+package trainspec
 
 import (
 	"errors"
@@ -6,9 +8,11 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // Mode is the consistency mode of a training job.
@@ -23,13 +27,10 @@ const (
 	Async
 )
 
-// Unbounded is the staleness of a training job whose replicas never wait.
-const Unbounded = 1 << 62
-
 // Spec holds the decoded settings of a training job, shared by its workers and servers.
 type Spec struct {
 	// Config has the settings as submitted.
-	Config Config
+	Config workflow.TrainConfig
 	Seed   uint64
 	Mode   Mode
 	// Staleness is the number of other replicas' training steps that a pull may lack; 0 unless Mode is Async.
@@ -52,9 +53,9 @@ type Spec struct {
 	PointEvery uint64
 }
 
-// NewSpec decodes the settings of a training job. After a warm start, updates is the number of optimizer updates that
+// New decodes the settings of a training job. After a warm start, updates is the number of optimizer updates that
 // preceded version 0.
-func NewSpec(config Config, seed, updates uint64) (*Spec, error) {
+func New(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 	s := &Spec{
 		Config: config, Seed: seed, PointEvery: config.PointEvery(),
 		Guard: shard.Guard{ClipNorm: config.ClipNorm, SkipNonFinite: config.NonFinite == "skip"},
@@ -80,11 +81,11 @@ func NewSpec(config Config, seed, updates uint64) (*Spec, error) {
 	s.Averages = s.Model.NumAverages()
 	optimizer := config.Optimizer
 	switch config.Mode {
-	case ModeLocal:
+	case workflow.ModeLocal:
 		s.Mode, s.Averages, optimizer = Local, 0, optim.Spec{Name: "sgd", Rate: 1} // Running averages are averaged across replicas like any parameter.
-	case ModeAsync:
-		s.Mode, s.Staleness = Async, Unbounded
-	case ModeSSP:
+	case workflow.ModeAsync:
+		s.Mode, s.Staleness = Async, training.Unbounded
+	case workflow.ModeSSP:
 		s.Mode, s.Staleness = Async, uint64(max(config.Staleness, 0))
 	}
 	if s.Optimizer, err = optim.New(optimizer); err != nil {
