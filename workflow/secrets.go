@@ -1,13 +1,12 @@
 package workflow
 
 import (
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -16,9 +15,7 @@ var secretsSetting = Setting{
 	Doc: "Team secrets to expose to the step's programs as environment variables, such as [HF_TOKEN], or {HF_TOKEN: research_token} to give the variable a different name. Create them with 'weir secret set'. Their values are masked in logs and are not part of the cache key.",
 }
 
-var secretName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
-})
+var secretName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)
 
 // IsSecretName reports whether name is valid for a secret and for its environment variable.
 func IsSecretName(name string) bool { return secretName().MatchString(name) }

@@ -2,11 +2,11 @@ package slurm
 
 import (
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
+
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 const (
@@ -71,12 +71,10 @@ func FormatTime(t time.Time) string {
 }
 
 var (
-	relativeTime = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^now(?:([+-]\d{1,10}) *([a-z]*))?$`) })
+	relativeTime = lazyregexp.New(`^now(?:([+-]\d{1,10}) *([a-z]*))?$`)
 	// A date, a time of day, or both.
-	absoluteTime = sync.OnceValue(func() *regexp.Regexp {
-		return regexp.MustCompile(`^(today|tomorrow|\d{4}-\d\d?-\d\d?|\d\d?[/.]\d\d?(?:[/.]\d\d)?|\d{6}|\d{4})?[-t ]?` +
-			`(midnight|noon|fika|teatime|\d\d?:\d\d(?::\d\d)? ?(?:am|pm)?|\d\d? ?(?:am|pm))?$`)
-	})
+	absoluteTime = lazyregexp.New(`^(today|tomorrow|\d{4}-\d\d?-\d\d?|\d\d?[/.]\d\d?(?:[/.]\d\d)?|\d{6}|\d{4})?[-t ]?` +
+		`(midnight|noon|fika|teatime|\d\d?:\d\d(?::\d\d)? ?(?:am|pm)?|\d\d? ?(?:am|pm))?$`)
 	namedHours = map[string]string{"midnight": "0:00", "noon": "12:00", "fika": "15:00", "teatime": "16:00"}
 	timeUnits  = map[string]time.Duration{"": time.Second, "second": time.Second, "minute": time.Minute, "hour": time.Hour, "day": day, "week": 7 * day}
 )

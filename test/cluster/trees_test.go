@@ -115,7 +115,8 @@ func trainInProcess(t *testing.T, run *weirv1.Run) (string, *boost.Result) {
 		}
 		return rows
 	}
-	config, err := trainspec.NewTrees(&workflow.TrainConfig{Data: dataloader.Dataset{Schema: trained.Schema}, Model: trained.Spec, Patience: settings.Patience}, 3)
+	job := workflow.TrainConfig{Data: dataloader.Dataset{Schema: trained.Schema}, Model: trained.Spec, Patience: settings.Patience}
+	config, err := trainspec.NewTrees(&job, 3)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,12 +3,11 @@ package proposal
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"strings"
-	"sync"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -19,25 +18,19 @@ type valueCount struct {
 }
 
 // idName matches the names of identifier columns. The last three alternatives are the names of pandas row indexes.
-var idName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`(^|_|-)(id|ID|Id)$|[a-z](ID|Id)$|^$|^Unnamed: 0$|^__index_level_[0-9]+__$`)
-})
+var idName = lazyregexp.New(`(^|_|-)(id|ID|Id)$|[a-z](ID|Id)$|^$|^Unnamed: 0$|^__index_level_[0-9]+__$`)
 
 // rowName matches the names of columns that are row numbers if their values are unique. The row order may leak the
 // label.
-var rowName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`(?i)^(index|level_0|row|row[ _]?(number|num|nr|no))$`)
-})
+var rowName = lazyregexp.New(`(?i)^(index|level_0|row|row[ _]?(number|num|nr|no))$`)
 
 // cycleName matches the names of cyclic integer columns. Hour 23 is next to hour 0, but as quantities they would be
 // farthest apart.
-var cycleName = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`(?i)(^|_|-)(hour|hr|weekday|day_?of_?week|dow|month|mnth|quarter|season)$`)
-})
+var cycleName = lazyregexp.New(`(?i)(^|_|-)(hour|hr|weekday|day_?of_?week|dow|month|mnth|quarter|season)$`)
 
 // beginsWithNumber matches values that look like a quantity or a time of day, such as 5 kg, (5.20) and 13:05, but not
 // 4f2a91.
-var beginsWithNumber = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[(<>~]?[0-9]+([.:][0-9]+)*( ?[^0-9]{1,8})?$`) })
+var beginsWithNumber = lazyregexp.New(`^[(<>~]?[0-9]+([.:][0-9]+)*( ?[^0-9]{1,8})?$`)
 
 const (
 	// maxCycle is the maximum number of distinct values in a cyclic column: the hours from 0 to 24.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 // Column names that indicate entities. A model is usually meant for new subjects. Other units, such as shops, may be
@@ -17,8 +18,8 @@ var (
 		"district|village|firm|company|herd|plant|tree|plot|unit|device|machine|speaker|worker")
 )
 
-func entityName(words string) *regexp.Regexp {
-	return regexp.MustCompile(`(?i)^(` + words + `)[_. -]?(id|no|nr|num|number|code|key)?$`)
+func entityName(words string) func() *regexp.Regexp {
+	return lazyregexp.New(`(?i)^(` + words + `)[_. -]?(id|no|nr|num|number|code|key)?$`)
 }
 
 const (
@@ -47,9 +48,9 @@ func findEntity(profile *dataloader.Profile, label int, roles []string) (entity 
 	has := func(name *regexp.Regexp) bool {
 		return slices.ContainsFunc(profile.Columns, func(c dataloader.Column) bool { return name.MatchString(c.Name) })
 	}
-	isRecommender := has(userName) && has(itemName) // It serves the users and items that it knows.
+	isRecommender := has(userName()) && has(itemName()) // It serves the users and items that it knows.
 	for i, c := range profile.Columns {
-		if i == label || slices.Contains(roles, c.Name) || isRecommender && (userName.MatchString(c.Name) || itemName.MatchString(c.Name)) {
+		if i == label || slices.Contains(roles, c.Name) || isRecommender && (userName().MatchString(c.Name) || itemName().MatchString(c.Name)) {
 			continue
 		}
 		if e := weighEntity(profile, i, label); e > best {
@@ -63,7 +64,7 @@ func findEntity(profile *dataloader.Profile, label int, roles []string) (entity 
 func weighEntity(profile *dataloader.Profile, column, label int) evidence {
 	c := profile.Columns[column]
 	visits := float64(profile.Records-c.Missing) / float64(max(c.Distinct, 1))
-	isSubject, isID := subjectName.MatchString(c.Name), idName().MatchString(c.Name) || unitName.MatchString(c.Name)
+	isSubject, isID := subjectName().MatchString(c.Name), idName().MatchString(c.Name) || unitName().MatchString(c.Name)
 	isNominal := c.Type == dataloader.TypeText && c.Words < minWords && c.Odd == 0 || c.Categorical || c.Padded
 	const minVisits = 1.2 // The distinct count is an estimate.
 	if !isNominal && c.Type != dataloader.TypeInteger || c.Distinct < minEntities || visits < minVisits || c.Without != "" ||
@@ -84,7 +85,7 @@ func weighEntity(profile *dataloader.Profile, column, label int) evidence {
 	}
 	hasOneLabel := isConstantWithin(c, profile.Columns[label], false)
 	// A long series over time is for forecasts.
-	isBrief := visits <= fewVisits || visits <= manyVisits && !hasTime && (isAdjacent || unitName.MatchString(c.Name))
+	isBrief := visits <= fewVisits || visits <= manyVisits && !hasTime && (isAdjacent || unitName().MatchString(c.Name))
 	switch {
 	case isSubject:
 		return entityByName

@@ -3,7 +3,6 @@ package proposal
 import (
 	"fmt"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 // commonLabelNames are common names of label columns.
@@ -72,8 +72,8 @@ func isRegression(label dataloader.Column, records int) bool {
 
 // Label names that indicate counts, or classes.
 var (
-	countName = regexp.MustCompile(`(?i)(^|[_ -])(count|cnt|quantity|qty)$|^(n|num|number[_ ]of)[_ ]`)
-	className = regexp.MustCompile(`(?i)(^|[_ -])(label|class|category|type|code|id|digit)$`)
+	countName = lazyregexp.New(`(?i)(^|[_ -])(count|cnt|quantity|qty)$|^(n|num|number[_ ]of)[_ ]`)
+	className = lazyregexp.New(`(?i)(^|[_ -])(label|class|category|type|code|id|digit)$`)
 )
 
 // holdsCounts distinguishes counts from numbered classes. The most frequent counts are adjacent, whereas the
@@ -81,9 +81,9 @@ var (
 func holdsCounts(label dataloader.Column, records int) bool {
 	const minDistinct = 11 // Digits, and ratings up to 10, are classes.
 	switch {
-	case label.Distinct > 2 && countName.MatchString(label.Name):
+	case label.Distinct > 2 && countName().MatchString(label.Name):
 		return true
-	case label.Distinct < minDistinct || len(label.Frequent) == 0 || className.MatchString(label.Name):
+	case label.Distinct < minDistinct || len(label.Frequent) == 0 || className().MatchString(label.Name):
 		return false
 	}
 	low, high := math.Inf(1), math.Inf(-1)

@@ -5,13 +5,14 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 // Column names that indicate interaction data.
 var (
-	userName   = regexp.MustCompile(`(?i)^(user|customer|member|visitor|reviewer|listener|account)[_ -]?(id)?$|^uid$`)
-	itemName   = regexp.MustCompile(`(?i)^(item|product|movie|book|song|track|article|video|game|business|recipe)[_ -]?(id)?$|^(iid|sku|isbn|asin)$`)
-	ratingName = regexp.MustCompile(`(?i)(^|[_ -])(rating|stars|score)$`)
+	userName   = lazyregexp.New(`(?i)^(user|customer|member|visitor|reviewer|listener|account)[_ -]?(id)?$|^uid$`)
+	itemName   = lazyregexp.New(`(?i)^(item|product|movie|book|song|track|article|video|game|business|recipe)[_ -]?(id)?$|^(iid|sku|isbn|asin)$`)
+	ratingName = lazyregexp.New(`(?i)(^|[_ -])(rating|stars|score)$`)
 )
 
 const (
@@ -25,7 +26,7 @@ const (
 // findRatings returns the indexes of the user and the item column, or nil unless the table is essentially a matrix of
 // ratings: a table with other features than times is left to the general rules.
 func findRatings(profile *dataloader.Profile, label int) (pair []int) {
-	if target := profile.Columns[label]; target.Numbers == nil || target.Categorical || target.Distinct < 3 || !ratingName.MatchString(target.Name) {
+	if target := profile.Columns[label]; target.Numbers == nil || target.Categorical || target.Distinct < 3 || !ratingName().MatchString(target.Name) {
 		return nil
 	}
 	return findInteractions(profile, label, minRatings)
@@ -34,7 +35,7 @@ func findRatings(profile *dataloader.Profile, label int) (pair []int) {
 // findInteractions returns the indexes of the user and the item column, or nil unless all other columns are times, row
 // numbers or the label, which is -1 if there is none. Users and items must have minRecords records on average.
 func findInteractions(profile *dataloader.Profile, label, minRecords int) (pair []int) {
-	for _, name := range []*regexp.Regexp{userName, itemName} {
+	for _, name := range []*regexp.Regexp{userName(), itemName()} {
 		i := slices.IndexFunc(profile.Columns, func(c dataloader.Column) bool { return name.MatchString(c.Name) })
 		if i < 0 || profile.Columns[i].Distinct*minRecords > profile.Records {
 			return nil

@@ -3,7 +3,6 @@ package proposal
 import (
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 // splitTemplate generates the start of a workflow, up to and including the split step.
@@ -199,10 +199,12 @@ seed: 1 # Deterministic: the same seed, data and settings produce the same model
 {{- end}}
 `
 
-var templates = template.Must(template.New("workflow").Funcs(template.FuncMap{
-	"quote": strconv.Quote, "name": yamlName, "names": yamlNames, "line": oneLine, "count": humanize.Amount,
-	"deref": func(text *string) string { return *text }, "flow": flowMapping,
-}).Parse(workflowTemplate))
+var templates = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("workflow").Funcs(template.FuncMap{
+		"quote": strconv.Quote, "name": yamlName, "names": yamlNames, "line": oneLine, "count": humanize.Amount,
+		"deref": func(text *string) string { return *text }, "flow": flowMapping,
+	}).Parse(workflowTemplate))
+})
 
 // ReadSetting returns the value of the setting read, or "" if no option is set.
 func (p *Proposal) ReadSetting() (string, error) {
@@ -259,7 +261,7 @@ func (d workflowData) Descent(t Training) any {
 
 func renderTemplate(name string, data any) string {
 	var text strings.Builder
-	if err := templates.ExecuteTemplate(&text, name, data); err != nil {
+	if err := templates().ExecuteTemplate(&text, name, data); err != nil {
 		panic(fmt.Sprintf("proposal: template %s: %v", name, err)) // The templates work for every Proposal.
 	}
 	return text.String()
@@ -289,7 +291,7 @@ func yamlName(text string) string {
 }
 
 // plainName matches strings that need no quotes in a flow sequence, except for keywords such as null.
-var plainName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[\pL_][\pL\pN_ ./-]*$`) })
+var plainName = lazyregexp.New(`^[\pL_][\pL\pN_ ./-]*$`)
 
 // yamlNames formats column names as a flow sequence.
 func yamlNames(values []string) string {

@@ -9,12 +9,13 @@ import (
 	"strconv"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
-var timeName = regexp.MustCompile(`(?i)(^|[_. -])(date|timestamp)$|^((calendar|fiscal|sale|survey)[_. -]?)?(year|yr)$`)
+var timeName = lazyregexp.New(`(?i)(^|[_. -])(date|timestamp)$|^((calendar|fiscal|sale|survey)[_. -]?)?(year|yr)$`)
 
 // IsTimeName reports whether a numeric column's name indicates calendar time.
-func IsTimeName(name string) bool { return timeName.MatchString(name) }
+func IsTimeName(name string) bool { return timeName().MatchString(name) }
 
 // findTrend notes the first time column over which the label rises or falls. It warns if the model sees only the cyclic
 // parts of that time, because the proposal cannot use elapsed() and no numeric feature follows the time.

@@ -5,18 +5,15 @@ import (
 	"fmt"
 	"io/fs"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/weir-ml/weir/agent/internal/procfs"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
-var deviceKind = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^[a-z][a-z0-9-]{0,31}$`)
-})
+var deviceKind = lazyregexp.New(`^[a-z][a-z0-9-]{0,31}$`)
 
 // FindGPUs discovers the machine's GPUs from their drivers' files, without vendor libraries. If visibleSet is set,
 // visible is the agent's CUDA_VISIBLE_DEVICES, and only those GPUs are returned. list is normally ListNVIDIA, and is

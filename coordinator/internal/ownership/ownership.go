@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"sync"
@@ -36,6 +35,7 @@ import (
 	"github.com/weir-ml/weir/internal/runtime/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	teamscope "github.com/weir-ml/weir/internal/security/scope"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -196,9 +196,7 @@ func (v View) CheckRequest(ctx context.Context, request any) error {
 const maxDepth = 4
 
 // StoredValuePattern finds references to stored values, in JSON and in specs.
-var StoredValuePattern = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`\$object\W+([0-9a-f]{64})`)
-})
+var StoredValuePattern = lazyregexp.New(`\$object\W+([0-9a-f]{64})`)
 
 // unescapeASCII replaces JSON escapes of ASCII characters, however deeply they are nested, so that they hide no digest.
 func unescapeASCII(text []byte) []byte {

@@ -1,11 +1,11 @@
 package summary
 
 import (
-	"regexp"
 	"slices"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 // Direction specifies which value of a metric is best. Its values are those of a sweep's setting best.
@@ -48,13 +48,13 @@ var qualifiers = slices.Concat(trainingWords, validationWords, aggregates, strin
 var numberedWords = []string{"valid", "validation", "top", "fold"}
 
 var (
-	separators   = regexp.MustCompile(`[-_ @():/.]+`)
-	camelCase    = regexp.MustCompile(`([a-z]{2})([A-Z])`)
-	decimalPoint = regexp.MustCompile(`(\d)\.(\d)`)
+	separators   = lazyregexp.New(`[-_ @():/.]+`)
+	camelCase    = lazyregexp.New(`([a-z]{2})([A-Z])`)
+	decimalPoint = lazyregexp.New(`(\d)\.(\d)`)
 )
 
 func wordsOf(name string) []string {
-	return separators.Split(strings.ToLower(camelCase.ReplaceAllString(name, "${1}_$2")), -1)
+	return separators().Split(strings.ToLower(camelCase().ReplaceAllString(name, "${1}_$2")), -1)
 }
 
 // stem returns a word without its trailing number, as in map50 and top5.
@@ -67,7 +67,7 @@ func isQualifier(word string) bool {
 // splitPath separates a name at slashes and dots. base is its last element that has more than qualifiers, and prefix
 // are the earlier such elements: metrics/val/loss/epoch has the prefix metrics, and base is loss.
 func splitPath(name string) (prefix []string, base string) {
-	elements := strings.FieldsFunc(decimalPoint.ReplaceAllString(name, "${1}_$2"), func(r rune) bool { return r == '/' || r == '.' })
+	elements := strings.FieldsFunc(decimalPoint().ReplaceAllString(name, "${1}_$2"), func(r rune) bool { return r == '/' || r == '.' })
 	elements = slices.DeleteFunc(elements, func(element string) bool {
 		return !slices.ContainsFunc(wordsOf(element), func(word string) bool { return !isQualifier(word) })
 	})

@@ -3,17 +3,17 @@ package summary
 import (
 	"cmp"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/workflow"
 )
 
 // metricInCondition matches the outputs that a condition references, such as steps.evaluate.accuracy.
-var metricInCondition = regexp.MustCompile(`\bsteps\.([\w-]+)\.([\w-]+)`)
+var metricInCondition = lazyregexp.New(`\bsteps\.([\w-]+)\.([\w-]+)`)
 
 // commonMetrics lists common evaluation metrics, most preferred first. anyScore marks the position of all unlisted
 // metrics for which higher is better.
@@ -30,7 +30,7 @@ var synonyms = map[string]string{
 }
 
 // nonResultPattern matches logged hyperparameters and system metrics.
-var nonResultPattern = regexp.MustCompile(`(?i)^system/|(^|[^a-z])(lr|learning.?rate|momentum|weight.?decay|grad.?norm)($|[^a-z])`)
+var nonResultPattern = lazyregexp.New(`(?i)^system/|(^|[^a-z])(lr|learning.?rate|momentum|weight.?decay|grad.?norm)($|[^a-z])`)
 
 // countWords are the last words of metrics that count something and do not measure quality.
 var countWords = []string{
@@ -51,7 +51,7 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 	counted := countsOf(run)
 	isCount := func(name string) bool { return counted[name] || isCount(name) }
 	for _, step := range run.GetSteps() {
-		for _, found := range metricInCondition.FindAllStringSubmatch(step.GetWhen(), -1) {
+		for _, found := range metricInCondition().FindAllStringSubmatch(step.GetWhen(), -1) {
 			outputs := []string{found[2]}
 			if found[2] == "beats_baseline" { // It compares one of these.
 				outputs = []string{"log_loss", "rmse"}
@@ -72,7 +72,7 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 	main, bestKey := []string(nil), []int(nil)
 	for _, name := range slices.Sorted(maps.Keys(metrics)) {
 		baseName := withoutStep(run, name)
-		if isCount(name) || isEvaluatedR2(run, name) || nonResultPattern.MatchString(baseName) && !IsScore(baseName) {
+		if isCount(name) || isEvaluatedR2(run, name) || nonResultPattern().MatchString(baseName) && !IsScore(baseName) {
 			continue
 		}
 		if key := preferenceKey(baseName); main == nil || slices.Compare(key, bestKey) < 0 {

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"encoding/hex"
 	"encoding/json"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,12 +17,13 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/workflow"
 )
 
 // exitPrefix matches the task, node and exit code at the start of a failure message. A summary drops them to leave
 // space for the cause.
-var exitPrefix = regexp.MustCompile(`\b[a-z]+ \d+ on \S+ exited with code \d+: `)
+var exitPrefix = lazyregexp.New(`\b[a-z]+ \d+ on \S+ exited with code \d+: `)
 
 // maxParamBytes is the size above which a setting is omitted, because such values are not searched for.
 const maxParamBytes = 1 << 10
@@ -43,7 +43,7 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 	s.Pruned = run.GetPruned() != ""
 	addSchedule(s, run)
 	if failure := run.GetFailure(); failure != nil {
-		s.Failure = strings.TrimPrefix(failure.Step+": ", ": ") + exitPrefix.ReplaceAllString(failure.Message, "")
+		s.Failure = strings.TrimPrefix(failure.Step+": ", ": ") + exitPrefix().ReplaceAllString(failure.Message, "")
 	}
 	for name, value := range run.GetInputs() {
 		if run.GetLogged().GetAlone() { // MLflow params are indexed regardless of their length.

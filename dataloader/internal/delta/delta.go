@@ -17,6 +17,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 // Log opens the files of the directory _delta_log by name.
@@ -68,9 +70,9 @@ func (e *UnsupportedError) Error() string {
 }
 
 var (
-	commitName     = regexp.MustCompile(`^(\d{20})\.json$`)
-	checkpointName = regexp.MustCompile(`^(\d{20})\.checkpoint(?:\.(\d{10})\.(\d{10}))?\.parquet$`)
-	v2Name         = regexp.MustCompile(`^\d{20}\.checkpoint\.[0-9a-fA-F-]{36}\.(json|parquet)$`)
+	commitName     = lazyregexp.New(`^(\d{20})\.json$`)
+	checkpointName = lazyregexp.New(`^(\d{20})\.checkpoint(?:\.(\d{10})\.(\d{10}))?\.parquet$`)
+	v2Name         = lazyregexp.New(`^\d{20}\.checkpoint\.[0-9a-fA-F-]{36}\.(json|parquet)$`)
 )
 
 // Segment returns the log files that define the latest version, in the order of replay: the newest complete checkpoint
@@ -80,10 +82,10 @@ func Segment(names []string) ([]string, error) {
 	commits, checkpoints := make(map[int64]string), make(map[id][]string)
 	latest, start := int64(-1), id{version: -1}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
-		if m := commitName.FindStringSubmatch(name); m != nil {
+		if m := commitName().FindStringSubmatch(name); m != nil {
 			commits[parseNumber(m[1])], latest = name, max(latest, parseNumber(m[1]))
 		}
-		if m := checkpointName.FindStringSubmatch(name); m != nil {
+		if m := checkpointName().FindStringSubmatch(name); m != nil {
 			c := id{parseNumber(m[1]), parseNumber(m[3])}
 			if checkpoints[c] = append(checkpoints[c], name); int64(len(checkpoints[c])) == max(c.parts, 1) {
 				start = c
@@ -96,7 +98,7 @@ func Segment(names []string) ([]string, error) {
 	}
 	for version := start.version; version < latest; version++ {
 		if commits[version+1] == "" {
-			if slices.ContainsFunc(names, v2Name.MatchString) {
+			if slices.ContainsFunc(names, v2Name().MatchString) {
 				return nil, &UnsupportedError{Feature: featureName("v2Checkpoint")}
 			}
 			return nil, fmt.Errorf("the Delta Lake log is missing version %d and has no later checkpoint; copy the whole _delta_log directory", version+1)
@@ -163,13 +165,13 @@ func Replay(log Log, names []string) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(segment) > 1 && checkpointName.MatchString(segment[1]) && commitName.MatchString(segment[0]) {
+	if len(segment) > 1 && checkpointName().MatchString(segment[1]) && commitName().MatchString(segment[0]) {
 		segment = segment[1:]
 	}
 	s := state{files: make(map[logicalFile]map[string]string)}
 	for _, name := range segment {
 		read := s.readCheckpoint
-		if commitName.MatchString(name) {
+		if commitName().MatchString(name) {
 			read = s.readCommit
 		}
 		if err := read(log, name); err != nil {

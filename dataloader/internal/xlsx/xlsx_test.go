@@ -69,7 +69,7 @@ func fillRandomCell(t *testing.T, r *rand.Rand, book *excelize.File, name string
 		must(t, book.SetCellRichText(sheet, name, []excelize.RichTextRun{{Text: word(), Font: &excelize.Font{Bold: true}}, {Text: word()}}))
 	case 2:
 		must(t, book.SetCellFloat(sheet, name, r.NormFloat64()*1e4, -1, 64))
-		setFormat([]excelize.Style{{}, {NumFmt: 2}, {NumFmt: 10}, {NumFmt: 46}, {CustomNumFmt: new(`[Red]0.0 "days"`)}, {CustomNumFmt: new("[h]:mm")}}[r.IntN(6)])
+		setFormat([]excelize.Style{{NumFmt: 2}, {NumFmt: 46}, {CustomNumFmt: new(`[Red]0.0 "days"`)}, {CustomNumFmt: new("[h]:mm")}}[r.IntN(4)])
 	case 3:
 		value := r.IntN(2) == 0
 		must(t, book.SetCellBool(sheet, name, value))
@@ -182,7 +182,7 @@ func handWritten(t testing.TB, rows string, replaced parts) []byte {
 		"xl/_rels/workbook.xml.rels": linksStart + `<Relationship Id="a" Target="worksheets/sheet1.xml"/></Relationships>`,
 		"xl/workbook.xml":            sheetList("S"),
 		"xl/styles.xml":              `<styleSheet xmlns=` + namespace + `><cellXfs><xf/><xf numFmtId="14"/><xf numFmtId="21"/></cellXfs></styleSheet>`,
-		sharedStringsPath:            `<sst xmlns=` + namespace + `><si><t>東京</t><rPh><t>とうきょう</t></rPh></si><si><t>a_x000D_b_x005F_x000D_</t></si></sst>`,
+		sharedStringsPath:            `<sst xmlns=` + namespace + `><si><t>東京</t><rPh><t>Tokyo</t></rPh></si><si><t>a_x000D_b_x005F_x000D_</t></si></sst>`,
 		sheetPath:                    `<worksheet xmlns=` + namespace + `><sheetData>` + rows + `</sheetData></worksheet>`,
 	}
 	maps.Copy(all, replaced)

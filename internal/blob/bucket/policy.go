@@ -9,16 +9,16 @@ import (
 	"maps"
 	"net/url"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"gocloud.dev/blob"
 	"gocloud.dev/blob/s3blob"
+
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 // Policy decides whether a user-supplied URL may be read, and with which credentials. The credentials of this process
@@ -47,7 +47,7 @@ type location struct {
 }
 
 // hostLabel matches names of buckets and regions. Both become part of a host name or a path.
-var hostLabel = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`) })
+var hostLabel = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
 func parseLocation(rawURL string) (location, error) {
 	u, err := parse(rawURL)

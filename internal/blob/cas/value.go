@@ -7,10 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
+
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 // A JSON value may contain two kinds of references to objects, which all components between producer and consumer pass
@@ -140,9 +140,7 @@ func Localize(value string, localPath func(f File) (string, error)) (string, err
 }
 
 // storedPath matches the path by which a dataset refers to a step's output file; see package source.
-var storedPath = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`\bstored:([0-9a-f]{64})/`)
-})
+var storedPath = lazyregexp.New(`\bstored:([0-9a-f]{64})/`)
 
 // References returns the sorted, distinct digests of the objects that a JSON value references.
 func References(value string) ([]string, error) {
@@ -229,9 +227,8 @@ func replace(value any, f func(reference) (any, error)) (any, error) {
 }
 
 // embeddedRefPattern matches a reference embedded in a string.
-var embeddedRefPattern = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`\{"\$(?:object|file)":"(?:[^"\\]|\\.)*","bytes":[0-9]+(?:,"(?:executable|folder)":true)*(?:,"object":"[0-9a-f]{64}")?\}`)
-})
+var embeddedRefPattern = lazyregexp.New(`\{"\$(?:object|file)":"(?:[^"\\]|\\.)*","bytes":[0-9]+` +
+	`(?:,"(?:executable|folder)":true)*(?:,"object":"[0-9a-f]{64}")?\}`)
 
 func replaceInString(text string, f func(reference) (any, error)) (any, error) {
 	if !strings.Contains(text, `{"$`) {
@@ -332,9 +329,7 @@ func encode(value any) string {
 
 // packedRefPattern matches a reference as Pack writes it. It cannot match within a JSON string, where quotes are
 // escaped.
-var packedRefPattern = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`\{"\$object":"[0-9a-f]{64}","bytes":[0-9]{1,18}\}`)
-})
+var packedRefPattern = lazyregexp.New(`\{"\$object":"[0-9a-f]{64}","bytes":[0-9]{1,18}\}`)
 
 // Splice inlines the values that Pack has stored into an output. Unlike Resolve, it does not decode the JSON, which for
 // a large list would take many times its size in memory. It therefore leaves references within strings unchanged.

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 // errorHints are substrings, at least one of which occurs in every line that IsErrorLine accepts.
@@ -20,7 +22,7 @@ func MayContainError(text []byte) bool {
 }
 
 // errorPattern matches the error lines of common languages and tools, but not metrics such as "test error 0.12".
-var errorPattern = regexp.MustCompile(strings.Join([]string{
+var errorPattern = lazyregexp.New(strings.Join([]string{
 	`Traceback \(most recent call last\):$`,
 	`^(\[rank\d+\]: ?)?([A-Za-z_][\w.]*\.)?[A-Z]\w*(Error|Exception|Interrupt)(: |$)`, // Python, Node, Java
 	`^Exception in thread `,
@@ -34,7 +36,8 @@ var errorPattern = regexp.MustCompile(strings.Join([]string{
 
 // IsErrorLine reports whether a log line reports an error.
 func IsErrorLine(line string) bool {
-	return slices.ContainsFunc(errorHints, func(hint []byte) bool { return strings.Contains(line, string(hint)) }) && errorPattern.MatchString(strings.TrimRight(line, " \t\r"))
+	hasHint := slices.ContainsFunc(errorHints, func(hint []byte) bool { return strings.Contains(line, string(hint)) })
+	return hasHint && errorPattern().MatchString(strings.TrimRight(line, " \t\r"))
 }
 
 // tracebackHeader is the first line of a Python traceback.
@@ -159,7 +162,7 @@ func lastError(lines []Line, stream []int, limit int) (e Excerpt, found bool) {
 }
 
 // pythonFrame matches a frame of a Python traceback.
-var pythonFrame = regexp.MustCompile(`File "([^"]+)", line (\d+)`)
+var pythonFrame = lazyregexp.New(`File "([^"]+)", line (\d+)`)
 
 // parseTraceback parses the traceback that starts at lines[begin]. Frames are indented, and the exception that follows
 // them is not. It returns the exception's index, or -1, and the innermost frame, preferring the user's code.
@@ -167,7 +170,7 @@ func parseTraceback(lines []string, begin int, prefix string) (errorLine int, lo
 	libraryLocation := ""
 	for i := begin + 1; i < len(lines); i++ {
 		line := strings.TrimPrefix(lines[i], prefix)
-		if found := pythonFrame.FindStringSubmatch(line); found != nil && strings.HasPrefix(line, " ") {
+		if found := pythonFrame().FindStringSubmatch(line); found != nil && strings.HasPrefix(line, " ") {
 			if frameLocation := trimWorkDir(found[1]) + ":" + found[2]; isUserFile(found[1]) {
 				location = frameLocation
 			} else {
@@ -193,7 +196,7 @@ func abridgeTraceback(lines []string, begin, limit int) []int {
 	last := len(lines) - 1
 	var frames []frame
 	for i := begin + 1; i < last; i++ {
-		if found := pythonFrame.FindStringSubmatch(lines[i]); found != nil {
+		if found := pythonFrame().FindStringSubmatch(lines[i]); found != nil {
 			frames = append(frames, frame{i, i, isUserFile(found[1])})
 		}
 		if len(frames) > 0 {
@@ -226,37 +229,37 @@ func abridgeTraceback(lines []string, begin, limit int) []int {
 }
 
 // weirPackage matches the paths from which programs import Weir's Python package on a node.
-var weirPackage = regexp.MustCompile(`^/proc/\d+/fd/\d+/weir/|/python/weir/`)
+var weirPackage = lazyregexp.New(`^/proc/\d+/fd/\d+/weir/|/python/weir/`)
 
 // isUserFile reports whether a file belongs to the user's program rather than to a runtime or library.
 func isUserFile(path string) bool {
 	libraries := []string{"site-packages/", "dist-packages/", "/lib/python", "node_modules/", "<", "node:", "/go/pkg/mod/", "/usr/local/go/", "/usr/lib/"}
-	return !weirPackage.MatchString(path) &&
+	return !weirPackage().MatchString(path) &&
 		!slices.ContainsFunc(libraries, func(part string) bool { return strings.Contains(path, part) })
 }
 
 // workDir matches the directory in which an agent stores a command's files, or a worker stores a training script or
 // module.
-var workDir = regexp.MustCompile(`^.*/(command-\w+/(work/)?|worker-\w+/model/)`)
+var workDir = lazyregexp.New(`^.*/(command-\w+/(work/)?|worker-\w+/model/)`)
 
 // trimWorkDir removes the work directory from a path.
 func trimWorkDir(path string) string {
-	return strings.TrimPrefix(workDir.ReplaceAllString(path, ""), "./")
+	return strings.TrimPrefix(workDir().ReplaceAllString(path, ""), "./")
 }
 
 // locationPatterns match source locations. The first group is the path and the second is the line number.
-var locationPatterns = []*regexp.Regexp{
+var locationPatterns = []func() *regexp.Regexp{
 	pythonFrame,
-	regexp.MustCompile(`([\w./-]+\.\w+): line (\d+):`),                // shells
-	regexp.MustCompile(`([\w./-]+\.[A-Za-z]\w*):(\d+)(?::\d+)?\b`),    // compilers, Go, Rust, Node, Java
-	regexp.MustCompile(`([\w./-]+\.[A-Za-z]\w*), line (\d+)\b`),       // others
-	regexp.MustCompile(`at ([\w./-]+\.[A-Za-z]\w*) line (\d+)\b\.?$`), // Perl
+	lazyregexp.New(`([\w./-]+\.\w+): line (\d+):`),                // shells
+	lazyregexp.New(`([\w./-]+\.[A-Za-z]\w*):(\d+)(?::\d+)?\b`),    // compilers, Go, Rust, Node, Java
+	lazyregexp.New(`([\w./-]+\.[A-Za-z]\w*), line (\d+)\b`),       // others
+	lazyregexp.New(`at ([\w./-]+\.[A-Za-z]\w*) line (\d+)\b\.?$`), // Perl
 }
 
 // locationIn returns the location in the user's program that a line mentions, or "".
 func locationIn(line string) string {
 	for _, pattern := range locationPatterns {
-		if found := pattern.FindStringSubmatch(line); found != nil && isUserFile(found[1]) {
+		if found := pattern().FindStringSubmatch(line); found != nil && isUserFile(found[1]) {
 			return trimWorkDir(found[1]) + ":" + found[2]
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 // launcherError is the exception with which torchrun, and the launchers that are built on it, report a failed rank. A
@@ -15,10 +17,10 @@ const (
 
 var (
 	// rankTraceback matches the start of an uncaught exception in a process group, and captures the rank's prefix.
-	rankTraceback = regexp.MustCompile(`^(\[rank\d+\]:) ?` + regexp.QuoteMeta(tracebackHeader))
+	rankTraceback = lazyregexp.New(`^(\[rank\d+\]:) ?` + regexp.QuoteMeta(tracebackHeader))
 	// summaryRank and summaryExit match the fields of a failure in the summary. The root cause is the last failure.
-	summaryRank = regexp.MustCompile(`^  rank +: (\d+)`)
-	summaryExit = regexp.MustCompile(`^  exitcode +: (-?)\d+`)
+	summaryRank = lazyregexp.New(`^  rank +: (\d+)`)
+	summaryExit = lazyregexp.New(`^  exitcode +: (-?)\d+`)
 )
 
 // rankError finds the error of the rank that made a launcher fail, if the launcher's report is the last error in
@@ -38,9 +40,9 @@ func rankError(lines []Line, stream []int, limit int) (e Excerpt, found bool) {
 			return Excerpt{}, false
 		} else if strings.HasPrefix(text, summaryRule) {
 			rules++
-		} else if m := summaryRank.FindStringSubmatch(text); m != nil {
+		} else if m := summaryRank().FindStringSubmatch(text); m != nil {
 			rootPrefix = "[rank" + m[1] + "]:"
-		} else if m := summaryExit.FindStringSubmatch(text); m != nil {
+		} else if m := summaryExit().FindStringSubmatch(text); m != nil {
 			exitLine, killed = i, m[1] != ""
 		}
 	}
@@ -51,7 +53,7 @@ func rankError(lines []Line, stream []int, limit int) (e Excerpt, found bool) {
 	candidates := stream[:report]
 	prefix := ""
 	for _, i := range candidates {
-		if m := rankTraceback.FindStringSubmatch(lines[i].Text); m != nil {
+		if m := rankTraceback().FindStringSubmatch(lines[i].Text); m != nil {
 			prefix = m[1]
 			break
 		}
@@ -68,7 +70,7 @@ func rankError(lines []Line, stream []int, limit int) (e Excerpt, found bool) {
 
 // describeErrorLine returns an error line as a message. A field of a launcher's summary means little on its own.
 func describeErrorLine(text string) string {
-	if summaryExit.MatchString(text) {
+	if summaryExit().MatchString(text) {
 		_, status, _ := strings.Cut(text, ":")
 		return "a rank exited with code " + strings.Join(strings.Fields(status), " ")
 	}

@@ -26,7 +26,8 @@ func TestTreesRejectConstraintsThatCannotHold(t *testing.T) {
 		if spec.Trees = new(model.Trees); spec.Loss == "cross_entropy" {
 			schema.Target, schema.Classes = nil, []string{"a", "b", "c"}
 		}
-		if _, err := NewTrees(&workflow.TrainConfig{Data: dataloader.Dataset{Schema: schema}, Model: spec}, 0); err == nil || !strings.Contains(err.Error(), want) {
+		config := workflow.TrainConfig{Data: dataloader.Dataset{Schema: schema}, Model: spec}
+		if _, err := NewTrees(&config, 0); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}

@@ -3,13 +3,12 @@ package batch
 import (
 	"cmp"
 	"math/bits"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 const (
@@ -33,7 +32,7 @@ type devices struct {
 	others map[string]uint32
 }
 
-var deviceName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_.-]{0,62}$`) })
+var deviceName = lazyregexp.New(`^[A-Za-z][A-Za-z0-9_.-]{0,62}$`)
 
 // devicesOf parses --gres, --gpus and --gpus-per-task.
 func devicesOf(spec *weirv1.JobSpec) (d devices, err error) {

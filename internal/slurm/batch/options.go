@@ -170,6 +170,9 @@ var (
 // optionsOf concatenates lists of options with the ignored and unsupported ones. It adds prefix to each environment
 // variable, unless variables overrides its name.
 func optionsOf(prefix string, variables map[string]string, lists ...slurm.Options) slurm.Options {
+	for _, group := range slices.Concat(ignoredOptions, unsupportedOptions) {
+		lists = append(lists, group.options)
+	}
 	options := slices.Concat(lists...)
 	for i, option := range options {
 		if other, ok := variables[option.Long]; ok {
@@ -177,9 +180,6 @@ func optionsOf(prefix string, variables map[string]string, lists ...slurm.Option
 		} else if option.Variable != "" {
 			options[i].Variable = prefix + option.Variable
 		}
-	}
-	for _, group := range slices.Concat(ignoredOptions, unsupportedOptions) {
-		options = append(options, group.options...)
 	}
 	return options
 }

@@ -44,7 +44,13 @@ var _ = register(Operator{
 		gangSetting("checkpoint_keep"),
 		gangSetting("clip_norm"),
 		gangSetting("non_finite"),
-		Setting{Name: "mode", Default: ModeSync, Type: OneOf(ModeSync, ModeLocal, ModeSSP, ModeAsync), Doc: "Synchronization between replicas. 'sync' sums their gradients in every training step. 'local' (local SGD) trains each replica independently and averages the parameters periodically, which reduces network traffic and is also deterministic. 'async' applies each gradient on arrival, and 'ssp' (stale synchronous parallel) does so with bounded staleness. With 'async' and 'ssp', replicas do not wait for stragglers in every step, but the result depends on timing."},
+		Setting{
+			Name: "mode", Default: ModeSync, Type: OneOf(ModeSync, ModeLocal, ModeSSP, ModeAsync),
+			Doc: "Synchronization between replicas. 'sync' sums their gradients in every training step. 'local' (local SGD) trains each replica " +
+				"independently and averages the parameters periodically, which reduces network traffic and is also deterministic. 'async' " +
+				"applies each gradient on arrival, and 'ssp' (stale synchronous parallel) does so with bounded staleness. With 'async' and " +
+				"'ssp', replicas do not wait for stragglers in every step, but the result depends on timing.",
+		},
 		Setting{Name: "average_every", Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "For mode 'local': training steps between parameter averages. Each average counts as one update. Default: 8."},
 		Setting{Name: "staleness", Type: Type{Kind: Integer, Range: Between(0, 1<<20)}, Doc: "For mode 'ssp': maximum number of training steps by which a replica can be ahead of the slowest one. Default: 4."},
 		Setting{Name: "model_parallel", Type: parallelType, Doc: "Model parallelism: shard a dense model that is too large for one worker."},

@@ -8,10 +8,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"regexp"
 	"strconv"
-	"sync"
 
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -24,9 +23,7 @@ type dimension struct {
 	Values any    `json:"values"`
 }
 
-var integerRangePattern = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^\s*(-?[0-9]{1,18})\s*\.\.\s*(-?[0-9]{1,18})\s*$`)
-})
+var integerRangePattern = lazyregexp.New(`^\s*(-?[0-9]{1,18})\s*\.\.\s*(-?[0-9]{1,18})\s*$`)
 
 // EnumerateValues returns the values of a list or of an integer range such as 1..10.
 func EnumerateValues(values any) ([]any, error) {

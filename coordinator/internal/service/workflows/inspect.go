@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"math"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -28,6 +27,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/workflow"
 	"github.com/weir-ml/weir/workflow/proposal"
 )
@@ -176,9 +176,7 @@ func tableError(data string, err error) error {
 
 // uploadPath matches a path that PUT /api/v1/files/{name} returned. A trailing slash marks a tar archive of a
 // directory.
-var uploadPath = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^/stored/([0-9a-f]{64})/([^/]+)(/?)$`)
-})
+var uploadPath = lazyregexp.New(`^/stored/([0-9a-f]{64})/([^/]+)(/?)$`)
 
 // storedData resolves a dataset name or upload path to its file. data is the reference to use in a workflow.
 func (c *call) storedData(ctx context.Context, name string) (data string, file cas.File, err error) {
