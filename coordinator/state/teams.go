@@ -3,10 +3,8 @@ package state
 import (
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
@@ -14,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -187,7 +186,7 @@ func (m *Machine) NearestTeam(name string, caller rbac.Caller) string {
 	return workflow.Closest(name, visible)
 }
 
-var digestPattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`[0-9a-f]{64}`) })
+var digestPattern = lazyregexp.New(`[0-9a-f]{64}`)
 
 // Scope returns which objects a run may read: those of its team, and those of the names that other teams share with it.
 // The run need not be in the state. The caller adds key prefixes and buckets.

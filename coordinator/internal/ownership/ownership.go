@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"sync"
@@ -35,6 +34,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/internal/wait"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
@@ -199,9 +199,7 @@ func (v View) CheckRequest(ctx context.Context, request any) error {
 const maxDepth = 4
 
 // StoredValuePattern finds references to stored values, in JSON and in specs.
-var StoredValuePattern = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`\$object\W+([0-9a-f]{64})`)
-})
+var StoredValuePattern = lazyregexp.New(`\$object\W+([0-9a-f]{64})`)
 
 // unescapeASCII replaces JSON escapes of ASCII characters, however deeply they are nested, so that they hide no digest.
 func unescapeASCII(text []byte) []byte {
