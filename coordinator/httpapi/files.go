@@ -11,8 +11,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
-	"github.com/weir-ml/weir/internal/apijson"
 	objects "github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/text/apijson"
 	"google.golang.org/grpc"
 )
 

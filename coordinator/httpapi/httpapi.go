@@ -31,8 +31,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/text/apijson"
 )
 
 // maxBodyBytes matches the gRPC message limit.

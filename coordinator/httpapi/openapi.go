@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/text/apijson"
 	"github.com/weir-ml/weir/workflow"
 )
 

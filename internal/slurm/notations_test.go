@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/text/apijson"
 )
 
 // check compares the printed result of parsing each key of cases with its value. "!" means an error.

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/internal/text/apijson"
 )
 
 // largeWorkflow has a model that is large enough for admission (C7), overlap (C8) and relays (C9).

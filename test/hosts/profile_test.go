@@ -15,8 +15,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/internal/text/apijson"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/test/python"
 )

@@ -21,7 +21,7 @@ var pure = []string{
 	"internal/serve/measure", "serve/protocol", "internal/serve/queue", "internal/serve/route", "serve/traffic",
 	"internal/serve/auth", "internal/serve/sample",
 	"internal/text/datetime", "internal/text/datetime/cron", "internal/text/datetime/timetable",
-	"internal/apijson", "internal/humanize", "internal/text/formula", "internal/wait/backoff",
+	"internal/text/apijson", "internal/humanize", "internal/text/formula", "internal/wait/backoff",
 	"internal/run/explain", "internal/run/explain/health", "internal/run/explain/timeline",
 	"internal/model/drift", "internal/series/usage", "cmd/weir/internal/drill", "internal/fault", "internal/transport/linkfail", "internal/run/notify", "internal/security/rbac",
 	"internal/control/overload", "internal/kernel", "internal/kernel/random", "internal/slurm", "internal/slurm/format",

@@ -3660,7 +3660,7 @@ type RunLog struct {
 	// See Logged.
 	Lost bool `protobuf:"varint,14,opt,name=lost,proto3" json:"lost,omitempty"`
 	// New value of Run.parent for a run without a workflow; empty for none. The leader has checked that the parent is
-	// older than the run, which rules out cycles. Needs RuleLateParent.
+	// older than the run, which rules out cycles. Needs rules.LateParent.
 	Parent        *string `protobuf:"bytes,15,opt,name=parent,proto3,oneof" json:"parent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

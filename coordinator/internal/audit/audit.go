@@ -24,8 +24,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/text/apijson"
 	"github.com/weir-ml/weir/internal/wait"
 )
 

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/apijson"
+	"github.com/weir-ml/weir/internal/text/apijson"
 	"github.com/weir-ml/weir/internal/wait"
 )
 

@@ -23,9 +23,9 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/progress"
-	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/text/apijson"
 )
 
 // Format is the value of -o.

@@ -19,11 +19,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/drill"
-	"github.com/weir-ml/weir/internal/apijson"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/fault/inject"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/text/apijson"
 	"github.com/weir-ml/weir/workflow"
 )
 
