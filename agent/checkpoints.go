@@ -79,8 +79,9 @@ const (
 const (
 	partialWarning = "only %s was restored, so the result may differ from an uninterrupted run; Weir restores only the newest file or " +
 		"directory that rank 0 wrote to $WEIR_CHECKPOINTS; to restore all files of all ranks, set 'checkpoints: shared'"
-	otherRanksWarning = "the files that ranks other than 0 wrote to $WEIR_CHECKPOINTS were not restored; to restore all files of all ranks, set 'checkpoints: shared'"
-	deletedWarning    = "%s was deleted from $WEIR_CHECKPOINTS when a newer checkpoint was stored; to keep all files, set 'checkpoints: shared'"
+	otherRanksWarning = "the files that ranks other than 0 wrote to $WEIR_CHECKPOINTS were not restored; " +
+		"to restore all files of all ranks, set 'checkpoints: shared'"
+	deletedWarning = "%s was deleted from $WEIR_CHECKPOINTS when a newer checkpoint was stored; to keep all files, set 'checkpoints: shared'"
 )
 
 // warn adds a warning to a command's notes and to its standard output. The last line of standard error would be
@@ -114,7 +115,9 @@ func nextCheckpoint(spec *weirv1.TaskSpec) command.Location {
 
 // openCheckpoints creates a command's checkpoint directory and restores the latest checkpoint into it. For other roles,
 // the result does nothing.
-func (r *runner) openCheckpoints(ctx context.Context, store blob.Store, launch *process.Launch, w *workdir.Dir, onStatus func(*weirv1.Checkpoint)) (checkpointStore, error) {
+func (r *runner) openCheckpoints(
+	ctx context.Context, store blob.Store, launch *process.Launch, w *workdir.Dir, onStatus func(*weirv1.Checkpoint),
+) (checkpointStore, error) {
 	if launch.Spec.GetRole() != weirv1.Role_ROLE_COMMAND {
 		return (*checkpointUploader)(nil), nil
 	}

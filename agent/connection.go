@@ -210,7 +210,8 @@ func (a *Agent) checkFiles(request *weirv1.FilesSought) {
 	response := &weirv1.FilesSeen{Number: request.GetNumber()}
 	private := a.cfg.privateDirs()
 	for i, file := range request.GetFiles() {
-		if !isAsSubmitted(file) || private.Contains(file.GetPath()) || a.users != nil && !uid.IsPublic(file.GetPath()) { // A per-run user can read only world-readable files.
+		// A per-run user can read only world-readable files.
+		if !isAsSubmitted(file) || private.Contains(file.GetPath()) || a.users != nil && !uid.IsPublic(file.GetPath()) {
 			response.Absent = append(response.Absent, uint32(i))
 		}
 	}
@@ -243,7 +244,8 @@ func (a *Agent) diagnose(ctx context.Context, request *weirv1.Examination) {
 		response.Findings = append(machine.Diagnose(ctx, request.GetClock().AsTime(), time.Now()), a.checkIsolation())
 		response.Findings = append(append(response.Findings, a.checkRuns()...), a.diagnoseHealth())
 		if listener, err := a.cfg.TaskPorts.Listen(a.cfg.Host, portrange.ListenTCP); err != nil {
-			response.Findings = append(response.Findings, &weirv1.Examined{Check: "ports", State: enroll.Error, Text: "no port is available for tasks: " + err.Error()})
+			response.Findings = append(response.Findings,
+				&weirv1.Examined{Check: "ports", State: enroll.Error, Text: "no port is available for tasks: " + err.Error()})
 		} else {
 			server := enroll.StartProbeServer(listener)
 			time.AfterFunc(probeListenTime, server.Close)
@@ -265,7 +267,10 @@ func (a *Agent) certificate() *tls.Certificate {
 
 func (a *Agent) checkIsolation() *weirv1.Examined {
 	if processes, ok := a.launcher.(process.Local); ok && processes.Groups == nil {
-		return &weirv1.Examined{Check: "isolation", State: enroll.Warning, Text: "cgroups are unavailable, so CPU limits are not enforced; memory usage is polled, and a task is killed only if it far exceeds its request"}
+		return &weirv1.Examined{
+			Check: "isolation", State: enroll.Warning, Text: "cgroups are unavailable, so CPU limits are not enforced; " +
+				"memory usage is polled, and a task is killed only if it far exceeds its request",
+		}
 	}
 	return &weirv1.Examined{Check: "isolation", State: enroll.OK, Text: "every task runs in a separate cgroup"}
 }

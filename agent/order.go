@@ -52,12 +52,14 @@ func (r *runner) encodeOrder(spec *weirv1.TaskSpec, statusPrefix string) ([]byte
 		return nil, err
 	}
 	settings := Settings{
-		Node: r.cfg.Node, Coordinators: r.addresses(), Authority: r.authority(), Storage: r.cfg.Storage, LogLevel: r.cfg.TaskLogLevel, LogFormat: r.cfg.TaskLogFormat, Reports: statusPrefix, TaskPorts: r.cfg.TaskPorts,
+		Node: r.cfg.Node, Coordinators: r.addresses(), Authority: r.authority(), Storage: r.cfg.Storage,
+		LogLevel: r.cfg.TaskLogLevel, LogFormat: r.cfg.TaskLogFormat, Reports: statusPrefix, TaskPorts: r.cfg.TaskPorts,
 		LogLimitBytes: r.cfg.LogLimitBytes,
 	}
 	for _, variable := range r.cfg.Environment {
 		name, _, _ := strings.Cut(variable, "=")
-		if slices.Contains(nodeVariables, name) || slices.ContainsFunc(credentialPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+		if slices.Contains(nodeVariables, name) ||
+			slices.ContainsFunc(credentialPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
 			settings.Environment = append(settings.Environment, variable)
 		}
 	}

@@ -81,8 +81,10 @@ func RunOrders(ctx context.Context, orders []Order, store blob.Store, allocation
 	settings := orders[0].Settings // all orders come from one agent
 	r := &runner{
 		cfg: Config{
-			Node: settings.Node, Host: allocation.Host, Storage: settings.Storage, TaskPorts: settings.TaskPorts, Directory: directory, Cache: allocation.Cache, Version: allocation.Version,
-			Environment: append(slices.Clone(allocation.Environment), settings.Environment...), TaskLogLevel: settings.LogLevel, TaskLogFormat: settings.LogFormat,
+			Node: settings.Node, Host: allocation.Host, Storage: settings.Storage, TaskPorts: settings.TaskPorts,
+			Directory: directory, Cache: allocation.Cache, Version: allocation.Version,
+			Environment:  append(slices.Clone(allocation.Environment), settings.Environment...),
+			TaskLogLevel: settings.LogLevel, TaskLogFormat: settings.LogFormat,
 			PassVariables: engineVariables, LogLimitBytes: settings.LogLimitBytes,
 		},
 		addresses: func() []string { return settings.Coordinators },

@@ -28,7 +28,9 @@ func sharesCheckpoints(spec *weirv1.TaskSpec) bool {
 const skippedWarning = "checkpoint %d was skipped as possibly incomplete, because the command failed after resuming from it; " +
 	"to store only complete checkpoints, call weir.checkpoint().commit(step) after each save"
 
-func (r *runner) openSharedCheckpoints(ctx context.Context, store blob.Store, launch *process.Launch, w *workdir.Dir, onCheckpoint func(*weirv1.Checkpoint)) (checkpointStore, error) {
+func (r *runner) openSharedCheckpoints(
+	ctx context.Context, store blob.Store, launch *process.Launch, w *workdir.Dir, onCheckpoint func(*weirv1.Checkpoint),
+) (checkpointStore, error) {
 	spec := launch.Spec
 	skipped := spec.GetSkippedCheckpoint()
 	dir, err := shareddir.Open(ctx, shareddir.Config{

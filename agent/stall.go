@@ -69,7 +69,9 @@ func (s *stallWatch) start(ctx context.Context, tree processTree, running *weirv
 	s.reader.PID = tree.pid
 	s.watchdog.Stacks = s.reader.Read
 	s.watchdog.Report = func(idle *weirv1.Idle) {
-		onStatus(&weirv1.TaskStatus{TaskId: running.TaskId, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: running.Pid, Software: running.Software, Idle: idle})
+		onStatus(&weirv1.TaskStatus{
+			TaskId: running.TaskId, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: running.Pid, Software: running.Software, Idle: idle,
+		})
 	}
 	watchCtx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup

@@ -61,10 +61,12 @@ func openUserPool(ids uid.Range, dir string) (*userPool, error) {
 	u := &userPool{ids: ids, dir: filepath.Join(dir, "users"), lockDir: uid.LockDir, byRun: make(map[string]*userLease)}
 	u.next = ids.First + rand.Uint32N(ids.Last-ids.First+1) // a random start makes early reuse unlikely
 	// A coordinator on this machine looks up ids there, and need not be root.
-	if err := errors.Join(os.MkdirAll(u.lockDir, 0o711), os.Chmod(u.lockDir, 0o711), os.Chmod(filepath.Dir(u.lockDir), 0o711)); err != nil { //nolint:gosec // other users must traverse them
+	//nolint:gosec // other users must traverse them
+	if err := errors.Join(os.MkdirAll(u.lockDir, 0o711), os.Chmod(u.lockDir, 0o711), os.Chmod(filepath.Dir(u.lockDir), 0o711)); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(os.MkdirAll(u.dir, 0o711), os.Chmod(dir, 0o711), os.Chmod(u.dir, 0o711)); err != nil { //nolint:gosec // other users must traverse them
+	//nolint:gosec // other users must traverse them
+	if err := errors.Join(os.MkdirAll(u.dir, 0o711), os.Chmod(dir, 0o711), os.Chmod(u.dir, 0o711)); err != nil {
 		return nil, err
 	}
 	return u, u.checkReachable()
@@ -79,7 +81,8 @@ func (u *userPool) checkReachable() error {
 			return err
 		}
 		if info.Mode().Perm()&0o001 == 0 {
-			return fmt.Errorf("runs on this node use separate user ids, which cannot access the directory %s; choose another --dir, run 'chmod o+x %s', or set --user-ids none", dir, shell.Quote(dir))
+			return fmt.Errorf("runs on this node use separate user ids, which cannot access the directory %s; "+
+				"choose another --dir, run 'chmod o+x %s', or set --user-ids none", dir, shell.Quote(dir))
 		}
 	}
 	return nil
@@ -95,7 +98,8 @@ func (u *userPool) checkInterpreter(logger *slog.Logger) {
 		if resolved, err := filepath.EvalSymlinks(found); err == nil {
 			found = resolved
 		}
-		logger.Warn("runs on this node use separate user ids, which cannot execute this Python interpreter; install Python system-wide and point WEIR_PYTHON to it", "python", found)
+		logger.Warn("runs on this node use separate user ids, which cannot execute this Python interpreter; "+
+			"install Python system-wide and point WEIR_PYTHON to it", "python", found)
 	}
 }
 
@@ -197,7 +201,8 @@ func (u *userPool) acquireServing(state processDir) (environment []string, err e
 		return nil, fmt.Errorf("allocate a user id for running model code: %w", err)
 	}
 	source := filepath.Join(t.user.Home, "python")
-	err = errors.Join(os.CopyFS(source, python.Weir), t.user.Chown(source), os.WriteFile(state.user(), []byte(strconv.FormatUint(uint64(t.user.ID), 10)), 0o600))
+	err = errors.Join(os.CopyFS(source, python.Weir), t.user.Chown(source),
+		os.WriteFile(state.user(), []byte(strconv.FormatUint(uint64(t.user.ID), 10)), 0o600))
 	environment = []string{uid.EnvVar + "=" + t.user.String(), plugin.PackageVariable + "=" + source}
 	return append(environment, u.sandboxPerProgram()...), err
 }

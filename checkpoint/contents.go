@@ -130,7 +130,8 @@ func (p Part) withLists(encoded []byte) (Part, error) {
 		return Part{}, err
 	}
 	if len(l.Slots) != len(p.Slots) || len(l.Tables) != len(p.Tables) {
-		return Part{}, fmt.Errorf("chunk list count mismatch: expected %d slots and %d tables, got %d slots and %d tables", len(p.Slots), len(p.Tables), len(l.Slots), len(l.Tables))
+		return Part{}, fmt.Errorf("chunk list count mismatch: expected %d slots and %d tables, got %d slots and %d tables",
+			len(p.Slots), len(p.Tables), len(l.Slots), len(l.Tables))
 	}
 	digest := p.Contents.Digest
 	p.Contents, p.Slots, p.Tables = nil, l.Slots, slices.Clone(p.Tables)
@@ -151,7 +152,8 @@ func (c *Contents) validate(p Part) error {
 	}
 	for _, table := range p.Tables {
 		if len(table.Chunks) > 0 || table.Rows < 0 || table.Width < 0 || table.Width > maxWidth {
-			return fmt.Errorf("invalid embedding table (%d rows, %d values per row): the size is out of range, or the chunks are listed twice", table.Rows, table.Width)
+			return fmt.Errorf("invalid embedding table (%d rows, %d values per row): the size is out of range, or the chunks are listed twice",
+				table.Rows, table.Width)
 		}
 	}
 	if !isDigest(c.Digest) || c.Number < 0 || c.Bytes < 0 || c.Stored < 0 {

@@ -275,7 +275,8 @@ func (p Part) validate() error {
 		remaining := p.Values
 		for c, chunk := range slot {
 			if want := min(remaining, chunkValues) * valueBytes; chunk.Bytes != want || want == 0 || !isDigest(chunk.SHA256) {
-				return fmt.Errorf("slot %d: invalid chunk %d (digest %q, %d bytes): expected a SHA-256 digest and %d bytes", s, c, chunk.SHA256, chunk.Bytes, want)
+				return fmt.Errorf("slot %d: invalid chunk %d (digest %q, %d bytes): expected a SHA-256 digest and %d bytes",
+					s, c, chunk.SHA256, chunk.Bytes, want)
 			}
 			remaining -= chunk.Bytes / valueBytes
 		}

@@ -46,7 +46,8 @@ func (t TablePart) validate() error {
 	size, remaining := rowBytes(t.Width), t.Rows
 	for i, chunk := range t.Chunks {
 		if chunk.Bytes <= 0 || chunk.Bytes > chunkBytes || chunk.Bytes%size != 0 || !isDigest(chunk.SHA256) {
-			return fmt.Errorf("invalid chunk %d (digest %q, %d bytes): expected a SHA-256 digest and a multiple of the row size, %d bytes", i, chunk.SHA256, chunk.Bytes, size)
+			return fmt.Errorf("invalid chunk %d (digest %q, %d bytes): expected a SHA-256 digest and a multiple of the row size, %d bytes",
+				i, chunk.SHA256, chunk.Bytes, size)
 		}
 		remaining -= chunk.Bytes / size
 	}
@@ -81,7 +82,8 @@ func splitRows(rows *sparse.Rows) iter.Seq[*sparse.Rows] {
 		k := bits.Len(uint(max(limit/4, 1))) - 1
 		piece := TablePart{Width: rows.Width}.newRows(0)
 		for i, index := range order {
-			piece.Keys, piece.Counts, piece.Used = append(piece.Keys, rows.Keys[index]), append(piece.Counts, rows.Counts[index]), append(piece.Used, rows.Used[index])
+			piece.Keys, piece.Counts, piece.Used = append(piece.Keys, rows.Keys[index]),
+				append(piece.Counts, rows.Counts[index]), append(piece.Used, rows.Used[index])
 			piece.Values = append(piece.Values, rows.Row(index)...)
 			// Neighboring keys share their high bits, but the low bits are effectively random.
 			isBoundary := bits.TrailingZeros64(rows.Keys[index]) >= k

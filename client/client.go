@@ -413,7 +413,8 @@ func (s *Submission) Warnings() []string {
 			if omitted := len(f.droppedFiles) - maxShown; omitted > 0 {
 				names += fmt.Sprintf(" and %d more", omitted)
 			}
-			warnings = append(warnings, fmt.Sprintf("%s not uploaded for commands: the workflow's directory exceeds %d MiB; declare large files as inputs of type 'file', upload another directory with 'code: src', or upload nothing with 'code: none'",
+			warnings = append(warnings, fmt.Sprintf("%s not uploaded for commands: the workflow's directory exceeds %d MiB; "+
+				"declare large files as inputs of type 'file', upload another directory with 'code: src', or upload nothing with 'code: none'",
 				names, maxCodeBytes>>20))
 		}
 	}

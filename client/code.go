@@ -159,7 +159,8 @@ func (d *codeDir) limitSize(path string) error {
 		largest = append(largest, fmt.Sprintf("%s (%d MiB)", file.name, file.bytes>>20))
 	}
 	return fmt.Errorf("code directory %s: %d MiB exceeds the limit of %d MiB (largest files: %s); add unneeded files to .gitignore, "+
-		"select a subdirectory with 'code: src', upload nothing with 'code: none', or declare large files as inputs of type 'file'", path, total>>20, maxCodeBytes>>20, strings.Join(largest, ", "))
+		"select a subdirectory with 'code: src', upload nothing with 'code: none', or declare large files as inputs of type 'file'",
+		path, total>>20, maxCodeBytes>>20, strings.Join(largest, ", "))
 }
 
 // listCode returns the files under path that git tracks or does not ignore. Outside a git repository, it returns all

@@ -22,7 +22,9 @@ func StoreContent(ctx context.Context, control weirv1.ControlClient, content io.
 
 // StoreModel uploads the files of an imported model and returns the model version. The caller must set its name. paths
 // maps each file's name within the model to its local path.
-func StoreModel(ctx context.Context, control weirv1.ControlClient, d foreign.Description, paths map[string]string, progress Progress) (*weirv1.NamedVersion, error) {
+func StoreModel(
+	ctx context.Context, control weirv1.ControlClient, d foreign.Description, paths map[string]string, progress Progress,
+) (*weirv1.NamedVersion, error) {
 	d.Files = make(map[string]cas.File, len(paths))
 	var files []*weirv1.InputFile
 	for name, path := range paths {

@@ -33,7 +33,8 @@ func StoreDataWithWarnings(ctx context.Context, control weirv1.ControlClient, na
 	var roots []string
 	for _, name := range names {
 		if bucket.IsURL(name) {
-			return nil, nil, fmt.Errorf("%s: files in a bucket can change, so they cannot be registered as a dataset; declare the URL as a workflow input of type 'file'", name)
+			return nil, nil, fmt.Errorf("%s: files in a bucket can change, so they cannot be registered as a dataset; "+
+				"declare the URL as a workflow input of type 'file'", name)
 		}
 		absPath, found, listing, err := listFiles(ctx, ".", name, nil)
 		if err := cmp.Or(err, listing.Unsupported); err != nil {
@@ -65,7 +66,8 @@ func storeFiles(ctx context.Context, control weirv1.ControlClient, dir string, f
 			u.total += int64(file.GetBytes())
 		}
 		if skipped := source.Skipped(members); skipped != "" {
-			return nil, fmt.Errorf("%s would not be read as part of a dataset in %s; all files must be in one directory or in its key=value subdirectories", skipped, dir)
+			return nil, fmt.Errorf("%s would not be read as part of a dataset in %s; all files must be in one directory or in its key=value subdirectories",
+				skipped, dir)
 		}
 		ref, err := u.archive(ctx, dir, members)
 		if err != nil {

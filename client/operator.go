@@ -20,7 +20,9 @@ func (s *Submission) StoreOperator(ctx context.Context, control weirv1.ControlCl
 	if err := u.storeCode(ctx, s); err != nil {
 		return nil, fmt.Errorf("upload the workflow's code: %w", err)
 	}
-	registered := workflow.Registered{Spec: s.Request.GetSpec(), Files: s.Request.GetWorkflows(), Code: make(map[string]json.RawMessage), Inputs: make(map[string]json.RawMessage)}
+	registered := workflow.Registered{
+		Spec: s.Request.GetSpec(), Files: s.Request.GetWorkflows(), Code: make(map[string]json.RawMessage), Inputs: make(map[string]json.RawMessage),
+	}
 	size := uint64(len(registered.Spec))
 	for _, text := range registered.Files {
 		size += uint64(len(text))

@@ -148,7 +148,8 @@ func checkClasses(steps []*weirv1.Step, code []codeDir) error {
 			return fmt.Errorf("step %s: model.class: %s has no class %s (available: %s)", step.GetName(), file, class, strings.Join(classes, ", "))
 		}
 		if similar := workflow.Closest(modulePath, modules); modulePath != "" && similar != "" {
-			return fmt.Errorf("step %s: model.class: %s.py not found next to the workflow file (did you mean %s:%s?)", step.GetName(), modulePath, strings.ReplaceAll(similar, "/", "."), class)
+			return fmt.Errorf("step %s: model.class: %s.py not found next to the workflow file (did you mean %s:%s?)",
+				step.GetName(), modulePath, strings.ReplaceAll(similar, "/", "."), class)
 		}
 	}
 	return nil

@@ -50,7 +50,9 @@ type timeoutClient struct{ weirv1.ControlClient }
 
 const storeTimeout = time.Minute
 
-func (c timeoutClient) StoreObjects(ctx context.Context, request *weirv1.StoreObjectsRequest, options ...grpc.CallOption) (*weirv1.StoreObjectsResponse, error) {
+func (c timeoutClient) StoreObjects(
+	ctx context.Context, request *weirv1.StoreObjectsRequest, options ...grpc.CallOption,
+) (*weirv1.StoreObjectsResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeTimeout+control.TimeToSend(request))
 	defer cancel()
 	return c.ControlClient.StoreObjects(ctx, request, options...)

@@ -83,7 +83,9 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 		defer unregister()
 	}
 	var survivingTasks []string // tasks that outlive the agent
-	orders := &agentOrders{leaderState: t, node: node.Name, incremental: hello.GetHello().GetTakesChanges(), canResize: hello.GetHello().GetResizes(), confirmed: confirmed}
+	orders := &agentOrders{
+		leaderState: t, node: node.Name, incremental: hello.GetHello().GetTakesChanges(), canResize: hello.GetHello().GetResizes(), confirmed: confirmed,
+	}
 	routes := &routeReader{leaderState: t, hasGateway: hello.GetHello().GetGateway() != ""}
 	var gateway *routesync.Gateway
 	if routes.hasGateway {

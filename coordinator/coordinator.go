@@ -233,7 +233,9 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 		return nil, err
 	}
 	c.store = fsm.New(c.feed, cfg.Faults)
-	nodeCfg := consensus.Config{Self: c.self, Peers: cfg.Peers, Join: cfg.Join, Directory: cfg.Directory, Profile: cfg.Profile, Faults: cfg.Faults, Dial: network.Dial}
+	nodeCfg := consensus.Config{
+		Self: c.self, Peers: cfg.Peers, Join: cfg.Join, Directory: cfg.Directory, Profile: cfg.Profile, Faults: cfg.Faults, Dial: network.Dial,
+	}
 	c.node = consensus.New(nodeCfg, storage, c.store, c.ring, c.certs, c.metrics, c.logger)
 	c.auth = auth.NewAuthenticator(c.node, c.store, c.ring, c.certs, c.currentTerm)
 	c.seriesCache = series.NewCache(c.blobs, seriesCacheBytes)

@@ -44,7 +44,9 @@ func (s *splitter) discoverColumns(ctx context.Context, open Opener, files []Fil
 }
 
 // collectColumns reads headerless files and returns the union of the columns that their records name.
-func collectColumns(ctx context.Context, open Opener, files []File, rules tabular.Rules, maxBadRecords int) (names []string, lists map[int]*tabular.ListStats, err error) {
+func collectColumns(
+	ctx context.Context, open Opener, files []File, rules tabular.Rules, maxBadRecords int,
+) (names []string, lists map[int]*tabular.ListStats, err error) {
 	bad := &tabular.BadRecords{Allowed: maxBadRecords}
 	for _, f := range files {
 		var l *tabular.Layout

@@ -296,7 +296,9 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 	if s.training != nil {
 		s.training.sets = nil // Readers must derive them, as they do after the dataset has been stored.
 	}
-	train := Dataset{Files: all[:len(files)], Format: format, Header: d.Header, Schema: s.schema(), Selection: s.training, Records: s.trainRecords, BadRecords: d.BadRecords}
+	train := Dataset{
+		Files: all[:len(files)], Format: format, Header: d.Header, Schema: s.schema(), Selection: s.training, Records: s.trainRecords, BadRecords: d.BadRecords,
+	}
 	parts := Parts{Train: train, Test: train, MeanWeight: s.trainWeight / float64(s.trainRecords)}
 	parts.Test.Records = s.records - s.trainRecords - s.validationRecords
 	if len(testFiles) > 0 {
@@ -356,7 +358,8 @@ type splitter struct {
 
 func newSplitter(d Description, categories []model.Category, numericLabels bool, bad *tabular.BadRecords) *splitter {
 	return &splitter{
-		Description: d, categories: categories, numericLabels: numericLabels, badRecords: bad, classes: newClassIndex(d.Edition, d.Classes), seen: make([]bool, len(d.Classes)),
+		Description: d, categories: categories, numericLabels: numericLabels, badRecords: bad,
+		classes: newClassIndex(d.Edition, d.Classes), seen: make([]bool, len(d.Classes)),
 		perClass: make([]int, len(d.Classes)), classWeights: make([]float64, len(d.Classes)),
 		spellings: make(map[string]*model.Spellings), elapsed: newElapsedColumns(categories),
 	}
@@ -416,7 +419,8 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 			}
 		}
 		if len(s.features) > 0 && slices.Contains(model.Columns(s.categories), model.FeaturesInput) {
-			return fmt.Errorf("%s: invalid categorical column name %q: the name is reserved for a served model's numeric input; rename the column", l.Name, model.FeaturesInput)
+			return fmt.Errorf("%s: invalid categorical column name %q: the name is reserved for a served model's numeric input; rename the column",
+				l.Name, model.FeaturesInput)
 		}
 		if err := s.planImputation(l); err != nil {
 			return err

@@ -62,7 +62,8 @@ func (d Dataset) classShares() ([]float64, error) {
 	for _, name := range slices.Sorted(maps.Keys(d.Selection.Downsample)) {
 		class, found := classes.find(name)
 		if !found {
-			return nil, fmt.Errorf("downsample: %q is not a class of column %s (classes: %.200q); correct it, or list it under 'classes'", name, d.Schema.Label, d.Schema.Classes)
+			return nil, fmt.Errorf("downsample: %q is not a class of column %s (classes: %.200q); correct it, or list it under 'classes'",
+				name, d.Schema.Label, d.Schema.Classes)
 		}
 		if shares[class] = d.Selection.Downsample[name]; !(shares[class] >= minShare && shares[class] <= 1) {
 			return nil, fmt.Errorf("downsample: the share of class %q must be between %g and 1, got %g", name, minShare, shares[class])

@@ -52,7 +52,8 @@ func CheckWritable(name string) error {
 	}
 	format, err := FormatOf(name)
 	if err != nil || !slices.Contains(writableFormats, format) || shardSuffix.MatchString(name) || hasExtension(name, fallbackExtensions...) {
-		return fmt.Errorf("%s: unknown output format; use the extension .csv, .tsv or .jsonl (optionally followed by .gz or .zst), or .parquet", tabular.Excerpt(name))
+		return fmt.Errorf("%s: unknown output format; use the extension .csv, .tsv or .jsonl (optionally followed by .gz or .zst), or .parquet",
+			tabular.Excerpt(name))
 	}
 	return nil
 }

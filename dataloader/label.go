@@ -53,7 +53,9 @@ func (s *splitter) classify(class string) (int32, error) {
 	}
 	if s.Classes != nil {
 		const maxListed = 8
-		return 0, &tabular.ValueError{Text: fmt.Sprintf("%s is not one of the classes %s", tabular.Excerpt(class), strings.Join(s.Classes[:min(len(s.Classes), maxListed)], ", "))}
+		return 0, &tabular.ValueError{
+			Text: fmt.Sprintf("%s is not one of the classes %s", tabular.Excerpt(class), strings.Join(s.Classes[:min(len(s.Classes), maxListed)], ", ")),
+		}
 	}
 	if len(s.seen) == s.maxSpellings() {
 		return 0, &tabular.ClassError{Err: errManyClasses}
@@ -64,7 +66,8 @@ func (s *splitter) classify(class string) (int32, error) {
 	return s.addClass(class), nil
 }
 
-var errManyClasses = fmt.Errorf("the label has more than %d distinct values; check that it is the right column; if the label is numeric, set 'predict: number' or 'threshold'", maxClasses)
+var errManyClasses = fmt.Errorf("the label has more than %d distinct values; "+
+	"check that it is the right column; if the label is numeric, set 'predict: number' or 'threshold'", maxClasses)
 
 // maxSpellings returns the limit on distinct label strings.
 func (s *splitter) maxSpellings() int {
@@ -152,6 +155,7 @@ func (s *splitter) checkClasses() error {
 	if !HoldsNumbers(len(s.classNames), s.records, whole) {
 		return nil
 	}
-	return fmt.Errorf("column %q has %d distinct numbers; set 'predict: number' for regression, 'threshold' for binary classification, or 'predict: class' if the numbers are class names",
+	return fmt.Errorf("column %q has %d distinct numbers; "+
+		"set 'predict: number' for regression, 'threshold' for binary classification, or 'predict: class' if the numbers are class names",
 		s.Label, len(s.classNames))
 }

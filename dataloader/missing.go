@@ -89,7 +89,8 @@ func (s *splitter) finishImputation() error {
 		m := &s.columns[i]
 		numPresent := s.trainRecords - m.missing
 		if r.isMean && numPresent == 0 {
-			return fmt.Errorf("column %q is missing in all %d training records, so it has no mean; add it to 'ignore', or set a fill value for it in 'missing'", s.features[i], s.trainRecords)
+			return fmt.Errorf("column %q is missing in all %d training records, so it has no mean; add it to 'ignore', or set a fill value for it in 'missing'",
+				s.features[i], s.trainRecords)
 		}
 		if r.isMean {
 			s.imputations[i].number = float32(m.mean)

@@ -262,7 +262,8 @@ func (s *fileSample) chooseMarks(table dialect.Evidence) {
 		s.log.add(`%s: the first %d MiB of the table do not reveal the decimal separator, so a later value such as 1.234 is read as a decimal number; `+
 			`set read: {decimal: ","} if it means 1234, or else read: {decimal: "."}`, s.name, searchBytes>>20)
 	case ambiguous != nil:
-		s.log.add(`%s: %s left unchanged, because a value such as %s is ambiguous; set read: {decimal: "."} if 1,234 means 1234, or read: {decimal: ","} if it means 1.234`,
+		s.log.add(
+			`%s: %s left unchanged, because a value such as %s is ambiguous; set read: {decimal: "."} if 1,234 means 1234, or read: {decimal: ","} if it means 1.234`,
 			s.name, columnsAre(ambiguous), tabular.Excerpt(example))
 	}
 }
@@ -316,7 +317,8 @@ func addLaterColumns(samples []fileSample) error {
 			}
 			if other, ok := folded[strings.ToLower(f.Name)]; ok {
 				if s.options.Schema != nil {
-					return fmt.Errorf("%s: column %q is spelled %q in the Delta Lake schema; rewrite the table so that the names match in case", s.name, other, f.Name)
+					return fmt.Errorf("%s: column %q is spelled %q in the Delta Lake schema; rewrite the table so that the names match in case",
+						s.name, other, f.Name)
 				}
 				continue // A reader that needs the column reports both spellings.
 			}

@@ -24,7 +24,8 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 	markers := d.Schema.Markers()
 	inNumbers := make([]bool, len(columns))
 	for i, name := range columns {
-		inNumbers[i] = slices.Contains(d.Schema.Quantities, name) || slices.ContainsFunc(d.Schema.Features, func(f model.Feature) bool { return f.Name == name })
+		inNumbers[i] = slices.Contains(d.Schema.Quantities, name) ||
+			slices.ContainsFunc(d.Schema.Features, func(f model.Feature) bool { return f.Name == name })
 	}
 	index := uint64(0)
 	for _, f := range d.Files {
@@ -58,7 +59,9 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 // matched by name; the file may have them in any order, and may have others. If bare is set, or the first line of a CSV
 // file names none of the columns, the file has no header and exactly these columns. A file name without a known
 // extension means CSV. wrapError prefixes an error with the position of a field.
-func ReadRecords(ctx context.Context, open Opener, path string, columns []string, bare bool, visit func(fields []string, wrapError func(field int, err error) error) error) error {
+func ReadRecords(
+	ctx context.Context, open Opener, path string, columns []string, bare bool, visit func(fields []string, wrapError func(field int, err error) error) error,
+) error {
 	return ReadRecordsWithNotes(ctx, open, path, columns, nil, bare, func(string) {}, visit)
 }
 
@@ -71,7 +74,8 @@ func ReadRecordsWithNotes(ctx context.Context, open Opener, path string, columns
 	if bare {
 		r.GivenHeader = columns
 	}
-	return readStrings(ctx, open, File{Path: path}, r, nil, columns, func(fields []string, _ int64, at *fieldLocator) error { return visit(fields, at.wrapError) })
+	return readStrings(ctx, open, File{Path: path}, r, nil, columns,
+		func(fields []string, _ int64, at *fieldLocator) error { return visit(fields, at.wrapError) })
 }
 
 // Number parses a number as datasets do.
@@ -108,7 +112,10 @@ func (l *fieldLocator) wrapError(field int, err error) error {
 
 // readStrings calls visit for each record of a file with its 1-based number, except for the records whose indexes are
 // in invalid.
-func readStrings(ctx context.Context, open Opener, f File, rules tabular.Rules, invalid []int64, columns []string, visit func(fields []string, recordNumber int64, at *fieldLocator) error) error {
+func readStrings(
+	ctx context.Context, open Opener, f File, rules tabular.Rules, invalid []int64,
+	columns []string, visit func(fields []string, recordNumber int64, at *fieldLocator) error,
+) error {
 	in, err := openInput(ctx, open, f, rules)
 	if err != nil {
 		return err
@@ -131,7 +138,9 @@ func readStrings(ctx context.Context, open Opener, f File, rules tabular.Rules, 
 }
 
 // visitStrings is readStrings for a file that is already open.
-func visitStrings(ctx context.Context, r tabular.Reader, bad []int64, columns []string, visit func(fields []string, number int64, at *fieldLocator) error) (err error) {
+func visitStrings(
+	ctx context.Context, r tabular.Reader, bad []int64, columns []string, visit func(fields []string, number int64, at *fieldLocator) error,
+) (err error) {
 	l := r.Columns()
 	at := &fieldLocator{r, make([]int, len(columns))}
 	for i, name := range columns {

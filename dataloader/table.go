@@ -54,7 +54,8 @@ func Open(ctx context.Context, open Opener, d Dataset) (*Table, error) {
 	return &Table{
 		listWeights: b.listWeights.values,
 		numRaw:      len(d.Schema.Raw), raw: b.raw.values, rawOffsets: b.rawOffsets.values, weights: b.weights.values, groups: b.groups.values,
-		records: b.records, width: len(d.Schema.Features), features: b.features.values, labels: b.labels.values, targets: b.targets.values, numTargets: d.Schema.NumTargets(),
+		records: b.records, width: len(d.Schema.Features), features: b.features.values,
+		labels: b.labels.values, targets: b.targets.values, numTargets: d.Schema.NumTargets(),
 		numCategories: len(d.Schema.Categories), categories: b.categories.values, bagOffsets: b.bagOffsets.values, keys: b.keys.values,
 	}, nil
 }

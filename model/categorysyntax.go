@@ -72,7 +72,8 @@ func parsePooled(text string) (Category, error) {
 	}
 	weights, err := parseTerm(strings.TrimSpace(arguments[1]))
 	if err != nil || weights.Function != "" || weights.IsList() || c.Terms[list].Words {
-		return c, fmt.Errorf("weighted pooling expects each() and the name of a column that lists one number per value, as in %s(each(history), ratings)", function)
+		return c, fmt.Errorf("weighted pooling expects each() and the name of a column that lists one number per value, as in %s(each(history), ratings)",
+			function)
 	}
 	weights.Function, weights.Separator, weights.keepsGaps = weightFunction, c.Terms[list].Separator, true
 	c.Terms[list].keepsGaps = true
@@ -94,7 +95,8 @@ func ResolveShared(definitions []string, isColumn func(name string) bool) ([]str
 	resolved := slices.Clone(definitions)
 	for i, c := range categories {
 		if c.Shares != "" && !isOwner(c.Shares) {
-			return nil, fmt.Errorf("category %q: %s is not one of the categories; add it, or name a category that has rows of its own", definitions[i], c.Shares)
+			return nil, fmt.Errorf("category %q: %s is not one of the categories; add it, or name a category that has rows of its own",
+				definitions[i], c.Shares)
 		}
 		definition, other, found := cutShared(definitions[i], true)
 		if owner, err := ParseCategory(other); !found || c.Shares != "" || err != nil || !isOwner(owner.String()) ||

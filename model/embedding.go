@@ -123,7 +123,8 @@ func missingCategory(e Embedding, categories []Category, numMatches int) error {
 		known = " (current categories: " + strings.Join(values, ", ") + ")"
 	}
 	if numMatches > 1 {
-		return fmt.Errorf("column %q is ambiguous: several entries of 'categories' use it; specify one entry exactly as written in the split step%s", e.Category, known)
+		return fmt.Errorf("column %q is ambiguous: several entries of 'categories' use it; specify one entry exactly as written in the split step%s",
+			e.Category, known)
 	}
 	text := e.Category
 	if e.Length > 0 && !strings.Contains(text, "(") {

@@ -120,7 +120,8 @@ func (s Schema) Unscaled() Schema {
 func (s Schema) checkImputed() error {
 	for _, f := range s.Features {
 		if f.KeepMissing {
-			return fmt.Errorf("model: column %q has 'missing: keep', which only trees support; set 'missing: mean' in the split step, which suits trees too", f.Name)
+			return fmt.Errorf("model: column %q has 'missing: keep', which only trees support; "+
+				"set 'missing: mean' in the split step, which suits trees too", f.Name)
 		}
 	}
 	return nil

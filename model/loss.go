@@ -131,7 +131,8 @@ func (s Spec) lossFor(schema Schema) *Loss {
 func (l *Loss) checkLabel(s Schema) error {
 	switch numeric := l.label == numericLabel; {
 	case l.label == twoClasses && len(s.Classes) != 2:
-		return fmt.Errorf("model: the %s loss needs 2 classes, but label column %q has %d; to binarize a numeric label, set 'threshold' in the split step", l.Name, s.Label, len(s.Classes))
+		return fmt.Errorf("model: the %s loss needs 2 classes, but label column %q has %d; to binarize a numeric label, set 'threshold' in the split step",
+			l.Name, s.Label, len(s.Classes))
 	case numeric && !s.IsNumber():
 		return fmt.Errorf("model: the %s loss needs a numeric label, but label column %q has classes; set 'predict: number' in the split step", l.Name, s.Label)
 	case !s.IsNumber() && len(s.Classes) < 2:

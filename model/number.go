@@ -64,5 +64,6 @@ func CheckFloatName(e edition.Edition, x float64, bits int) error {
 }
 
 func errFraction(number string) error {
-	return fmt.Errorf("%s is not an integer, so it cannot be a categorical value; bin it, as in bin(column, 10), or list the values, as in vocabulary(column, 0.5, 1)", number)
+	return fmt.Errorf("%s is not an integer, so it cannot be a categorical value; "+
+		"bin it, as in bin(column, 10), or list the values, as in vocabulary(column, 0.5, 1)", number)
 }

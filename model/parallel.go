@@ -39,7 +39,8 @@ func (p Parallel) Active() bool { return p.Shards > 1 }
 // Validate returns an error if a model with this spec cannot be sharded in this way. Model.Divide also checks the data.
 func (p Parallel) Validate(spec Spec) error {
 	if p.Shards < 0 || p.Shards > MaxShards || p.MicroBatches < 0 || p.MicroBatches > MaxMicroBatches {
-		return fmt.Errorf("model: invalid model_parallel settings (%d shards, %d micro-batches): at most %d shards and %d micro-batches are supported", p.Shards, p.MicroBatches, MaxShards, MaxMicroBatches)
+		return fmt.Errorf("model: invalid model_parallel settings (%d shards, %d micro-batches): at most %d shards and %d micro-batches are supported",
+			p.Shards, p.MicroBatches, MaxShards, MaxMicroBatches)
 	}
 	if !p.Active() {
 		return nil
@@ -62,14 +63,16 @@ func (p Parallel) Validate(spec Spec) error {
 		}
 	case SplitPipeline:
 		if stages := spec.stages(); stages < p.Shards {
-			return fmt.Errorf("model: a pipeline of %d shards needs at least one layer per shard, but the model has %d including the output layer; use 'split: layers' or fewer shards", p.Shards, stages)
+			return fmt.Errorf("model: a pipeline of %d shards needs at least one layer per shard, but the model has %d including the output layer; "+
+				"use 'split: layers' or fewer shards", p.Shards, stages)
 		}
 		if loss := LossNamed(spec.Loss); loss != nil && loss.pairwise && p.MicroBatches > 1 {
 			return fmt.Errorf("model: the %s loss compares records across the whole batch; set 'micro_batches: 1', or use 'split: layers'", loss.Name)
 		}
 		for i, l := range spec.Layers {
 			if !slices.Contains(rowwise, l.Type) {
-				return fmt.Errorf("model: layers[%d]: %s needs the whole batch, but a pipeline processes micro-batches (supported: %s)", i, l.Type, strings.Join(rowwise, ", "))
+				return fmt.Errorf("model: layers[%d]: %s needs the whole batch, but a pipeline processes micro-batches (supported: %s)",
+					i, l.Type, strings.Join(rowwise, ", "))
 			}
 		}
 	default:
@@ -79,7 +82,8 @@ func (p Parallel) Validate(spec Spec) error {
 }
 
 // errTableSharded rejects model parallelism for a model with an embedding table.
-var errTableSharded = errors.New("model: a model with categorical columns cannot use model_parallel; its embedding table is already sharded across the parameter servers")
+var errTableSharded = errors.New("model: a model with categorical columns cannot use model_parallel; " +
+	"its embedding table is already sharded across the parameter servers")
 
 // rowwise lists the layer types that process each record independently.
 var rowwise = []string{typeDense, typeConvolution, typeMaxPool, typeDropout, typeLayerNorm, typeCross}

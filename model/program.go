@@ -146,7 +146,8 @@ func (l *Layout) validateOrder(averages int) error {
 			last = ""
 		}
 		if index < averages && index+t.Size() > averages {
-			return fmt.Errorf("model: tensor %q contains both parameters and running averages; the last %d values (the running averages) must be in separate tensors", t.Name, l.Averages)
+			return fmt.Errorf("model: tensor %q contains both parameters and running averages; "+
+				"the last %d values (the running averages) must be in separate tensors", t.Name, l.Averages)
 		}
 		if t.Name <= last {
 			return fmt.Errorf("model: tensor %q is listed after %q; tensors must be sorted by name", t.Name, last)

@@ -34,7 +34,8 @@ func (s Schema) checkRaw(p *Program) error {
 	if c.Kind == KindFile {
 		return fmt.Errorf("model: the records are files, which only a PyTorch module can decode; %s", module)
 	}
-	return fmt.Errorf("model: column %q is raw text, which only a PyTorch module can read; %s, or replace 'text' by 'categories: [words(%s)]' in the split step",
+	return fmt.Errorf("model: column %q is raw text, which only a PyTorch module can read; "+
+		"%s, or replace 'text' by 'categories: [words(%s)]' in the split step",
 		c.Name, module, c.Name)
 }
 

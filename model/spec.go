@@ -238,7 +238,8 @@ func (s Schema) IsNumber() bool { return s.Target != nil }
 // validate checks the invariants that New relies on, since a schema may come from a file.
 func (s Schema) validate(loss *Loss) error {
 	if !s.Edition.Known() {
-		return fmt.Errorf("model: the data schema requires Weir edition %d, but this release supports only editions up to %d; upgrade Weir", s.Edition, edition.Newest)
+		return fmt.Errorf("model: the data schema requires Weir edition %d, but this release supports only editions up to %d; upgrade Weir",
+			s.Edition, edition.Newest)
 	}
 	if _, err := datetime.Zone(s.Zone); err != nil {
 		return fmt.Errorf("model: %w", err)

@@ -212,7 +212,8 @@ func (t *Term) readArguments(text string, arguments []string) (err error) {
 			return t.readOrder(text, arguments)
 		}
 		if t.Function != logFunction && t.Function != exactFunction {
-			return fmt.Errorf("unknown function %q (available: %s, bin, bucket, log, hash, vocabulary, exact, each, words)", t.Function, strings.Join(calendarFunctions, ", "))
+			return fmt.Errorf("unknown function %q (available: %s, bin, bucket, log, hash, vocabulary, exact, each, words)",
+				t.Function, strings.Join(calendarFunctions, ", "))
 		}
 		if len(arguments) > 0 {
 			return fmt.Errorf("%s takes exactly one column", t.Function)

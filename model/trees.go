@@ -59,7 +59,8 @@ func (s Spec) validateTrees() error {
 // useTrees completes a model of trees.
 func (m *Model) useTrees(spec Spec, schema Schema) error {
 	if isTreeLoss(spec.Loss) && !schema.IsNumber() {
-		return fmt.Errorf("model: the %s loss needs a numeric label, but label column %q has classes; set 'predict: number' in the split step", spec.Loss, schema.Label)
+		return fmt.Errorf("model: the %s loss needs a numeric label, but label column %q has classes; set 'predict: number' in the split step",
+			spec.Loss, schema.Label)
 	}
 	categories, err := schema.ParseCategories(schema.Categories)
 	if err != nil {
@@ -173,7 +174,8 @@ func (b *Bundle) TakeTrees(m *Model, encoded []byte) error {
 		return fmt.Errorf("model: %w", err)
 	}
 	if len(f.Features) != m.features+m.categories || f.Outputs() != m.outputs || f.Offset != nil && f.Offset.Feature >= m.features {
-		return fmt.Errorf("model: the trees have %d features and %d outputs, but the schema needs %d and %d", len(f.Features), f.Outputs(), m.features+m.categories, m.outputs)
+		return fmt.Errorf("model: the trees have %d features and %d outputs, but the schema needs %d and %d",
+			len(f.Features), f.Outputs(), m.features+m.categories, m.outputs)
 	}
 	predictor, err := f.Compile()
 	if err != nil {

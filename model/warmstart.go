@@ -124,7 +124,8 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 		return s, nil, errors.New(advice)
 	}
 	if len(added) > 0 && len(earlier.Classes) == 2 {
-		return s, nil, fmt.Errorf("the earlier model is a binary classifier for %s and %s, but the data also has %s; a third class cannot be added, so train a new model",
+		return s, nil, fmt.Errorf("the earlier model is a binary classifier for %s and %s, but the data also has %s; "+
+			"a third class cannot be added, so train a new model",
 			earlier.Classes[0], earlier.Classes[1], strings.Join(added, ", "))
 	}
 	if len(added) > 0 {
@@ -220,7 +221,8 @@ func (s Schema) checkCompatible(earlier Schema) error {
 		return fmt.Errorf("the earlier model uses Weir edition %d, but the dataset was prepared with edition %d; upgrade all nodes, and submit a new run",
 			earlier.Edition, max(s.Edition, edition.First))
 	case max(s.Edition, edition.First) != max(earlier.Edition, edition.First) && !s.canUpgrade(earlier):
-		return fmt.Errorf("the earlier model uses Weir edition %d, but the dataset was prepared with edition %d, which parses values differently; train a new model from scratch",
+		return fmt.Errorf("the earlier model uses Weir edition %d, but the dataset was prepared with edition %d, which parses values differently; "+
+			"train a new model from scratch",
 			max(earlier.Edition, edition.First), max(s.Edition, edition.First))
 	case s.Tasks.String() != earlier.Tasks.String():
 		return fmt.Errorf("the earlier model predicts %s, but the data has %s; set 'label' and 'predict' in the split step to match, in the same order",
@@ -232,7 +234,8 @@ func (s Schema) checkCompatible(earlier Schema) error {
 	case s.IsNumber() != earlier.IsNumber():
 		return errors.New("one model is a regression model and the other is a classifier; set 'predict' in the split step to match the earlier model")
 	case thresholds(s) != thresholds(earlier):
-		return fmt.Errorf("the earlier model has threshold %s, but the data has %s; set 'threshold' in the split step to match", thresholds(earlier), thresholds(s))
+		return fmt.Errorf("the earlier model has threshold %s, but the data has %s; set 'threshold' in the split step to match",
+			thresholds(earlier), thresholds(s))
 	case s.Zone != earlier.Zone && len(s.Categories) > 0:
 		return fmt.Errorf("the earlier model uses the time zone %q, but the data uses %q; set 'zone' in the split step to match", earlier.Zone, s.Zone)
 	}
@@ -345,7 +348,8 @@ func (m *Model) Inherit(schema Schema, earlier *Model, from Schema) (*Heir, erro
 		return h, h.checkProgram(schema.Classes[min(len(from.Classes), len(schema.Classes)):])
 	}
 	if m.loss.link != earlier.loss.link {
-		return nil, fmt.Errorf("the earlier model uses the %s loss, whose outputs have a different meaning than those of %s; set model.loss to match, or train a new model", earlier.loss.Name, m.loss.Name)
+		return nil, fmt.Errorf("the earlier model uses the %s loss, whose outputs have a different meaning than those of %s; "+
+			"set model.loss to match, or train a new model", earlier.loss.Name, m.loss.Name)
 	}
 	if m.factors != earlier.factors {
 		return nil, fmt.Errorf("the earlier model has %d factors, but the new model has %d; set model.factors to match", earlier.factors, m.factors)
@@ -402,7 +406,8 @@ func (h *Heir) checkProgram(newClasses []string) error {
 			return fmt.Errorf("the data has the new class %q (%d new in total), but a module's outputs cannot grow: %s; remove the records of new classes, "+
 				"or train a new model, with any future classes listed under 'classes' in the split step", newClasses[0], len(newClasses), difference)
 		}
-		return fmt.Errorf("the model code builds a different model than the earlier one: %s; use the same arguments and columns, or train a new model", difference)
+		return fmt.Errorf("the model code builds a different model than the earlier one: %s; use the same arguments and columns, or train a new model",
+			difference)
 	}
 	return nil
 }
@@ -426,7 +431,8 @@ func (h *Heir) check() error {
 			want[len(want)-1] = len(h.outputs)
 		}
 		if t.Name != old.Name || !slices.Equal(t.Shape, want) {
-			return fmt.Errorf("tensor %s of the earlier model has shape %v, but the new model has %s with shape %v; set model.layers to match, or train a new model", old.Name, old.Shape, t.Name, t.Shape)
+			return fmt.Errorf("tensor %s of the earlier model has shape %v, but the new model has %s with shape %v; "+
+				"set model.layers to match, or train a new model", old.Name, old.Shape, t.Name, t.Shape)
 		}
 	}
 	return nil

@@ -107,7 +107,8 @@ func (c *Client) start(kind worker.Kind) error {
 	c.contributions = c.contributions[:0]
 	for i := range c.current.contributions {
 		contribution := &c.current.contributions[i]
-		c.contributions = append(c.contributions, worker.Contribution{Subtree: contribution.Subtree, Shard: contribution.Shard, Records: contribution.Records, Loss: contribution.Loss})
+		c.contributions = append(c.contributions,
+			worker.Contribution{Subtree: contribution.Subtree, Shard: contribution.Shard, Records: contribution.Records, Loss: contribution.Loss})
 	}
 	return c.dispatch(&worker.Event{Kind: kind, Query: c.query(), Contributions: c.contributions, Freeze: c.current.freeze})
 }

@@ -95,7 +95,8 @@ func (s *host) carryOver(old, next *gang) error {
 		case hasCopy && old.partitions[index] != nil:
 			next.partitions[index] = old.partitions[index]
 		case hasCopy && !next.Replicated:
-			return fmt.Errorf("cannot apply assignment %v: this server has no state for partition %d (training lineage %d)", next.fence, index, next.GetLineage())
+			return fmt.Errorf("cannot apply assignment %v: this server has no state for partition %d (training lineage %d)",
+				next.fence, index, next.GetLineage())
 		case hasCopy:
 			next.partitions[index] = s.newPartition(next, index, nil)
 		}

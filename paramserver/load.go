@@ -121,7 +121,9 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 		limit -= maxRowBytes
 	}
 	if 4*(end-first) > limit {
-		return nil, permanentError{fmt.Errorf("partition %d would have %d parameters, the limit is %d; increase the 'partitions' setting", index, end-first, limit/4)}
+		return nil, permanentError{
+			fmt.Errorf("partition %d would have %d parameters, the limit is %d; increase the 'partitions' setting", index, end-first, limit/4),
+		}
 	}
 	var state shard.State
 	var sources []checkpoint.Source
@@ -131,7 +133,10 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 		if err != nil {
 			return nil, fmt.Errorf("restore partition %d: %w", index, err)
 		}
-		state = shard.State{Version: saved.Version, Records: saved.Records, Loss: saved.Loss, Slots: saved.Slots, Tables: saved.Tables, Chain: saved.Chain, Skipped: saved.Skipped, Marks: saved.Marks, Missed: saved.Missed}
+		state = shard.State{
+			Version: saved.Version, Records: saved.Records, Loss: saved.Loss, Slots: saved.Slots, Tables: saved.Tables,
+			Chain: saved.Chain, Skipped: saved.Skipped, Marks: saved.Marks, Missed: saved.Missed,
+		}
 		sources = saved.Sources
 	case from.start != nil:
 		state = shard.Initial(cfg, slices.Clone(from.start.Slots[0][first:end]))

@@ -176,7 +176,8 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 // readValues reads the response to a pull into the caller's memory.
 func (p *peer) readValues(x *exchange, s *partitionView, h *wire.Header) error {
 	if size := p.pullSize(s); !p.acceptsVersion(x, h.Version) || int(h.PayloadBytes) != size {
-		return fmt.Errorf("%w: parameter response mismatch: got step %d (%d bytes), expected step %d (%d bytes)", wire.ErrCorrupt, h.Version, h.PayloadBytes, x.version, size)
+		return fmt.Errorf("%w: parameter response mismatch: got step %d (%d bytes), expected step %d (%d bytes)",
+			wire.ErrCorrupt, h.Version, h.PayloadBytes, x.version, size)
 	}
 	if p.client.isComputing() {
 		return p.client.early.stage(p.r, s)

@@ -25,7 +25,8 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 	factory := promauto.With(registry)
 	return &metrics{
 		pushSeconds: factory.NewHistogram(prometheus.HistogramOpts{
-			Name: "weir_ps_push_seconds", Help: "Time to receive and accumulate a gradient, sampled once per 17 pushes. The last push of a training step includes the optimizer update.",
+			Name:    "weir_ps_push_seconds",
+			Help:    "Time to receive and accumulate a gradient, sampled once per 17 pushes. The last push of a training step includes the optimizer update.",
 			Buckets: []float64{.00001, .0001, .001, .01, .1, 1},
 		}),
 		pushBytes: factory.NewCounter(prometheus.CounterOpts{
@@ -67,6 +68,7 @@ func (s *host) registerTableGauges(registry prometheus.Registerer) {
 		Name: "weir_ps_table_rows", Help: "Embedding table rows on parameter servers.",
 	}, sum(func(t shard.TableSize) float64 { return float64(t.Rows) }))
 	factory.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "weir_ps_table_bytes", Help: "Size of embedding tables that counts against the table.memory limit: rows, the index, and keys not yet admitted by admit_after.",
+		Name: "weir_ps_table_bytes",
+		Help: "Size of embedding tables that counts against the table.memory limit: rows, the index, and keys not yet admitted by admit_after.",
 	}, sum(func(t shard.TableSize) float64 { return float64(t.Bytes) }))
 }

@@ -63,7 +63,8 @@ func (r *reader) handleNorm(g *gang) error {
 		return r.frames.Discard() // Partition 0 has moved. The sender will resend when it gets the assignment.
 	}
 	if g.norms == nil || g.Partitions[0].Primary() != r.host.cfg.TaskID || h.Lineage != g.GetLineage() || h.Partition >= g.GetPartitions() {
-		return fmt.Errorf("received a gradient norm for partition %d (training lineage %d), but this server does not aggregate that partition's norms", h.Partition, h.Lineage)
+		return fmt.Errorf("received a gradient norm for partition %d (training lineage %d), but this server does not aggregate that partition's norms",
+			h.Partition, h.Lineage)
 	}
 	r.host.cfg.Faults.At(fault.NormReceived, h.Version)
 	if err := r.frames.Discard(); err != nil {
@@ -91,7 +92,8 @@ func (s *host) addNorm(g *gang, wakeups *wakeList, add func(core *server.Norms, 
 	} else if complete {
 		for _, index := range primaryPartitions(g.Gang, s.cfg.TaskID) {
 			s.send(first, &wire.Header{
-				Type: training.FrameNorm, Fence: g.fence, Lineage: g.GetLineage(), Version: version, Partition: index, Loss: parts[index], Request: uint64(index) + 1,
+				Type: training.FrameNorm, Fence: g.fence, Lineage: g.GetLineage(), Version: version,
+				Partition: index, Loss: parts[index], Request: uint64(index) + 1,
 			})
 		}
 		complete = false

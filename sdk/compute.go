@@ -50,7 +50,8 @@ func (g *Graph) Embedding(category string, dimension, length int) (values, mask 
 		return e.values, e.mask
 	}
 	if g.parameters.layout != nil {
-		panic(Mistake(fmt.Sprintf("the model did not request an embedding of %s at initialization; it must request the same embeddings on every call", category)))
+		panic(Mistake(fmt.Sprintf("the model did not request an embedding of %s at initialization; it must request the same embeddings on every call",
+			category)))
 	}
 	if dimension < 1 || length < 0 {
 		panic(Mistake(fmt.Sprintf("the embedding of %s needs a positive dimension, got %d", category, dimension)))

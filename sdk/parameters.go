@@ -82,7 +82,8 @@ func (g *Graph) Parameter(name string, shape ...int) *Value {
 	} else {
 		i, known := p.layout.index[name]
 		if !known || !slices.Equal(p.layout.tensors[i].Shape, shape) {
-			panic(Mistake(fmt.Sprintf("the model did not request parameter %s with shape %v at initialization; it must request the same parameters on every call", name, shape)))
+			panic(Mistake(fmt.Sprintf("the model did not request parameter %s with shape %v at initialization; "+
+				"it must request the same parameters on every call", name, shape)))
 		}
 		from, end := p.layout.tensors[i].offset, p.layout.tensors[i].offset+size(shape)
 		v.tensor = floatTensor(p.flat[from:end:end], shape)

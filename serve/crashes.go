@@ -101,7 +101,8 @@ func (c *panicCounter) add(now time.Time) bool {
 	return true
 }
 
-var errModelBlocked = protocol.Errorf(http.StatusServiceUnavailable, "the model panicked %d times within a minute; see the log of this serving process", maxPanics)
+var errModelBlocked = protocol.Errorf(http.StatusServiceUnavailable,
+	"the model panicked %d times within a minute; see the log of this serving process", maxPanics)
 
 // check returns an error while the model is blocked.
 func (c *panicCounter) check(now time.Time) error {

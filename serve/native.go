@@ -66,7 +66,8 @@ func newNative(bundle *model.Bundle, m *model.Model) (*loadedModel, error) {
 	}
 	return &loadedModel{
 		engine: native, digest: bundle.Digest, protocol: codec, hasCatalog: p.Query != nil,
-		schema: &bundle.Schema, outputBaseline: bundle.OutputBaseline, isRanking: m.Loss().RanksOnly() || p.Query != nil, explainer: nativeExplainer(p, signature),
+		schema: &bundle.Schema, outputBaseline: bundle.OutputBaseline,
+		isRanking: m.Loss().RanksOnly() || p.Query != nil, explainer: nativeExplainer(p, signature),
 		noBatching: m.Prepares(), // Padding to the longest record would make a response depend on other requests.
 	}, nil
 }

@@ -40,7 +40,10 @@ type Process struct {
 // New returns a Process with no models loaded. Call Close after the last request has completed.
 func New(cfg Config) *Process {
 	cfg = cfg.withDefaults()
-	p := &Process{cfg: cfg, cache: newModelCache(cfg.Store, cfg.MemoryBytes, imported.Config{Store: cfg.Store, Logger: cfg.Logger, Dir: cfg.Folder}), blocked: make(chan *cacheEntry, 1)}
+	p := &Process{
+		cfg: cfg, cache: newModelCache(cfg.Store, cfg.MemoryBytes, imported.Config{Store: cfg.Store, Logger: cfg.Logger, Dir: cfg.Folder}),
+		blocked: make(chan *cacheEntry, 1),
+	}
 	p.cache.peers, p.cache.rowFiles = rowserver.NewPeers(cfg.Dial), rowserver.NewFileCache(cfg.Cache, cfg.Store)
 	p.batcher = newBatcher(cfg.Places, int(cfg.MaxBodyBytes), p.cache)
 	p.index.deployments = make(map[string]*servedVersions)
@@ -103,7 +106,8 @@ func (p *Process) open(ctx context.Context, r *mux.Request) (servable, error) {
 	if r.Version.GetPoint() != "" {
 		if r.Version.GetModel() == "" && v.workflow != r.Deployment {
 			p.cache.release(v)
-			return servable{}, protocol.Errorf(http.StatusNotFound, "no deployment or model is named %q; checkpoint %s belongs to workflow %s, so request it from %[3]s",
+			return servable{}, protocol.Errorf(http.StatusNotFound,
+				"no deployment or model is named %q; checkpoint %s belongs to workflow %s, so request it from %[3]s",
 				r.Deployment, r.Version.Point, v.workflow)
 		}
 		if r.Version.GetDigest() == "" {
@@ -116,7 +120,9 @@ func (p *Process) open(ctx context.Context, r *mux.Request) (servable, error) {
 		p.cache.release(v)
 		return servable{}, err
 	}
-	return servable{cacheEntry: v, name: r.Deployment, version: r.Version, withLayout: withLayout, stats: v.statsFor(p.metrics, r.Deployment, r.Version.GetVersion())}, nil
+	return servable{
+		cacheEntry: v, name: r.Deployment, version: r.Version, withLayout: withLayout, stats: v.statsFor(p.metrics, r.Deployment, r.Version.GetVersion()),
+	}, nil
 }
 
 func (p *Process) close(s servable) { p.cache.release(s.cacheEntry) }
@@ -223,7 +229,8 @@ func (p *Process) errorResponse(r *mux.Request, err error) *mux.Answer {
 	case errors.Is(err, context.Canceled):
 		rejection = protocol.Errorf(protocol.CodeClientGone, "the client disconnected")
 	default:
-		p.cfg.Logger.Error("request failed", "request_id", r.RequestID, "deployment", r.Deployment, "version", r.Version.GetVersion(), "path", r.Path, "error", err)
+		p.cfg.Logger.Error("request failed", "request_id", r.RequestID, "deployment",
+			r.Deployment, "version", r.Version.GetVersion(), "path", r.Path, "error", err)
 		rejection = protocol.Errorf(http.StatusInternalServerError, "internal error; see the log of this serving process")
 	}
 	response := rejection.Response()

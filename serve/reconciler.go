@@ -58,7 +58,10 @@ type loadResult struct {
 }
 
 func newReconciler(p *Process) *reconciler {
-	return &reconciler{process: p, desired: make(map[string][]*desiredVersion), results: make(chan loadResult), retries: make(chan *desiredVersion), statuses: newStatusQueue()}
+	return &reconciler{
+		process: p, desired: make(map[string][]*desiredVersion), results: make(chan loadResult),
+		retries: make(chan *desiredVersion), statuses: newStatusQueue(),
+	}
 }
 
 // run applies orders until ctx is done or the coordinators stop the task.

@@ -45,7 +45,9 @@ func withTableSize(err error, tableBytes, fixedBytes int64) error {
 }
 
 // newExported is newNative for an exported version whose table is large or sharded.
-func (c *modelCache) newExported(ctx context.Context, version *weirv1.ServedVersion, part rowserver.Part, b *model.Bundle, m *model.Model) (_ *loadedModel, err error) {
+func (c *modelCache) newExported(
+	ctx context.Context, version *weirv1.ServedVersion, part rowserver.Part, b *model.Bundle, m *model.Model,
+) (_ *loadedModel, err error) {
 	rows := &servedRows{part: part}
 	if b.RowFiles == nil {
 		rows.local = b.Rows // A small table is one file with the dense parameters, so every process has all of it.
@@ -60,7 +62,9 @@ func (c *modelCache) newExported(ctx context.Context, version *weirv1.ServedVers
 }
 
 // newWithRows is newNative for a model that reads its table from rows and from the other shards.
-func (c *modelCache) newWithRows(ctx context.Context, version *weirv1.ServedVersion, dir string, rows *servedRows, b *model.Bundle, m *model.Model) (*loadedModel, error) {
+func (c *modelCache) newWithRows(
+	ctx context.Context, version *weirv1.ServedVersion, dir string, rows *servedRows, b *model.Bundle, m *model.Model,
+) (*loadedModel, error) {
 	rows.dimension = m.Tables()[0].Dimension
 	b.Rows, b.RowReader = nil, rows.local
 	if rows.part.Count > 1 {

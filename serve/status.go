@@ -72,7 +72,9 @@ func (r *reconciler) legacyStatus(w *desiredVersion) *weirv1.ServingStatus {
 }
 
 func (r *reconciler) status(w *desiredVersion) *weirv1.HeldStatus {
-	status := &weirv1.HeldStatus{Deployment: w.deployment, Version: w.version.GetVersion(), Digest: r.process.digestOf(w.version), Shards: w.version.GetShards()}
+	status := &weirv1.HeldStatus{
+		Deployment: w.deployment, Version: w.version.GetVersion(), Digest: r.process.digestOf(w.version), Shards: w.version.GetShards(),
+	}
 	memErr := (*memoryError)(nil)
 	switch {
 	case errors.As(w.err, &memErr):

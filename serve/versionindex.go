@@ -120,5 +120,6 @@ func (vi *versionIndex) find(deployment, version string) (*weirv1.ServedVersion,
 			return v, all, nil
 		}
 	}
-	return nil, nil, protocol.Errorf(http.StatusNotFound, "version %s of %s is not served by this process, which serves version %d", version, deployment, all[0].GetVersion())
+	return nil, nil, protocol.Errorf(http.StatusNotFound, "version %s of %s is not served by this process, which serves version %d",
+		version, deployment, all[0].GetVersion())
 }

@@ -91,10 +91,12 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 		return o, Permanent(errors.New("model_parallel requires 'mode: sync' and cannot be used with speculate_after"))
 	}
 	if o.codec == codec.TopK && !o.async {
-		return o, Permanent(errors.New("the topk codec requires mode 'ssp' or 'async', because its residuals are lost when a worker fails, so the result would not be reproducible"))
+		return o, Permanent(errors.New("the topk codec requires mode 'ssp' or 'async', " +
+			"because its residuals are lost when a worker fails, so the result would not be reproducible"))
 	}
 	if o.codec == codec.TopK && o.model.NumAverages() > 0 {
-		return o, Permanent(errors.New("the topk codec does not support models with running averages (batch normalization); use layer_norm instead of batch_norm, or another codec"))
+		return o, Permanent(errors.New("the topk codec does not support models with running averages (batch normalization); " +
+			"use layer_norm instead of batch_norm, or another codec"))
 	}
 	if o.local, err = newLocalSGD(config, o.model); err != nil {
 		return o, Permanent(err)

@@ -25,7 +25,8 @@ func newMetrics(registry prometheus.Registerer) *metrics {
 		return factory.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	}
 	split := factory.NewCounterVec(prometheus.CounterOpts{
-		Name: "weir_worker_training_seconds_total", Help: "Wall time of training jobs by activity: productive, repeated, waiting, checkpoint or recovery. Reported by the worker that runs replica 0.",
+		Name: "weir_worker_training_seconds_total",
+		Help: "Wall time of training jobs by activity: productive, repeated, waiting, checkpoint or recovery. Reported by the worker that runs replica 0.",
 	}, []string{"part"})
 	m := &metrics{
 		steps:           counter("weir_worker_steps_total", "Training steps computed by workers, including repeated steps."),

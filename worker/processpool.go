@@ -56,7 +56,9 @@ type processPool struct {
 
 // openProcessPool starts the program named in config, and completes config with the program's model description. If
 // another worker has already stored a description, that one is used. It returns nil for a model of built-in layers.
-func openProcessPool(ctx context.Context, cfg Config, step Step, session Session, config *workflow.TrainConfig, from *warmstart.Model) (pool *processPool, err error) {
+func openProcessPool(
+	ctx context.Context, cfg Config, step Step, session Session, config *workflow.TrainConfig, from *warmstart.Model,
+) (pool *processPool, err error) {
 	if config.Model.Program == nil {
 		return nil, nil
 	}
@@ -147,7 +149,9 @@ func unpackCode(ctx context.Context, cfg Config, step Step) (dir string, cleanup
 
 // startFirst adds the first process to the pool. It returns the job's description, which it stores unless another
 // worker has, and that of the process.
-func (pool *processPool) startFirst(ctx context.Context, step Step, config *workflow.TrainConfig, key string) (d modelspec.Description, desc *program.Description, err error) {
+func (pool *processPool) startFirst(
+	ctx context.Context, step Step, config *workflow.TrainConfig, key string,
+) (d modelspec.Description, desc *program.Description, err error) {
 	d, err = modelspec.Read(ctx, pool.store, key)
 	described := err == nil
 	if described {
@@ -269,13 +273,15 @@ func storeDescription(ctx context.Context, store blob.Store, key string, p *prog
 func (pool *processPool) checkLayout(layout *model.Layout) error {
 	name := pool.config.Program.Title()
 	if difference := pool.layout.Difference(layout); difference != "" {
-		return Permanent(fmt.Errorf("%s builds a different model in each process: %s; the model must depend only on its arguments, inputs and outputs", name, difference))
+		return Permanent(fmt.Errorf("%s builds a different model in each process: %s; the model must depend only on its arguments, inputs and outputs",
+			name, difference))
 	}
 	if err := program.CheckProcessing(name, pool.layout, layout); err != nil {
 		return Permanent(err)
 	}
 	if pool.layout.Repeatable && pool.layout.Numerics != layout.Numerics {
-		return Permanent(fmt.Errorf("%s uses %s on this node, but training started with %s, so the result would not be reproducible; install the same versions on all nodes, and select one GPU model with 'where'", name, layout.Numerics, pool.layout.Numerics))
+		return Permanent(fmt.Errorf("%s uses %s on this node, but training started with %s, so the result would not be reproducible; "+
+			"install the same versions on all nodes, and select one GPU model with 'where'", name, layout.Numerics, pool.layout.Numerics))
 	}
 	return nil
 }

@@ -163,9 +163,11 @@ func (s *scriptPool) scriptError(p *script, err error) error {
 	case exitStatus == exitSuccess && s.isInterrupted(p):
 		return fmt.Errorf("%s stopped before it had finished, after a signal", p.title())
 	case exitStatus == exitSuccess && !p.joined:
-		return Permanent(fmt.Errorf("%s exited without training; it needs a loop such as 'for step in opt.steps(1000)' (see docs/guides/custom-loops.md)", p.title()))
+		return Permanent(fmt.Errorf("%s exited without training; it needs a loop such as 'for step in opt.steps(1000)' (see docs/guides/custom-loops.md)",
+			p.title()))
 	case exitStatus == exitSuccess:
-		return Permanent(fmt.Errorf("%s %w before its last step (%d); all replicas must run the same number of steps", p.title(), errScriptExited, p.request.Steps))
+		return Permanent(fmt.Errorf("%s %w before its last step (%d); all replicas must run the same number of steps",
+			p.title(), errScriptExited, p.request.Steps))
 	case strings.HasPrefix(exitStatus, "exit status"):
 		return Permanent(fmt.Errorf("%s failed (%s): %s", p.title(), exitStatus, p.process.LastOutput()))
 	}

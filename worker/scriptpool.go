@@ -79,7 +79,9 @@ func replicate(ctx context.Context, cfg Config, step Step, session Session, o *o
 	if t.warmStart, err = warmstart.Open(ctx, cfg.Store, &t.config); err != nil {
 		return nil, Permanent(err)
 	}
-	t.objective = objective{consistency: consistencyOf(&t.config), partitions: t.config.Partitions, plan: t.config.Plan(step.Spec.GetSeed()), external: s, release: func() {}}
+	t.objective = objective{
+		consistency: consistencyOf(&t.config), partitions: t.config.Partitions, plan: t.config.Plan(step.Spec.GetSeed()), external: s, release: func() {},
+	}
 	if fraction := step.Spec.GetFraction(); fraction > 0 {
 		t.end = t.config.VersionsOf(fraction)
 		s.stop = t.end
@@ -244,16 +246,20 @@ func (s *scriptPool) check(p *script) error {
 		return Permanent(fmt.Errorf("%s trains different parameters than the other replicas: %s", p.title(), difference))
 	}
 	if layout.Numerics != s.layout.Numerics {
-		return Permanent(fmt.Errorf("%s computes with %q, but training started with %q, so the result would not be reproducible; install the same versions on all nodes, and select one GPU model with 'where'",
+		return Permanent(fmt.Errorf("%s computes with %q, but training started with %q, so the result would not be reproducible; "+
+			"install the same versions on all nodes, and select one GPU model with 'where'",
 			p.title(), layout.Numerics, s.layout.Numerics))
 	}
 	if layout.Reserved != s.layout.Reserved {
-		return Permanent(fmt.Errorf("%s reserves %d values for checkpointed state, but the other replicas reserve %d; create the same schedulers and call opt.keep with the same objects in every replica",
+		return Permanent(fmt.Errorf("%s reserves %d values for checkpointed state, but the other replicas reserve %d; "+
+			"create the same schedulers and call opt.keep with the same objects in every replica",
 			p.title(), layout.Reserved, s.layout.Reserved))
 	}
 	for _, index := range []plugin.Region{p.request.Values, p.request.Gradient} {
-		if size := int64(4 * (sizeOf(s.layout) + layout.Reserved)); index.Bytes != size || index.Offset < 0 || index.Offset%4 != 0 || index.Offset > scriptMemory-size {
-			return Permanent(fmt.Errorf("%s provided an invalid buffer (%d bytes at offset %d) for %d bytes of parameters", p.title(), index.Bytes, index.Offset, size))
+		if size := int64(4 * (sizeOf(s.layout) + layout.Reserved)); index.Bytes != size ||
+			index.Offset < 0 || index.Offset%4 != 0 || index.Offset > scriptMemory-size {
+			return Permanent(fmt.Errorf("%s provided an invalid buffer (%d bytes at offset %d) for %d bytes of parameters",
+				p.title(), index.Bytes, index.Offset, size))
 		}
 	}
 	if p.request.Steps != s.loop.Steps {

@@ -44,7 +44,8 @@ func checkStream(step Step, config *workflow.TrainConfig) error {
 	case config.Data.Stream == nil:
 		return nil
 	case config.Model.Trees != nil || config.Validation != nil || config.Catalog != nil || config.ModelParallel.Shards > 1 || step.Spec.GetFraction() > 0:
-		return errors.New("data: a stream cannot be combined with trees, validation, catalog, model_parallel or successive halving; use a split without 'follow'")
+		return errors.New("data: a stream cannot be combined with trees, validation, catalog, model_parallel or successive halving; " +
+			"use a split without 'follow'")
 	case config.Mode != "" && config.Mode != workflow.ModeSync:
 		return errors.New("mode: a stream requires 'sync'; remove the setting")
 	case isEndless(config.Optimizer.Schedule.End()) || isEndless(config.Table.Optimizer.Schedule.End()):

@@ -125,7 +125,8 @@ func (t *trainer) start(ctx context.Context) (map[string]any, error) {
 	if t.scripts == nil { // Otherwise the number of steps is known only at the end.
 		t.checkSchedule()
 		if t.config.Batch == 1 && len(t.config.Model.Image) == 0 && t.model.NumAverages() > 0 {
-			t.step.Notes.Notef("with a batch size of 1, batch_norm maps all records to the same value and the model cannot learn; increase 'batch', or use layer_norm")
+			t.step.Notes.Notef("with a batch size of 1, batch_norm maps all records to the same value and the model cannot learn; " +
+				"increase 'batch', or use layer_norm")
 		}
 	}
 	t.scoreEvery = t.config.ScoreEvery()
@@ -136,10 +137,12 @@ func (t *trainer) start(ctx context.Context) (map[string]any, error) {
 func (t *trainer) checkSchedule() {
 	step := t.step
 	if end, ok := t.config.Optimizer.Schedule.End(); ok && end < t.plan.Steps() {
-		step.Notes.Notef("the learning rate is 0 from training step %d of %d; remove 'steps' from the cosine schedule to decay over the whole training job", end, t.plan.Steps())
+		step.Notes.Notef("the learning rate is 0 from training step %d of %d; remove 'steps' from the cosine schedule to decay over the whole training job",
+			end, t.plan.Steps())
 	}
 	if warmUp, steps := uint64(t.config.Optimizer.Schedule.WarmUp), t.config.Optimizer.Schedule.Elapsed+t.plan.Steps(); warmUp > steps {
-		step.Notes.Notef("the learning rate reaches only %.2g of its full value: warm_up lasts %d training steps, but there are only %d", float64(steps)/float64(warmUp), warmUp, steps)
+		step.Notes.Notef("the learning rate reaches only %.2g of its full value: warm_up lasts %d training steps, but there are only %d",
+			float64(steps)/float64(warmUp), warmUp, steps)
 	}
 }
 

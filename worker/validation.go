@@ -60,7 +60,10 @@ func (t *trainer) openValidator(ctx context.Context) error {
 	if t.sampler != nil {
 		metric = cmp.Or(t.config.Score, retrieval.DefaultMetrics[0].String())
 	}
-	v := &validator{metric: t.model.MetricName(metric), bestTracker: bestTracker{higherIsBetter: !model.LowerIsBetter(metric)}, release: release, scorer: operator.Scorer{Model: t.model, Table: table}}
+	v := &validator{
+		metric: t.model.MetricName(metric), bestTracker: bestTracker{higherIsBetter: !model.LowerIsBetter(metric)},
+		release: release, scorer: operator.Scorer{Model: t.model, Table: table},
+	}
 	if tables := t.model.Tables(); len(tables) > 0 {
 		d := tables[0].Dimension
 		v.scorer.Rows, v.initial = make([]float32, len(table.Keys())*d), make([]float32, len(table.Keys())*d)
@@ -141,7 +144,8 @@ func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, 
 	}
 	score, ok := metrics[v.metric]
 	if !ok {
-		return false, Permanent(fmt.Errorf("%s is undefined on the validation set (available: %s); check that the set contains all classes", v.metric, strings.Join(slices.Sorted(maps.Keys(metrics)), ", ")))
+		return false, Permanent(fmt.Errorf("%s is undefined on the validation set (available: %s); check that the set contains all classes",
+			v.metric, strings.Join(slices.Sorted(maps.Keys(metrics)), ", ")))
 	}
 	t.cfg.Faults.At(fault.VersionScored, version)
 	isBest := v.observe(version, score)

@@ -125,7 +125,9 @@ func runTask(ctx context.Context, cfg Config, session Session, o *orderState) (*
 	}
 	if err != nil {
 		return &weirv1.TaskReport{Report: &weirv1.TaskReport_Failure{
-			Failure: &weirv1.TaskFailure{Message: err.Error(), Permanent: IsPermanent(err), Rejected: dependsOnNode(err), NeededMemoryBytes: operator.NeededMemory(err)},
+			Failure: &weirv1.TaskFailure{
+				Message: err.Error(), Permanent: IsPermanent(err), Rejected: dependsOnNode(err), NeededMemoryBytes: operator.NeededMemory(err),
+			},
 		}}, err
 	}
 	delivered := &weirv1.TaskOutputs{Outputs: encoded, OwnershipRecorded: spec.GetScope() != nil}
@@ -135,10 +137,12 @@ func runTask(ctx context.Context, cfg Config, session Session, o *orderState) (*
 // runStep checks that this binary can run the step, prepares its inputs and runs its operator.
 func runStep(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.TaskSpec, session Session, o *orderState) (_ map[string]any, err error) {
 	if n := spec.GetNumerics(); n != "" && n != kernel.Numerics {
-		return nil, Permanent(fmt.Errorf("floating-point behavior mismatch: the run uses numerics class %s, but this binary uses %s, so the result would differ", n, kernel.Numerics))
+		return nil, Permanent(fmt.Errorf(
+			"floating-point behavior mismatch: the run uses numerics class %s, but this binary uses %s, so the result would differ", n, kernel.Numerics))
 	}
 	if e := edition.Edition(spec.GetEdition()); !e.Known() {
-		return nil, Permanent(fmt.Errorf("the run requires Weir edition %d, but this release supports editions up to %d; upgrade Weir on this node", e, edition.Newest))
+		return nil, Permanent(fmt.Errorf("the run requires Weir edition %d, but this release supports editions up to %d; upgrade Weir on this node",
+			e, edition.Newest))
 	}
 	if err := store.ResolveTask(ctx, spec); err != nil {
 		return nil, err
@@ -155,7 +159,9 @@ func runStep(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.T
 	} else if op == nil {
 		return nil, Permanent(fmt.Errorf("unknown operator %q; upgrade Weir on this node", spec.GetOperator()))
 	}
-	return operator.Run(ctx, op, Step{Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Files: files, Leader: &leaderLink{session: session, orders: o}})
+	return operator.Run(ctx, op, Step{
+		Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Files: files, Leader: &leaderLink{session: session, orders: o},
+	})
 }
 
 // trainingOperators are the operators that need the session, because they follow assignments and report progress.

@@ -38,7 +38,8 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	if edition.Edition(run.Edition).Has(edition.TableDirectories) {
 		settings, _ = cachekey.WithTrees(settings, run.Inputs, files).(map[string]any)
 	}
-	if op := OperatorNamed(step.Operator); op == nil || run.FileList == nil && readsUnrecordedFiles(edition.Edition(run.Edition), op.Settings, settings, files) {
+	if op := OperatorNamed(step.Operator); op == nil ||
+		run.FileList == nil && readsUnrecordedFiles(edition.Edition(run.Edition), op.Settings, settings, files) {
 		return "" // The client did not record the content of the files.
 	}
 	for _, name := range sortedKeys(settings) {
@@ -91,7 +92,8 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 
 // isExecutionSetting reports whether a setting affects only how a training job is executed, and not its result.
 func isExecutionSetting(setting string) bool {
-	return slices.Contains([]string{"workers", "servers", "copies", "rebalance", "double_after", "verify_versions"}, setting) || strings.HasPrefix(setting, "checkpoint_")
+	return slices.Contains([]string{"workers", "servers", "copies", "rebalance", "double_after", "verify_versions"}, setting) ||
+		strings.HasPrefix(setting, "checkpoint_")
 }
 
 // readsUnrecordedFiles reports whether settings of type t name files that the run has not recorded.

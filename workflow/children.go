@@ -256,7 +256,8 @@ func NewChild(parent *weirv1.Run, step *weirv1.Step, index int) (*weirv1.Run, er
 	}
 	child := &weirv1.Run{
 		Parent: fmt.Sprintf("%s/%s/%d", parent.Id, step.Name, index), Body: step.Children.Body,
-		State: weirv1.RunState_RUN_STATE_PENDING, Files: parent.Files, Seed: parent.Seed, Numerics: parent.Numerics, Edition: parent.Edition, Fresh: parent.Fresh, Priority: parent.Priority,
+		State: weirv1.RunState_RUN_STATE_PENDING, Files: parent.Files, Seed: parent.Seed,
+		Numerics: parent.Numerics, Edition: parent.Edition, Fresh: parent.Fresh, Priority: parent.Priority,
 		Around: make(map[string]string), LogFormat: parent.LogFormat, TimeoutMs: step.Children.TimeoutMs, Fraction: Fraction(step.Children, slot),
 	}
 	child.LogicalTime = parent.LogicalTime

@@ -178,7 +178,10 @@ type document struct {
 }
 
 func newSession(o Options) *session {
-	s := &session{Options: o, documents: make(map[string]*document), sources: make(map[string]string), used: make(map[string]string), need: edition.Need{Edition: edition.First}}
+	s := &session{
+		Options: o, documents: make(map[string]*document), sources: make(map[string]string),
+		used: make(map[string]string), need: edition.Need{Edition: edition.First},
+	}
 	s.environments = make(map[string]*weirv1.PythonEnvironment)
 	maps.Copy(s.sources, o.Workflows)
 	s.Inputs = make(map[string]string) // copied, because the file inputs of registered workflows are added

@@ -114,7 +114,8 @@ func (c *compiler) compileValues(name string, n *syntax.Node, searches bool) (co
 	}
 	if n.Form == syntax.FormList {
 		if len(n.Items) == 0 || len(n.Items) > sweep.MaxRuns {
-			c.Report(n.At, "%s has %d values; a list in the workflow file must have 1 to %d, and longer ones can come from an input or a step", name, len(n.Items), sweep.MaxRuns)
+			c.Report(n.At, "%s has %d values; a list in the workflow file must have 1 to %d, and longer ones can come from an input or a step",
+				name, len(n.Items), sweep.MaxRuns)
 			return nil, unknown
 		}
 		values := make([]any, len(n.Items))

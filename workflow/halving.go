@@ -183,7 +183,8 @@ func (c *compiler) checkSearch(f syntax.Field, children *weirv1.Children, numSam
 				c.Report(at, "'halving' requires deterministic training, but step %s uses mode '%s'; use 'sync' or 'local'", step.Name, mode)
 			}
 		case traits.SideEffects:
-			c.Report(at, "with 'halving', step %s would %s partially trained models; move the step after the loop and reference ${steps.%s.best…}", step.Name, step.Operator, f.Name)
+			c.Report(at, "with 'halving', step %s would %s partially trained models; move the step after the loop and reference ${steps.%s.best…}",
+				step.Name, step.Operator, f.Name)
 		}
 	}
 	if jobs := halvedJobs(steps); len(jobs) != 1 {

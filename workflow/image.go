@@ -13,7 +13,9 @@ import (
 var imageSetting = Setting{
 	Name: "image", Since: edition.Images,
 	Type: Type{Kind: Text, Pattern: `^[A-Za-z0-9][A-Za-z0-9._:/@-]{0,511}$`, Form: "a container image such as registry.example.com/train:1.2"},
-	Doc:  "Container image of the step's processes, such as pytorch/pytorch@sha256:DIGEST. The image does not need Weir. The step then runs only on a Kubernetes engine. The name is part of the cache key, so give a digest instead of a tag if the step is cached. Default: the image of the engine's pod template.",
+	Doc: "Container image of the step's processes, such as pytorch/pytorch@sha256:DIGEST. The image does not need Weir. " +
+		"The step then runs only on a Kubernetes engine. The name is part of the cache key, so give a digest instead of a tag if the step is cached. " +
+		"Default: the image of the engine's pod template.",
 }
 
 // compileImage compiles the "image" field of a step from its checked value.
@@ -42,6 +44,7 @@ func (w *Workflow) checkImage(step syntax.Field, p *syntax.Reporter) {
 		cached = cache.Value != false
 	}
 	if cached {
-		p.Report(n.At, "image %s: the step cache does not detect when a tag moves to another image; name a digest, as in IMAGE@sha256:DIGEST, or set 'cache: false'", image)
+		p.Report(n.At, "image %s: the step cache does not detect when a tag moves to another image; "+
+			"name a digest, as in IMAGE@sha256:DIGEST, or set 'cache: false'", image)
 	}
 }

@@ -178,7 +178,8 @@ func assignInputs(inputs []Input, values map[string]string, c *operator.Checker,
 			continue
 		}
 		if in.Kind == List && len(given) > maxListBytes {
-			c.Report(in.at, "input %s has %d bytes as JSON, but the limit for a list is %d; pass a file, and output its items from a step", in.Name, len(given), maxListBytes)
+			c.Report(in.at, "input %s has %d bytes as JSON, but the limit for a list is %d; pass a file, and output its items from a step",
+				in.Name, len(given), maxListBytes)
 			continue
 		}
 		if value, ok := c.Check(typeOfInput(in.Kind, in.items), n, operator.Location{Path: "input " + in.Name, At: in.at}); ok {

@@ -21,8 +21,15 @@ const (
 )
 
 var (
-	catchUpSetting  = Setting{Name: "catch_up", Since: edition.LogicalTime, Type: operator.OneOf(CatchUpAll, CatchUpLatest, CatchUpNone), Doc: "Which scheduled times run after an outage or a pause: 'all' of them in order, only the 'latest', or 'none'. Default: the latest after an outage, and none after a pause."}
-	deadlineSetting = Setting{Name: "deadline", Since: edition.LogicalTime, Type: Type{Kind: Duration, Range: operator.Between(1000, 366*24*3_600_000)}, Doc: "Time limit for the whole run, such as 2h. It counts from the scheduled time, trigger or submission, so it includes the wait for the previous run and for capacity. At the deadline, the steps are canceled, failure handlers run, and the run fails. Default: no limit."}
+	catchUpSetting = Setting{
+		Name: "catch_up", Since: edition.LogicalTime, Type: operator.OneOf(CatchUpAll, CatchUpLatest, CatchUpNone), Doc: "Which scheduled times run " +
+			"after an outage or a pause: 'all' of them in order, only the 'latest', or 'none'. Default: the latest after an outage, and none after a pause.",
+	}
+	deadlineSetting = Setting{
+		Name: "deadline", Since: edition.LogicalTime, Type: Type{Kind: Duration, Range: operator.Between(1000, 366*24*3_600_000)},
+		Doc: "Time limit for the whole run, such as 2h. It counts from the scheduled time, trigger or submission, so it includes the wait for the " +
+			"previous run and for capacity. At the deadline, the steps are canceled, failure handlers run, and the run fails. Default: no limit.",
+	}
 )
 
 // compileTiming compiles catch_up and deadline. settings are the checked top-level fields.

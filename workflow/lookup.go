@@ -161,7 +161,9 @@ func checkResolved(run *weirv1.Run, op string, config any) (string, error) {
 		return syntax.EncodeJSON(config), nil
 	}
 	var problem error
-	check := operator.Checker{Recheck: true, EncodeCollections: run.Packs, EncodeNull: hasFlowRule(run), Report: func(_ syntax.Span, format string, args ...any) {
+	check := operator.Checker{Recheck: true, EncodeCollections: run.Packs, EncodeNull: hasFlowRule(run), Report: func(
+		_ syntax.Span, format string, args ...any,
+	) {
 		if problem == nil {
 			problem = fmt.Errorf(format, args...)
 		}

@@ -59,7 +59,8 @@ func WriteSettings(source string, settings map[string]string) (text string, inpu
 			return "", nil, fmt.Errorf("%s: %w", name, err)
 		}
 		if text, ok = syntax.SetValue(text, path, value); !ok {
-			return "", nil, fmt.Errorf("%s: cannot override this setting, because the YAML syntax around it cannot be edited automatically; edit the workflow file instead", name)
+			return "", nil, fmt.Errorf("%s: cannot override this setting, because the YAML syntax around it cannot be edited automatically; "+
+				"edit the workflow file instead", name)
 		}
 	}
 	return text, inputs, nil

@@ -29,7 +29,9 @@ var (
 	)
 	pythonSetting = Setting{
 		Name: "python", Since: edition.PythonEnvironments, Type: pythonType,
-		Doc: "Python environment of a step that runs your code, such as {requirements: requirements.txt}. The requirements are locked at submission, and each node installs them once. A trained model keeps the environment of its step. Default: the workflow's 'python', or else the node's own interpreter. A sql step with 'engine: duckdb' defaults to an environment with only DuckDB. See docs/guides/environments.md.",
+		Doc: "Python environment of a step that runs your code, such as {requirements: requirements.txt}. The requirements are locked at submission, " +
+			"and each node installs them once. A trained model keeps the environment of its step. Default: the workflow's 'python', or else the " +
+			"node's own interpreter. A sql step with 'engine: duckdb' defaults to an environment with only DuckDB. See docs/guides/environments.md.",
 	}
 	defaultPythonSetting = Setting{
 		Name: "python", Since: edition.PythonEnvironments, Type: pythonType,
@@ -67,7 +69,8 @@ func (c *compiler) compilePython(step *weirv1.Step, f syntax.Field) {
 		return
 	}
 	if step.Job != nil && step.Groups[0].Count > 1 { // srun passes the first node's PATH to the others.
-		c.Report(n.At, "'python' is not supported for a batch script on several nodes; use 'processes' instead of 'sbatch', or activate an environment in the script")
+		c.Report(n.At, "'python' is not supported for a batch script on several nodes; "+
+			"use 'processes' instead of 'sbatch', or activate an environment in the script")
 		return
 	}
 	if step.Python = c.readPython(n); step.Python != nil {
@@ -108,10 +111,12 @@ func (c *compiler) readPython(n *syntax.Node) *weirv1.PythonEnvironment {
 		c.Report(n.Get("version").At, "python.version must be a Python version from 3.10, such as 3.12, got %q", syntax.Shorten(e.Version))
 		return nil
 	case isFile && !slices.Contains([]string{".txt", ".in", ".toml", ".lock"}, path.Ext(file)):
-		c.Report(given.At, "python.requirements must be a list, or a file that ends in .txt, .in, .toml or .lock; for a single package, write [%s]", syntax.Shorten(file))
+		c.Report(given.At, "python.requirements must be a list, or a file that ends in .txt, .in, .toml or .lock; for a single package, write [%s]",
+			syntax.Shorten(file))
 		return nil
 	case slices.ContainsFunc(e.Requirements, operator.CompiledPattern(urlCredentials).MatchString):
-		c.Report(given.At, "python.requirements has a URL with credentials, which would be stored with the run; move them to ~/.netrc or UV_INDEX, on this machine and on the nodes")
+		c.Report(given.At, "python.requirements has a URL with credentials, which would be stored with the run; "+
+			"move them to ~/.netrc or UV_INDEX, on this machine and on the nodes")
 		return nil
 	}
 	// The name must stay the same when the file is registered, so it depends on the path only as a prefix.

@@ -40,7 +40,8 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 	retried := make(map[string]bool)
 	steps := slices.Clone(run.Steps)
 	for i, step := range steps { // The steps are in topological order.
-		failed := step.State == weirv1.StepState_STEP_STATE_FAILED || step.State == weirv1.StepState_STEP_STATE_CANCELLED || slices.Contains(tolerant, step.Name)
+		failed := step.State == weirv1.StepState_STEP_STATE_FAILED ||
+			step.State == weirv1.StepState_STEP_STATE_CANCELLED || slices.Contains(tolerant, step.Name)
 		if !failed && !slices.Contains(names, step.Name) && !slices.ContainsFunc(step.Needs, func(dep string) bool { return retried[dep] }) {
 			continue
 		}
@@ -100,7 +101,8 @@ func Changed(before, after *Workflow, oldFiles, newFiles []*weirv1.InputFile) []
 	oldByPath, newByPath := cachekey.ByPath(oldFiles), cachekey.ByPath(newFiles)
 	readsChangedInput := func(config string) bool { // Only steps with child runs still have references to inputs.
 		for name := range newValues {
-			if strings.Contains(config, "${inputs."+name+"}") && (oldValues[name] != newValues[name] || cachekey.FilesChanged(newValues[name], oldByPath, newByPath) || cachekey.TreeChanged(newValues[name], nil, oldByPath, newByPath)) {
+			if strings.Contains(config, "${inputs."+name+"}") && (oldValues[name] != newValues[name] ||
+				cachekey.FilesChanged(newValues[name], oldByPath, newByPath) || cachekey.TreeChanged(newValues[name], nil, oldByPath, newByPath)) {
 				return true
 			}
 		}
@@ -110,7 +112,8 @@ func Changed(before, after *Workflow, oldFiles, newFiles []*weirv1.InputFile) []
 	for _, step := range after.steps {
 		at := slices.IndexFunc(before.steps, func(s *weirv1.Step) bool { return s.Name == step.Name })
 		if at < 0 || before.Seed != after.Seed || !proto.Equal(before.steps[at], step) || step.Children != nil && !sameBody(before, after, step.Name) ||
-			readsChangedInput(step.Config) || cachekey.FilesChanged(step.Config, oldByPath, newByPath) || cachekey.TreeChanged(step.Config, newValues, oldByPath, newByPath) ||
+			readsChangedInput(step.Config) || cachekey.FilesChanged(step.Config, oldByPath, newByPath) ||
+			cachekey.TreeChanged(step.Config, newValues, oldByPath, newByPath) ||
 			conditionInputsChanged(step.When, oldValues, newValues) {
 			changed = append(changed, step.Name)
 		}
@@ -167,7 +170,8 @@ func reusedStep(from *weirv1.Run, before, step *weirv1.Step) *weirv1.Step {
 		Name: step.Name, Operator: step.Operator, Config: before.Config, Needs: step.Needs, When: step.When, After: step.After, Reads: step.Reads,
 		Groups: step.Groups, State: before.State, MaxAttempts: step.MaxAttempts, Outputs: before.Outputs, Children: before.Children,
 		Approval: before.Approval, NeedsApproval: step.NeedsApproval, SkippedApproval: before.SkippedApproval,
-		Python: step.Python, Image: step.Image, Software: before.Software, Stream: before.Stream, EndedAt: before.EndedAt, ReusedFrom: cmp.Or(before.ReusedFrom, fmt.Sprintf("%d/%s", from.Number, step.Name)),
+		Python: step.Python, Image: step.Image, Software: before.Software, Stream: before.Stream,
+		EndedAt: before.EndedAt, ReusedFrom: cmp.Or(before.ReusedFrom, fmt.Sprintf("%d/%s", from.Number, step.Name)),
 	}
 }
 

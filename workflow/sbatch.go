@@ -105,7 +105,8 @@ func (c *compiler) compileScript(step *weirv1.Step, f syntax.Field) bool {
 // readScript parses the directives of a step's batch script.
 func readScript(name string, script []byte) (*weirv1.JobSpec, error) {
 	if len(script) > maxStepScriptBytes {
-		return nil, fmt.Errorf("the script exceeds the limit of %d bytes for a step; move code into other files in the workflow's directory", maxStepScriptBytes)
+		return nil, fmt.Errorf("the script exceeds the limit of %d bytes for a step; move code into other files in the workflow's directory",
+			maxStepScriptBytes)
 	}
 	if err := batch.CheckScript(script); err != nil {
 		return nil, err
@@ -126,7 +127,8 @@ func readScript(name string, script []byte) (*weirv1.JobSpec, error) {
 	spec := request.Spec
 	spec.Notes = append(notes, request.Notes...)
 	if ignored := slices.DeleteFunc(slices.Clone(ignoredOptions), func(option string) bool { return !request.Has(option) }); len(ignored) > 0 {
-		spec.Notes = append(spec.Notes, "a step has its own work directory, log, team and priority, so these options are ignored: --"+strings.Join(ignored, ", --"))
+		spec.Notes = append(spec.Notes, "a step has its own work directory, log, team and priority, so these options are ignored: --"+
+			strings.Join(ignored, ", --"))
 	}
 	if spec.AllMemory && !spec.Exclusive {
 		return nil, errors.New("--mem=0 is not supported in a workflow step; specify a size, or add --exclusive")

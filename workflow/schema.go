@@ -123,7 +123,11 @@ func schemaOf(t Type) jsonSchema {
 	case Duration:
 		value = jsonSchema{"type": "string", "pattern": `^([0-9.]+(ms|s|m|h|d))+$`}
 	case Span, Elastic:
-		value = jsonSchema{"anyOf": []any{jsonSchema{"type": "integer", "minimum": int(t.Range.Low), "maximum": operator.MaxGang}, jsonSchema{"type": "string", "pattern": `^[0-9]+\.\.[0-9]+$`}}}
+		value = jsonSchema{
+			"anyOf": []any{
+				jsonSchema{"type": "integer", "minimum": int(t.Range.Low), "maximum": operator.MaxGang}, jsonSchema{"type": "string", "pattern": `^[0-9]+\.\.[0-9]+$`},
+			},
+		}
 	case Share:
 		fraction := jsonSchema{"type": "number"}
 		addRange(fraction, t.Range)

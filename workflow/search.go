@@ -19,9 +19,14 @@ const (
 	defaultReductionFactor = 4
 )
 
-var samplerSetting = Setting{Name: "sampler", Since: edition.AdaptiveSearch, Type: Type{Kind: Text, Choices: []string{"random", search.TPE}}, Doc: "How the values of the trials are chosen. 'tpe' (tree-structured Parzen estimator, a form of Bayesian optimization) chooses them from the results of earlier trials. It requires 'samples' and 'best', and runs 4 trials at a time unless 'at_most' is set. Default: random."}
+var samplerSetting = Setting{
+	Name: "sampler", Since: edition.AdaptiveSearch, Type: Type{Kind: Text, Choices: []string{"random", search.TPE}},
+	Doc: "How the values of the trials are chosen. 'tpe' (tree-structured Parzen estimator, a form of Bayesian optimization) chooses them from " +
+		"the results of earlier trials. It requires 'samples' and 'best', and runs 4 trials at a time unless 'at_most' is set. Default: random.",
+}
 
-var pruneSetting = Setting{Name: "prune", Since: edition.AdaptiveSearch, Doc: "Stop unpromising trials by asynchronous successive halving (ASHA). It works with any step that logs a metric while it runs. Requires 'best'.", Type: operator.ObjectOf(
+var pruneSetting = Setting{Name: "prune", Since: edition.AdaptiveSearch, Doc: "Stop unpromising trials by asynchronous successive halving (ASHA). " +
+	"It works with any step that logs a metric while it runs. Requires 'best'.", Type: operator.ObjectOf(
 	Setting{Name: "metric", Required: true, Type: Type{Kind: Text, Pattern: bestPattern, Form: "'highest' or 'lowest' followed by a logged metric, such as lowest train.validation_log_loss"}, Doc: "Logged metric by which trials are compared, as STEP.METRIC after 'highest' or 'lowest'. Omit STEP if a trial has only one step."},
 	Setting{Name: "min_steps", Type: Type{Kind: Integer, Range: operator.AtLeast(1)}, Doc: "Training step of the first rung, at which trials are first compared. Default: the first step at which a trial logs the metric."},
 	Setting{Name: "reduction_factor", Type: Type{Kind: Integer, Range: operator.Between(2, 100)}, Doc: "One in this many trials passes a rung, and the next rung is at this many times the training steps. Default: 4."},
@@ -48,7 +53,8 @@ func (c *compiler) compileAdaptive(f syntax.Field, settings any, children *weirv
 		c.Report(n.At, "'sampler: tpe' and 'prune' require 'best', which specifies the output for ranking the trials")
 	}
 	if children.Halving {
-		c.Report(n.Get("halving").At, "'halving' runs all trials in rounds, so it cannot be combined with 'sampler: tpe' or 'prune'; use 'prune' alone for asynchronous halving")
+		c.Report(n.Get("halving").At, "'halving' runs all trials in rounds, so it cannot be combined with 'sampler: tpe' or 'prune'; "+
+			"use 'prune' alone for asynchronous halving")
 	}
 	children.Search = s
 	return true

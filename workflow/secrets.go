@@ -12,7 +12,8 @@ import (
 
 var secretsSetting = Setting{
 	Name: "secrets", Since: edition.Secrets, Type: Type{Kind: Any},
-	Doc: "Team secrets to expose to the step's programs as environment variables, such as [HF_TOKEN], or {HF_TOKEN: research_token} to give the variable a different name. Create them with 'weir secret set'. Their values are masked in logs and are not part of the cache key.",
+	Doc: "Team secrets to expose to the step's programs as environment variables, such as [HF_TOKEN], or {HF_TOKEN: research_token} to give " +
+		"the variable a different name. Create them with 'weir secret set'. Their values are masked in logs and are not part of the cache key.",
 }
 
 var secretName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)

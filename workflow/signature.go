@@ -270,7 +270,8 @@ func (sig *signature) outputOfOne(names []string) (kind Kind, consumed int, prob
 		return "", 1, fmt.Sprintf("step %s has no nested step %q%s", sig.name, names[0], Suggest(names[0], sortedKeys(sig.steps)))
 	}
 	if len(names) == 1 {
-		return "", 1, fmt.Sprintf("steps.%s.%s is a step; reference one of its outputs, such as steps.%s.%s.%s", sig.name, names[0], sig.name, names[0], inner.anyOutput())
+		return "", 1, fmt.Sprintf("steps.%s.%s is a step; reference one of its outputs, such as steps.%s.%s.%s",
+			sig.name, names[0], sig.name, names[0], inner.anyOutput())
 	}
 	kind, consumed, problem = inner.output(names[1:])
 	return kind, consumed + 1, problem

@@ -164,7 +164,8 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 		} else if place.Role == weirv1.Role_ROLE_COMMAND && mostProcesses > group.Count {
 			group.Most = mostProcesses
 			if step.Reuse {
-				c.Report(f.Value.Get("cache").At, "the result of an elastic command depends on its size, so it cannot be cached; remove 'cache', or set 'processes' to a number")
+				c.Report(f.Value.Get("cache").At,
+					"the result of an elastic command depends on its size, so it cannot be cached; remove 'cache', or set 'processes' to a number")
 			}
 		}
 		step.Groups = append(step.Groups, group)
@@ -325,7 +326,10 @@ func (c *compiler) checkCondition(source string, n *syntax.Node) (isHandler bool
 		case !ok:
 			return isHandler, nil
 		case target.Kind.IsArtifact():
-			return isHandler, &expression.ConditionError{Start: r.Start, End: r.End, Message: fmt.Sprintf("%s is %s, which cannot be used in a condition", strings.Join(r.Path, "."), operator.WithArticle(target.Kind))}
+			return isHandler, &expression.ConditionError{
+				Start: r.Start, End: r.End, Message: fmt.Sprintf("%s is %s, which cannot be used in a condition",
+					strings.Join(r.Path, "."), operator.WithArticle(target.Kind)),
+			}
 		case target.Kind == "":
 			target.Kind = Any
 		}

@@ -33,7 +33,8 @@ func StreamingStep(run *weirv1.Run, name string) (found *weirv1.Step, err error)
 	case RunEnded(run.State):
 		return nil, fmt.Errorf("run %d: it finished before it started to train on the stream; see 'weir run show %[1]d'", run.Number)
 	}
-	return nil, fmt.Errorf("run %d: the job has not started to train on the stream yet; try again shortly, or see what it waits for with 'weir run show %[1]d'", run.Number)
+	return nil, fmt.Errorf("run %d: the job has not started to train on the stream yet; "+
+		"try again shortly, or see what it waits for with 'weir run show %[1]d'", run.Number)
 }
 
 // MayReadStream reports whether a step trains on a stream, or may do so once it starts.

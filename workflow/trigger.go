@@ -31,8 +31,15 @@ var startType = Type{Kind: List, AtLeast: 1, AtMost: 100, Items: &Type{Kind: Obj
 
 // The top-level fields that configure a schedule.
 var (
-	startSetting   = Setting{Name: "start", Type: startType, Doc: "Triggers that start the workflow automatically after it is registered with 'weir schedule add'. Any one of them starts a run."}
-	overlapSetting = Setting{Name: "overlap", Type: operator.OneOf(OverlapQueue, OverlapSkip, OverlapReplace), Doc: "Concurrency policy for a trigger that fires while the previous run is still active: 'queue' waits for that run to finish, 'skip' drops the trigger, and 'replace' cancels that run first. Default: queue."}
+	startSetting = Setting{
+		Name: "start", Type: startType,
+		Doc: "Triggers that start the workflow automatically after it is registered with 'weir schedule add'. Any one of them starts a run.",
+	}
+	overlapSetting = Setting{
+		Name: "overlap", Type: operator.OneOf(OverlapQueue, OverlapSkip, OverlapReplace),
+		Doc: "Concurrency policy for a trigger that fires while the previous run is still active: " +
+			"'queue' waits for that run to finish, 'skip' drops the trigger, and 'replace' cancels that run first. Default: queue.",
+	}
 )
 
 // compileStarts compiles the triggers of a workflow. settings are the checked top-level fields, and n is the "start"

@@ -54,7 +54,8 @@ func checkTemplates(n *syntax.Node, p *syntax.Reporter) {
 	}
 	text := n.StringValue()
 	for _, t := range airflow.Templates(text) {
-		p.Report(n.Subspan(text, t.Start, t.End), "%s is not expanded, because it is a template of Airflow or Argo; %s", syntax.Shorten(text[t.Start:t.End]), t.Advice)
+		p.Report(n.Subspan(text, t.Start, t.End), "%s is not expanded, because it is a template of Airflow or Argo; %s",
+			syntax.Shorten(text[t.Start:t.End]), t.Advice)
 	}
 	for _, item := range n.Items {
 		checkTemplates(item, p)
@@ -77,7 +78,8 @@ func checkBest(step syntax.Field, p *syntax.Reporter) {
 	switch {
 	case order == bestHighest && slices.Contains([]string{"log_loss", "rmse", "mae", "loss", "calibration_error"}, metric):
 		p.Report(best.At, "'best' would select the worst run, because lower %s is better; write 'best: %s %s'", metric, bestLowest, output)
-	case order == bestLowest && slices.Contains([]string{"accuracy", "auc", "group_auc", "precision", "recall", "f1", "average_precision", "ndcg", "r2"}, metric):
+	case order == bestLowest &&
+		slices.Contains([]string{"accuracy", "auc", "group_auc", "precision", "recall", "f1", "average_precision", "ndcg", "r2"}, metric):
 		p.Report(best.At, "'best' would select the worst run, because higher %s is better; write 'best: %s %s'", metric, bestHighest, output)
 	}
 }

@@ -80,7 +80,8 @@ func New(cfg Config, api http.Handler) http.Handler {
 func (s *server) serveAPI(w http.ResponseWriter, r *http.Request) {
 	if sess, ok := s.signer.fromRequest(r); ok && r.Header.Get(httpapi.Authorization) == "" {
 		if !isSameOrigin(r) {
-			httpapi.WriteError(w, http.StatusForbidden, "permission_denied", "the session cookie is only valid for console pages; programs must send a token, see 'weir api --help'")
+			httpapi.WriteError(w, http.StatusForbidden, "permission_denied",
+				"the session cookie is only valid for console pages; programs must send a token, see 'weir api --help'")
 			return
 		}
 		r = r.Clone(r.Context())

@@ -87,5 +87,6 @@ func (s *server) handleTerminal(w http.ResponseWriter, r *http.Request, confirm 
 		w.WriteHeader(http.StatusForbidden)
 	}
 	// Writing fails only if the client disconnected.
-	_ = pages.ExecuteTemplate(w, "terminal.html", map[string]any{"Problem": stripStatus(err), "Done": !confirm, "Where": response.GetHost(), "Code": code, "User": sess.user})
+	_ = pages.ExecuteTemplate(w, "terminal.html",
+		map[string]any{"Problem": stripStatus(err), "Done": !confirm, "Where": response.GetHost(), "Code": code, "User": sess.user})
 }

@@ -55,7 +55,8 @@ func addData(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Reque
 // storeBody stores the body of a request. On failure, it writes the error response.
 func storeBody(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Request, name string) (ref objects.Ref, ok bool) {
 	if name != path.Base(name) || strings.HasPrefix(name, ".") || strings.ContainsFunc(name, func(r rune) bool { return r < ' ' }) {
-		WriteError(w, http.StatusBadRequest, "invalid_argument", fmt.Sprintf("invalid file name %q; use a plain name whose extension indicates the format, such as clicks.csv", name))
+		WriteError(w, http.StatusBadRequest, "invalid_argument",
+			fmt.Sprintf("invalid file name %q; use a plain name whose extension indicates the format, such as clicks.csv", name))
 		return ref, false
 	}
 	ref, err := client.StoreContent(asCaller(r), weirv1.NewControlClient(conn), r.Body)

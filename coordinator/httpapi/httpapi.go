@@ -59,7 +59,8 @@ func New(conn grpc.ClientConnInterface, hosts []string) http.Handler {
 		mux.HandleFunc(r.httpMethod+" "+Prefix+r.path, func(w http.ResponseWriter, request *http.Request) { c.serve(conn, w, request) })
 	}
 	for _, r := range endpointRoutes {
-		mux.HandleFunc(r.httpMethod+" "+endpointPrefix+r.resource, func(w http.ResponseWriter, request *http.Request) { callEndpoint(conn, r.resource, w, request) })
+		mux.HandleFunc(r.httpMethod+" "+endpointPrefix+r.resource,
+			func(w http.ResponseWriter, request *http.Request) { callEndpoint(conn, r.resource, w, request) })
 	}
 	mux.HandleFunc("GET "+Prefix+"/runs/{run}/files/{output...}", func(w http.ResponseWriter, request *http.Request) { sendFile(conn, w, request) })
 	mux.HandleFunc("PUT "+Prefix+"/files/{name}", func(w http.ResponseWriter, request *http.Request) { storeFile(conn, w, request) })
@@ -70,7 +71,8 @@ func New(conn grpc.ClientConnInterface, hosts []string) http.Handler {
 	})
 	mux.HandleFunc("GET "+Prefix+"/workflow.schema.json", func(w http.ResponseWriter, _ *http.Request) { sendSchema(w) })
 	mux.HandleFunc("/", func(w http.ResponseWriter, request *http.Request) {
-		WriteError(w, http.StatusNotFound, "not_found", fmt.Sprintf("unknown endpoint %s %s; GET %s/openapi.json lists all endpoints", request.Method, request.URL.Path, Prefix))
+		WriteError(w, http.StatusNotFound, "not_found",
+			fmt.Sprintf("unknown endpoint %s %s; GET %s/openapi.json lists all endpoints", request.Method, request.URL.Path, Prefix))
 	})
 	return Guard(hosts, mux)
 }
@@ -215,7 +217,8 @@ func Guard(hosts []string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		host := hostname(r.Host)
 		if _, err := netip.ParseAddr(host); err != nil && host != "localhost" && !slices.Contains(hosts, host) {
-			WriteError(w, http.StatusMisdirectedRequest, "misdirected", fmt.Sprintf("unknown host name %q; use the coordinator's IP address, or add the name to its --hostnames", host))
+			WriteError(w, http.StatusMisdirectedRequest, "misdirected",
+				fmt.Sprintf("unknown host name %q; use the coordinator's IP address, or add the name to its --hostnames", host))
 			return
 		}
 		if origin := r.Header.Get("Origin"); origin != "" {

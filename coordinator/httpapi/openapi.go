@@ -64,7 +64,8 @@ func (d *docGenerator) document() object {
 		"Uploads an input file. Add the response to the files of a submission, and use its path as the value of the input.",
 		"The stored file.", &weirv1.InputFile{}, inPath("name", fileNameDoc))
 	paths[Prefix+"/data/{name}/{file}"] = upload("addData", "Uploads a file as a new version of a dataset.",
-		"The new version, or the latest version if its content is identical.", &weirv1.AddVersionResponse{}, inPath("name", "Dataset name."), inPath("file", fileNameDoc))
+		"The new version, or the latest version if its content is identical.",
+		&weirv1.AddVersionResponse{}, inPath("name", "Dataset name."), inPath("file", fileNameDoc))
 	paths[Prefix+"/runs/{run}/files/{output}"] = object{"get": object{
 		"operationId": "readFile", "summary": "Downloads a step output or a logged artifact. A directory is returned as a tar archive.",
 		"parameters": []any{inPath("run", "Run id or number."), inPath("output", "Step and output, such as predict.table, or the path of a logged artifact.")},
@@ -105,7 +106,9 @@ func (d *docGenerator) operation(c call) object {
 	parameters := []any{}
 	for _, name := range c.pathParams() {
 		inPath[name] = true
-		parameters = append(parameters, object{"name": name, "in": "path", "required": true, "schema": object{"type": "string"}, "description": d.comments[string(in.Name())+"."+name]})
+		parameters = append(parameters, object{
+			"name": name, "in": "path", "required": true, "schema": object{"type": "string"}, "description": d.comments[string(in.Name())+"."+name],
+		})
 	}
 	operation := object{"operationId": strings.ToLower(c.rpc[:1]) + c.rpc[1:] + strings.ToUpper(strings.Join(c.pathParams(), "")), "summary": c.doc}
 	required, needsBody := requiredFields[c.rpc]
@@ -134,8 +137,11 @@ func (d *docGenerator) operation(c call) object {
 	content := object{"application/json": object{"schema": d.schemaRef(c.method.Output())}}
 	success := "Success."
 	if c.method.IsStreamingServer() {
-		success = "A stream of JSON objects, one per line, or server-sent events if the request accepts text/event-stream. The last event is named end or error."
-		content = object{"application/x-ndjson": object{"schema": d.schemaRef(c.method.Output())}, "text/event-stream": object{"schema": object{"type": "string"}}}
+		success = "A stream of JSON objects, one per line, or server-sent events if the request accepts text/event-stream. " +
+			"The last event is named end or error."
+		content = object{
+			"application/x-ndjson": object{"schema": d.schemaRef(c.method.Output())}, "text/event-stream": object{"schema": object{"type": "string"}},
+		}
 	}
 	operation["responses"] = object{"200": object{"description": success, "content": content}}
 	return operation

@@ -129,7 +129,9 @@ type wireExperiment struct {
 }
 
 func (e *experiment) toWire(id string) wireExperiment {
-	w := wireExperiment{ID: id, Name: e.name(), Location: cmp.Or(e.Location, filesRoot+id), Lifecycle: lifecycleStage(e.Deleted), Updated: e.Updated, Created: e.Created}
+	w := wireExperiment{
+		ID: id, Name: e.name(), Location: cmp.Or(e.Location, filesRoot+id), Lifecycle: lifecycleStage(e.Deleted), Updated: e.Updated, Created: e.Created,
+	}
 	w.Tags = sortedPairs(e.Tags)
 	return w
 }

@@ -140,7 +140,8 @@ func (s *Service) createModel(ctx context.Context, req *modelRequest) (any, erro
 	m, err := s.models.update(ctx, id, func(*loggedModel) (*loggedModel, error) {
 		now := time.Now().UnixMilli()
 		return &loggedModel{
-			Name: cmp.Or(req.Name, "model-"+id[len(modelPrefix):][:8]), Experiment: experiment, Run: req.Run, Type: req.Type, Status: modelPending, Created: now, Updated: now,
+			Name: cmp.Or(req.Name, "model-"+id[len(modelPrefix):][:8]), Experiment: experiment,
+			Run: req.Run, Type: req.Type, Status: modelPending, Created: now, Updated: now,
 			Params: addPairs(nil, req.Params), Tags: addPairs(nil, req.Tags),
 		}, nil
 	})
@@ -323,7 +324,8 @@ func (s *Service) searchModels(ctx context.Context, req *searchModels) (any, err
 			continue
 		}
 		found = append(found, searchItem[wireModel]{wire: m.toWire(id), tags: m.Tags, params: m.Params, metrics: metrics, attributes: map[string]any{
-			"name": m.Name, "model_id": id, "model_type": nilIfEmpty(m.Type), "status": strings.TrimPrefix(m.Status, "LOGGED_MODEL_"), "source_run_id": nilIfEmpty(m.Run),
+			"name": m.Name, "model_id": id, "model_type": nilIfEmpty(m.Type),
+			"status": strings.TrimPrefix(m.Status, "LOGGED_MODEL_"), "source_run_id": nilIfEmpty(m.Run),
 			"creation_timestamp": m.Created, "creation_time": m.Created, "last_updated_timestamp": m.Updated,
 		}})
 	}

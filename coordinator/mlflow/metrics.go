@@ -231,7 +231,10 @@ func (s *Service) history(ctx context.Context, run *weirv1.Run, metric string, s
 }
 
 func sampleToWire(sample history.Sample) wireMetric {
-	return wireMetric{Key: sample.Metric, Model: sample.Model, Data: sample.Data, Digest: sample.Digest, Value: jsonFloat(sample.Value.Value), Time: jsonInt(sample.Time), Step: jsonInt(sample.Step)}
+	return wireMetric{
+		Key: sample.Metric, Model: sample.Model, Data: sample.Data, Digest: sample.Digest,
+		Value: jsonFloat(sample.Value.Value), Time: jsonInt(sample.Time), Step: jsonInt(sample.Step),
+	}
 }
 
 type getHistories struct {

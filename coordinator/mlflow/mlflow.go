@@ -205,7 +205,8 @@ const (
 )
 
 var statusOf = map[string]int{
-	codeNotFound: http.StatusNotFound, codeAlreadyExists: http.StatusBadRequest, codeInvalidValue: http.StatusBadRequest, codeEndpointNotFound: http.StatusNotFound,
+	codeNotFound: http.StatusNotFound, codeAlreadyExists: http.StatusBadRequest,
+	codeInvalidValue: http.StatusBadRequest, codeEndpointNotFound: http.StatusNotFound,
 	codeNotImplemented: http.StatusNotImplemented, codeUnauthenticated: http.StatusUnauthorized, codeDenied: http.StatusForbidden,
 	codeUnavailable: http.StatusServiceUnavailable, codeInternal: http.StatusInternalServerError, codeInvalidState: http.StatusBadRequest,
 }

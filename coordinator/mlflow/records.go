@@ -179,7 +179,8 @@ func (r *records[T]) update(ctx context.Context, id string, f func(*T) (*T, erro
 			return nil, err
 		}
 		if len(content) > maxRecordBytes {
-			return nil, failf(codeInvalidValue, "%s: metadata would take %d bytes, but the limit is %d; log long strings as artifacts", id, len(content), maxRecordBytes)
+			return nil, failf(codeInvalidValue, "%s: metadata would take %d bytes, but the limit is %d; log long strings as artifacts",
+				id, len(content), maxRecordBytes)
 		}
 		key := func(number int) string { return fmt.Sprintf("%s%s/%09d", r.prefix, id, number) }
 		created, err := r.store.Create(ctx, key(current.number+1), content)

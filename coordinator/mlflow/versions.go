@@ -48,7 +48,8 @@ type wireVersion struct {
 func versionToWire(v *weirv1.ModelVersion, meta *registeredModel) wireVersion {
 	w := wireVersion{
 		Name: v.Model, Version: strconv.FormatUint(v.Version, 10), Created: toMillis(v.CreatedAt), Updated: toMillis(v.CreatedAt), Stage: "None",
-		Source: fmt.Sprintf("%sweir/models/%s/artifacts", filesRoot, versionPrefix+v.Model+"."+strconv.FormatUint(v.Version, 10)), Status: "READY", Aliases: v.Aliases,
+		Source: fmt.Sprintf("%sweir/models/%s/artifacts", filesRoot, versionPrefix+v.Model+"."+strconv.FormatUint(v.Version, 10)),
+		Status: "READY", Aliases: v.Aliases,
 	}
 	if v.RunId != "" {
 		w.Run = formatID(v.RunId)
@@ -318,7 +319,8 @@ func (s *Service) searchVersions(ctx context.Context, req *searchRequest) (any, 
 		for _, v := range list {
 			w := versionToWire(v, metas[name])
 			found = append(found, searchItem[wireVersion]{wire: w, tags: searchTags(w.Tags), attributes: map[string]any{
-				"name": name, "version_number": int64(v.Version), "version": int64(v.Version), "run_id": nilIfEmpty(w.Run), "source_path": w.Source, "source": w.Source,
+				"name": name, "version_number": int64(v.Version), "version": int64(v.Version),
+				"run_id": nilIfEmpty(w.Run), "source_path": w.Source, "source": w.Source,
 				"creation_timestamp": w.Created, "last_updated_timestamp": w.Updated,
 			}})
 		}

@@ -98,7 +98,9 @@ func (l *log) view(ctx context.Context, from Source, now time.Time) (view *View,
 	}
 	l.settle(until)
 	tail, more := merge(slices.Clone(l.queue), math.MaxInt64, l.lines, 0)
-	l.last = &View{store: l.store, settled: l.settled, tail: tail, numSettled: l.lines, numLines: l.lines + more, tasks: slices.Clone(l.tasks), ended: from.Ended}
+	l.last = &View{
+		store: l.store, settled: l.settled, tail: tail, numSettled: l.lines, numLines: l.lines + more, tasks: slices.Clone(l.tasks), ended: from.Ended,
+	}
 	return l.last, l.size(), nil
 }
 

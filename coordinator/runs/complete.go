@@ -176,7 +176,8 @@ func (p *completer) operators() {
 		p.addKeywords("null", "is not set", "not null", "is set")
 	case p.draft.Operator == "not":
 		p.addKeywords("in (", "none of these")
-	case f.Kind == filter.Metric, slices.Contains([]string{filter.Number, filter.Duration, filter.Submitted, filter.Started, filter.Ended}, f.Name) && f.Kind == filter.Attribute:
+	case f.Kind == filter.Metric, slices.Contains([]string{filter.Number, filter.Duration, filter.Submitted, filter.Started, filter.Ended}, f.Name) &&
+		f.Kind == filter.Attribute:
 		p.addKeywords(">", "greater than", "<", "less than", "=", "equal to", "is null", "is not set")
 	default:
 		p.addKeywords("=", "equal to", "!=", "not equal to", "in (", "one of these", "like '%", "matches a pattern", "is null", "is not set")

@@ -25,7 +25,8 @@ func (a *Archive) ID(ctx context.Context, number uint64) (string, error) {
 func (a *Archive) Last(ctx context.Context, user string) (id string, number uint64, err error) {
 	// Prefer runs with a request id. Scheduled runs and runs from the first release have none.
 	for _, condition := range []string{"request IS NOT NULL AND", ""} {
-		err = a.reader().QueryRowContext(ctx, `SELECT id, number FROM run WHERE `+condition+` batch > 0 AND parent IS NULL AND (? = '' OR user IS NULL OR user = ?)
+		err = a.reader().QueryRowContext(ctx,
+			`SELECT id, number FROM run WHERE `+condition+` batch > 0 AND parent IS NULL AND (? = '' OR user IS NULL OR user = ?)
 			ORDER BY number DESC LIMIT 1`, user, user).Scan(&id, &number)
 		if err == nil {
 			break
@@ -62,7 +63,8 @@ func (a *Archive) lookupError(err error) error {
 // IDsWithPrefix returns the first limit ids of archived runs that start with prefix.
 func (a *Archive) IDsWithPrefix(ctx context.Context, prefix string, limit int) (ids []string, err error) {
 	// Ids consist of digits and uppercase letters, which all sort before "z".
-	ids, err = scanStrings(a.reader().QueryContext(ctx, "SELECT id FROM run WHERE batch > 0 AND id >= ? AND id < ? ORDER BY id LIMIT ?", prefix, prefix+"z", limit))
+	ids, err = scanStrings(a.reader().QueryContext(ctx,
+		"SELECT id FROM run WHERE batch > 0 AND id >= ? AND id < ? ORDER BY id LIMIT ?", prefix, prefix+"z", limit))
 	if err != nil {
 		return nil, a.readError(err)
 	}
@@ -132,7 +134,8 @@ func (a *Archive) records(ctx context.Context, ids []string, cache bool) (map[st
 		var h Head
 		var offset int
 		err := a.lookupError(a.reader().QueryRowContext(ctx,
-			"SELECT batch.number, batch.digest, run.place FROM run JOIN batch ON batch.number = run.batch WHERE run.id = ?", id).Scan(&h.Number, &h.Digest, &offset))
+			"SELECT batch.number, batch.digest, run.place FROM run JOIN batch ON batch.number = run.batch WHERE run.id = ?",
+			id).Scan(&h.Number, &h.Digest, &offset))
 		if err == ErrNotFound {
 			continue
 		} else if err != nil {

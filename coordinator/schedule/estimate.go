@@ -105,5 +105,7 @@ func (f *forecast) start(w *Waiting) time.Time {
 
 // reader returns a view of the plan's cluster with private scratch space, so that goroutines can search concurrently.
 func (p *Plan) reader() *cluster {
-	return &cluster{nodes: p.cluster.nodes, sameAsPrev: p.cluster.sameAsPrev, allocsByNode: p.cluster.allocsByNode, free: p.cluster.free, permanent: p.cluster.permanent}
+	return &cluster{
+		nodes: p.cluster.nodes, sameAsPrev: p.cluster.sameAsPrev, allocsByNode: p.cluster.allocsByNode, free: p.cluster.free, permanent: p.cluster.permanent,
+	}
 }

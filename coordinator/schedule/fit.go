@@ -30,7 +30,10 @@ type nodeAlloc struct {
 }
 
 func newCluster(nodes []Node) *cluster {
-	f := &cluster{nodes: slices.Clone(nodes), allocsByNode: make([][]nodeAlloc, len(nodes)), free: make([]Resources, len(nodes)), permanent: make([]Resources, len(nodes))}
+	f := &cluster{
+		nodes: slices.Clone(nodes), allocsByNode: make([][]nodeAlloc, len(nodes)),
+		free: make([]Resources, len(nodes)), permanent: make([]Resources, len(nodes)),
+	}
 	slices.SortFunc(f.nodes, func(a, b Node) int { return cmp.Compare(a.Name, b.Name) })
 	for n := range f.nodes {
 		f.free[n] = f.nodes[n].Capacity
@@ -42,7 +45,9 @@ func newCluster(nodes []Node) *cluster {
 
 // snapshot returns a copy that is unaffected by later changes to f.
 func (f *cluster) snapshot() *cluster {
-	return &cluster{nodes: f.nodes, sameAsPrev: f.sameAsPrev, allocsByNode: slices.Clone(f.allocsByNode), free: slices.Clone(f.free), permanent: slices.Clone(f.permanent)}
+	return &cluster{
+		nodes: f.nodes, sameAsPrev: f.sameAsPrev, allocsByNode: slices.Clone(f.allocsByNode), free: slices.Clone(f.free), permanent: slices.Clone(f.permanent),
+	}
 }
 
 func (f *cluster) freeOn(n int32) Resources { return f.free[n] }

@@ -123,7 +123,10 @@ func (q *Queue) Pass(now time.Time, depth Depth) *Plan {
 	if len(q.shapes) == 0 {
 		return &Plan{now: now}
 	}
-	p := &pass{Queue: q, cluster: q.cluster.snapshot(), now: now, gangsLeft: QuickGangs, visitsLeft: quickVisits, maxWork: quickWork, peers: make(map[string]map[Location]int)}
+	p := &pass{
+		Queue: q, cluster: q.cluster.snapshot(), now: now, gangsLeft: QuickGangs,
+		visitsLeft: quickVisits, maxWork: quickWork, peers: make(map[string]map[Location]int),
+	}
 	p.plan, p.existing.keys = &Plan{now: now, cluster: p.cluster, quarantined: q.quarantined}, q.keys
 	if depth == Full {
 		p.gangsLeft, p.visitsLeft, p.maxWork, p.plan.Waiting = math.MaxInt, math.MaxInt, fullWork, make([]Waiting, 0, q.numWaiting)
@@ -223,7 +226,8 @@ func (p *pass) addWaiting(e *entry, w Waiting, eligible bool) {
 	if due := e.queue.frontSince.Add(p.settings.maxWait); e.queue.front == e && due.After(p.now) {
 		p.wakeAt(due)
 	}
-	if e.member != nil && (w.Cause == weirv1.WaitCause_WAIT_CAUSE_ROOM || w.Cause == weirv1.WaitCause_WAIT_CAUSE_TURN || w.Cause == weirv1.WaitCause_WAIT_CAUSE_QUOTA) {
+	if e.member != nil && (w.Cause == weirv1.WaitCause_WAIT_CAUSE_ROOM ||
+		w.Cause == weirv1.WaitCause_WAIT_CAUSE_TURN || w.Cause == weirv1.WaitCause_WAIT_CAUSE_QUOTA) {
 		for _, a := range e.member.accounts() {
 			a.requested.add(e.needs, 1)
 		}

@@ -43,7 +43,8 @@ func (p *Plan) cause(w *Waiting) string {
 		return fmt.Sprintf("next in the queue; %s being freed for it by preemption", describeNodes(w.Reservation.Nodes))
 	case weirv1.WaitCause_WAIT_CAUSE_TURN:
 		first := w.Reservation.For
-		return fmt.Sprintf("the resources that it could use are reserved for %s, which is ahead of it in the queue", nameFor(p.viewer(w), first.Name, first.Team))
+		return fmt.Sprintf("the resources that it could use are reserved for %s, which is ahead of it in the queue",
+			nameFor(p.viewer(w), first.Name, first.Team))
 	case weirv1.WaitCause_WAIT_CAUSE_PERSON_LIMIT:
 		return w.limitReason(cmp.Or(w.User, "its owner"))
 	case weirv1.WaitCause_WAIT_CAUSE_TEAM_LIMIT:

@@ -192,7 +192,8 @@ func Overcommitted(s *weirv1.QueueSettings, nodes []Node) (warnings []string) {
 	for m, n := range totalQuota(s) {
 		switch m := measure(m); {
 		case n > capacity[m]:
-			warnings = append(warnings, fmt.Sprintf("the quotas add up to %s, but the connected nodes have %s, so not all quotas can be met at the same time", m.format(n), m.format(capacity[m])))
+			warnings = append(warnings, fmt.Sprintf("the quotas add up to %s, but the connected nodes have %s, so not all quotas can be met at the same time",
+				m.format(n), m.format(capacity[m])))
 		case n > 0 && n == capacity[m]:
 			warnings = append(warnings, fmt.Sprintf("the quotas cover all %s, so only preemptible work can run outside a quota", m.format(n)))
 		}

@@ -231,7 +231,8 @@ func (m *Machine) NeedsFiles(id string) bool {
 	dir := "checkpoints/" + id + "/"
 	for _, run := range m.state.Runs {
 		if !workflow.RunEnded(run.State) && slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool {
-			return strings.Contains(step.Config, dir) || slices.ContainsFunc(slices.Collect(maps.Values(step.Outputs)), func(value string) bool { return strings.Contains(value, dir) })
+			return strings.Contains(step.Config, dir) ||
+				slices.ContainsFunc(slices.Collect(maps.Values(step.Outputs)), func(value string) bool { return strings.Contains(value, dir) })
 		}) {
 			return true
 		}

@@ -156,9 +156,12 @@ func (c change) spawnArrayTask(parent *weirv1.Run, index uint32) error {
 		Parent: fmt.Sprintf("%s/%s/%d", parent.Id, parent.Steps[0].Name, index), User: parent.User, Priority: parent.Priority,
 		Steps: []*weirv1.Step{workflow.FreshJobStep(parent.Steps[0])},
 		Job: &weirv1.JobControl{
-			Kind: parent.Job.Kind, Name: parent.Job.Name, Held: parent.Job.Held, Begin: proto.CloneOf(parent.Job.Begin), EligibleAt: proto.CloneOf(parent.Job.EligibleAt),
+			Kind: parent.Job.Kind, Name: parent.Job.Name, Held: parent.Job.Held,
+			Begin: proto.CloneOf(parent.Job.Begin), EligibleAt: proto.CloneOf(parent.Job.EligibleAt),
 			KillOnInvalidDependency: parent.Job.KillOnInvalidDependency,
-			Task:                    &weirv1.JobArrayTask{Job: parent.Number, Index: index, Count: array.Count, Min: array.Min, Max: array.Max, Stride: array.Stride},
+			Task: &weirv1.JobArrayTask{
+				Job: parent.Number, Index: index, Count: array.Count, Min: array.Min, Max: array.Max, Stride: array.Stride,
+			},
 		},
 	}
 	if err := c.submit(task); err != nil {

@@ -127,7 +127,8 @@ func (c change) isReplicated(step *weirv1.Step) bool {
 		}
 	}
 	old := step.Assignment
-	return joined > 0 && (old == nil || step.Preemptions > 0 && len(old.Servers) == 0 || len(old.Copies) > 0 || slices.ContainsFunc(old.Servers, func(m *weirv1.Member) bool {
+	return joined > 0 && (old == nil || step.Preemptions > 0 && len(old.Servers) == 0 ||
+		len(old.Copies) > 0 || slices.ContainsFunc(old.Servers, func(m *weirv1.Member) bool {
 		return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == m.TaskId && proc.IsLive(t) })
 	}))
 }
@@ -147,7 +148,8 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 	}
 	procs, old := topology.RosterOf(step), step.Assignment
 	started := proc.IsAssigned(step)
-	if len(procs.Workers) == 0 || len(procs.Servers) == 0 || !started && !procs.Complete && (!step.StartsShort || len(procs.Servers) < gangplan.MinServers(step)) {
+	if len(procs.Workers) == 0 || len(procs.Servers) == 0 ||
+		!started && !procs.Complete && (!step.StartsShort || len(procs.Servers) < gangplan.MinServers(step)) {
 		return nil // The job cannot progress until replacements join.
 	}
 	before := make([]training.Copies, config.Partitions)

@@ -48,7 +48,8 @@ func (c change) startBackfill(s *weirv1.Schedule, b *weirv1.Backfill) error {
 	case s.Suspended != "":
 		return fmt.Errorf("%w: schedule %s is suspended: %s", rules.ErrInvalid, s.Name, intervals.Suspension(s))
 	case intervals.IsBackfillActive(s.Backfill):
-		return fmt.Errorf("%w: schedule %s: a backfill is in progress; wait for it, or cancel it with 'weir schedule backfill %[2]s --cancel'", rules.ErrInvalid, s.Name)
+		return fmt.Errorf("%w: schedule %s: a backfill is in progress; wait for it, or cancel it with 'weir schedule backfill %[2]s --cancel'",
+			rules.ErrInvalid, s.Name)
 	}
 	s.Backfill = &weirv1.Backfill{
 		Id: c.index, First: b.First, Last: b.Last, Concurrency: b.Concurrency, Rerun: b.Rerun, Total: b.Total, User: b.User, StartedAt: c.timestamp(),
@@ -191,7 +192,8 @@ func (c change) inheritTimes(s, old *weirv1.Schedule) {
 	case s.Since == nil:
 		return // No interval exists yet.
 	default:
-		s.Earlier = rules.KeepLast(append(slices.Clone(s.Earlier), &weirv1.EarlierTriggers{Starts: before, Since: s.Since, Until: c.timestamp()}), maxEarlierTriggers)
+		s.Earlier = rules.KeepLast(append(slices.Clone(s.Earlier), &weirv1.EarlierTriggers{Starts: before, Since: s.Since, Until: c.timestamp()}),
+			maxEarlierTriggers)
 	}
 	s.Decided = old.Decided
 }

@@ -168,7 +168,9 @@ func (c change) settleRollout(run *weirv1.Run, step *weirv1.Step) {
 		rollout := d.Trial
 		d.Trial = nil
 		if rollout.Ready {
-			c.addNote(d, &weirv1.DeploymentNote{What: deploy.NoteRolledBack, Text: c.phrase.Step(step), Model: rollout.Version.Model, Version: rollout.Version.Version, Change: rollout.Change})
+			c.addNote(d, &weirv1.DeploymentNote{
+				What: deploy.NoteRolledBack, Text: c.phrase.Step(step), Model: rollout.Version.Model, Version: rollout.Version.Version, Change: rollout.Change,
+			})
 			return
 		}
 		c.concludeDeploy(d, rollout.Version, deploy.NoteFailed, c.phrase.Step(step))
@@ -213,12 +215,15 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 	if rollout == nil && request.Action != weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK {
 		return fmt.Errorf("%w: deployment %s has no rollout in progress", rules.ErrInvalid, d.Name)
 	}
-	note := &weirv1.DeploymentNote{Text: request.Reason, Model: rollout.GetVersion().GetModel(), Version: rollout.GetVersion().GetVersion(), User: user, Change: rollout.GetChange()}
+	note := &weirv1.DeploymentNote{
+		Text: request.Reason, Model: rollout.GetVersion().GetModel(), Version: rollout.GetVersion().GetVersion(), User: user, Change: rollout.GetChange(),
+	}
 	switch request.Action {
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC:
 		share := traffic.Share(request.Share)
 		if share == 0 || share > traffic.FullShare || share == traffic.FullShare && !rollout.Shadow {
-			return fmt.Errorf("%w: traffic fraction %v must be greater than 0 and less than 1; to send all requests to the candidate, promote it; to send none, roll back", rules.ErrInvalid, request.Share)
+			return fmt.Errorf("%w: traffic fraction %v must be greater than 0 and less than 1; "+
+				"to send all requests to the candidate, promote it; to send none, roll back", rules.ErrInvalid, request.Share)
 		}
 		rollout.Share, rollout.ShareAt = share, c.timestamp()
 		note.What, note.Text = deploy.NoteShare, cmp.Or(request.Reason, c.sharePhrase(rollout, wording.Share, wording.ShadowShare))

@@ -33,7 +33,8 @@ func (c change) deploymentFor(name, team string) *weirv1.Deployment {
 // completes when enough processes have loaded the version. If next names a step, that step must be running, and the
 // caller must be inside update for its run.
 func (c change) startExchange(d *weirv1.Deployment, next *weirv1.Exchange) error {
-	if next.GetVersion().GetVersion() == 0 || max(next.Replicas, next.LeastReplicas, next.MostReplicas) > deploy.MaxReplicas || next.LeastReplicas > next.MostReplicas {
+	if next.GetVersion().GetVersion() == 0 || max(next.Replicas, next.LeastReplicas, next.MostReplicas) > deploy.MaxReplicas ||
+		next.LeastReplicas > next.MostReplicas {
 		return fmt.Errorf("%w: deployment %s needs a registered version and a number of replicas", rules.ErrInvalid, d.Name)
 	}
 	if next.MostReplicas > 0 {
@@ -244,7 +245,8 @@ func (c change) adoptExchanges() {
 		}
 		d := c.deployment(deployment.Name)
 		next := &weirv1.Exchange{
-			Version: deploy.ServingVersion(d), Replicas: d.Replicas, Resources: d.Resources, Isolated: true, RunId: d.RunId, Step: step.Name, StartedAt: step.StartedAt,
+			Version: deploy.ServingVersion(d), Replicas: d.Replicas, Resources: d.Resources,
+			Isolated: true, RunId: d.RunId, Step: step.Name, StartedAt: step.StartedAt,
 		}
 		tasks, ready := d.Tasks, d.ReadyVersions
 		previous := c.previous(d.Name)

@@ -46,7 +46,10 @@ func (f *Feed) Note(c Changes) {
 func (f *Feed) Read(m *Machine, now time.Time, hasSession func(taskID string) bool) (update gangplan.QueueUpdate) {
 	x := m.currentIndex()
 	if !f.initialized {
-		*f = Feed{initialized: true, all: true, nodes: true, settings: true, runs: make(map[string]bool), deployments: make(map[string]bool), pools: make(map[string]bool)}
+		*f = Feed{
+			initialized: true, all: true, nodes: true, settings: true, runs: make(map[string]bool),
+			deployments: make(map[string]bool), pools: make(map[string]bool),
+		}
 		f.rejected = make(map[string]bool)
 		update.Usage, update.Heads = m.state.Usage, m.state.Heads
 	}

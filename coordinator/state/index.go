@@ -114,7 +114,8 @@ func newIndex(state *weirv1.ClusterState) *index {
 	x := &index{
 		runs: make(map[string]*owner, len(state.Runs)), deployments: make(map[string]*owner, len(state.Deployments)),
 		pools: make(map[string]*owner), nodes: make(map[string]*nodeLoad), receipts: make(map[string]*weirv1.Receipt, len(state.Receipts)),
-		loading: make(map[*owner]bool), followers: make(map[*owner]bool), sharedPoolDemand: make(map[uint32]int), models: make(map[string][]*weirv1.ModelVersion),
+		loading: make(map[*owner]bool), followers: make(map[*owner]bool),
+		sharedPoolDemand: make(map[uint32]int), models: make(map[string][]*weirv1.ModelVersion),
 		versionRefs: make(map[modelNumber]int), crowded: make(map[*owner]bool), training: make(map[*owner]bool),
 	}
 	for _, receipt := range state.Receipts {

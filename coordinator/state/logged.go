@@ -25,7 +25,8 @@ func (c change) logRun(log *weirv1.RunLog) error {
 	settings, tags, logged := loggedrun.Merge(run, log, known)
 	for name, value := range log.Settings {
 		if old, ok := known[name]; ok && old != value {
-			return fmt.Errorf("%w: parameter %s is already %.200s and cannot be changed to %.200s: parameters are immutable", rules.ErrInvalid, name, old, value)
+			return fmt.Errorf("%w: parameter %s is already %.200s and cannot be changed to %.200s: parameters are immutable",
+				rules.ErrInvalid, name, old, value)
 		}
 	}
 	if err := loggedrun.CheckLog(settings, tags, logged); err != nil {

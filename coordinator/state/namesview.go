@@ -65,7 +65,8 @@ func (m *Machine) notFoundError(kind string, name workflow.Name, numbers []uint6
 		return fmt.Errorf("%w: there is no %s %q%s", rules.ErrNotFound, access.KindNouns[kind], name.Base, rules.Suggest(name.Base, m.names(kind)))
 	}
 	if name.Number() > 0 {
-		return fmt.Errorf("%w: %s %s has no version %s: the newest is %d", rules.ErrNotFound, access.KindNouns[kind], name.Base, name.Version, slices.Max(numbers))
+		return fmt.Errorf("%w: %s %s has no version %s: the newest is %d",
+			rules.ErrNotFound, access.KindNouns[kind], name.Base, name.Version, slices.Max(numbers))
 	}
 	aliases := []string{workflow.Latest}
 	for alias := range m.NameRecord(kind, name.Base).GetAliases() {

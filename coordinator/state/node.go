@@ -139,7 +139,8 @@ func (m *Machine) schedulerNodes(all bool) []schedule.Node {
 // schedulerNode converts a node to the scheduler's representation.
 func (m *Machine) schedulerNode(node *weirv1.Node) schedule.Node {
 	return schedule.Node{
-		Name: node.Name, Capacity: schedule.FromProto(node.Capacity), Free: m.freeResources(node), Numerics: node.Numerics, Edition: edition.Edition(node.Edition),
+		Name: node.Name, Capacity: schedule.FromProto(node.Capacity), Free: m.freeResources(node),
+		Numerics: node.Numerics, Edition: edition.Edition(node.Edition),
 		Record: &weirv1.Node{ // Label maps and faults are immutable, so they can be shared.
 			Name: node.Name, CpuClass: node.CpuClass, Labels: node.Labels, GivenLabels: node.GivenLabels, Engine: node.Engine, Largest: node.Largest,
 			Fault: node.Fault,

@@ -127,7 +127,8 @@ func (c change) wholeGangs(plan []*weirv1.Placement) (gangs []*gangplan.PlannedG
 	}
 	for _, g := range gangs {
 		if needed := max(g.Step.Groups[0].Count, g.End); g.Size < needed {
-			return nil, fmt.Errorf("%w: only %d of %d processes of %s have a node, and the gang must be scheduled together", rules.ErrStale, g.Size, needed, g.Step.Name)
+			return nil, fmt.Errorf("%w: only %d of %d processes of %s have a node, and the gang must be scheduled together",
+				rules.ErrStale, g.Size, needed, g.Step.Name)
 		}
 	}
 	return gangs, nil

@@ -57,12 +57,17 @@ func (req *deployRequest) name() string { return cmp.Or(req.config.Name, req.con
 
 func (req *deployRequest) version() *weirv1.ServedVersion {
 	m := req.config.Model
-	return &weirv1.ServedVersion{Model: m.Name, Version: m.Version, Prefix: m.Prefix, Digest: m.Digest, Runtime: m.Runtime, Point: m.Point, Layout: proto.CloneOf(req.layout)}
+	return &weirv1.ServedVersion{
+		Model: m.Name, Version: m.Version, Prefix: m.Prefix, Digest: m.Digest, Runtime: m.Runtime, Point: m.Point, Layout: proto.CloneOf(req.layout),
+	}
 }
 
 // note returns a history note for this request.
 func (req *deployRequest) note(kind, text string) *weirv1.DeploymentNote {
-	return &weirv1.DeploymentNote{What: kind, Text: text, Model: req.config.Model.Name, Version: req.config.Model.Version, RunId: req.run.GetId(), Run: req.run.GetNumber(), User: req.user}
+	return &weirv1.DeploymentNote{
+		What: kind, Text: text, Model: req.config.Model.Name, Version: req.config.Model.Version,
+		RunId: req.run.GetId(), Run: req.run.GetNumber(), User: req.user,
+	}
 }
 
 // applyDeploy starts an exchange or a rollout for a request, and creates the deployment if needed.
@@ -92,10 +97,12 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 		return d, err
 	}
 	if test := deploy.PlanOf(d.Trial).Test; test != nil && d.Trial.Ready {
-		return nil, fmt.Errorf("%w: %s is in a test of version %d, which another version would spoil: promote it or take it back first ('weir deployment show %s' says how it goes)",
+		return nil, fmt.Errorf("%w: %s is in a test of version %d, which another version would spoil: "+
+			"promote it or take it back first ('weir deployment show %s' says how it goes)",
 			rules.ErrInvalid, d.Name, d.Trial.Version.Version, d.Name)
 	}
-	if isDecided := d.Trial.GetReady() && deploy.SameVersion(d.Trial.Version, version) && !req.config.Tried(); !isDecided { // Otherwise afterSwap concludes the rollout.
+	// Otherwise afterSwap concludes the rollout.
+	if isDecided := d.Trial.GetReady() && deploy.SameVersion(d.Trial.Version, version) && !req.config.Tried(); !isDecided {
 		if err := c.abortRollout(d, c.phrase(wording.Replaced, version.Version), req.run); err != nil {
 			return nil, err
 		}
@@ -155,7 +162,8 @@ func (req *deployRequest) rollout() (*weirv1.Trial, error) {
 		return nil, fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 	}
 	rollout := &weirv1.Trial{
-		Id: req.id, Version: req.version(), Share: traffic.Share(req.config.Share()), Shadow: req.config.Shadow > 0, By: req.config.By, Secret: req.secret, Plan: string(plan),
+		Id: req.id, Version: req.version(), Share: traffic.Share(req.config.Share()),
+		Shadow: req.config.Shadow > 0, By: req.config.By, Secret: req.secret, Plan: string(plan),
 	}
 	if req.step != nil {
 		rollout.Waiting, rollout.UntilDecided = req.run.Id+"/"+req.step.Name, req.config.AwaitDecision
@@ -299,8 +307,11 @@ func (c change) abortRollout(d *weirv1.Deployment, reason string, within *weirv1
 	c.concludeFollowedTest(d, false)
 	d.Trial = nil
 	if rollout.Ready {
-		c.addNote(d, &weirv1.DeploymentNote{What: deploy.NoteRolledBack, Text: reason, Model: rollout.Version.Model, Version: rollout.Version.Version, Change: rollout.Change})
-		return c.finishWaitingStep(d, rollout, rollout.Waiting, fmt.Sprintf("version %d was taken back%s", rollout.Version.Version, deploy.ReasonSuffix(c.plain(reason))), within)
+		c.addNote(d, &weirv1.DeploymentNote{
+			What: deploy.NoteRolledBack, Text: reason, Model: rollout.Version.Model, Version: rollout.Version.Version, Change: rollout.Change,
+		})
+		return c.finishWaitingStep(d, rollout, rollout.Waiting,
+			fmt.Sprintf("version %d was taken back%s", rollout.Version.Version, deploy.ReasonSuffix(c.plain(reason))), within)
 	}
 	c.concludeDeploy(d, rollout.Version, deploy.NoteFailed, reason)
 	return c.finishWaitingStep(d, rollout, rollout.Waiting, c.plain(reason), within)

@@ -117,7 +117,9 @@ func (c change) fire(o intervals.Trigger, cause *weirv1.Run) {
 		if inChain || !slices.ContainsFunc(s.Starts, o.Matches) || !c.isTriggerVisible(o, cause, s) {
 			continue
 		}
-		firing := &weirv1.Firing{Time: c.timestamp(), Cause: o.String(), Chain: append(slices.Clone(cause.GetChain()), s.Name), TriggeredBy: cause.GetTriggeredBy()}
+		firing := &weirv1.Firing{
+			Time: c.timestamp(), Cause: o.String(), Chain: append(slices.Clone(cause.GetChain()), s.Name), TriggeredBy: cause.GetTriggeredBy(),
+		}
 		if cause.GetSchedule() == "" && c.Has(rules.StandingDecisions) {
 			firing.TriggeredBy = cause.GetUser()
 		}

@@ -174,7 +174,9 @@ func (c change) recordLosses(run *weirv1.Run, step *weirv1.Step, report *weirv1.
 			continue
 		}
 		continues := len(s.Spikes) > 0 && rules.Last(s.Spikes).LastSegment == previous.LastSegment
-		s.Spikes = append(s.Spikes, &weirv1.SegmentLoss{FirstSegment: loss.FirstSegment, LastSegment: loss.LastSegment, Version: loss.Version, Loss: loss.Loss, Usual: usual})
+		s.Spikes = append(s.Spikes, &weirv1.SegmentLoss{
+			FirstSegment: loss.FirstSegment, LastSegment: loss.LastSegment, Version: loss.Version, Loss: loss.Loss, Usual: usual,
+		})
 		if len(s.Spikes) > maxSpikes { // A deployment that holds must not advance when a spike is forgotten.
 			s.Spikes[1].Version, s.Spikes = s.Spikes[0].Version, s.Spikes[1:]
 		}

@@ -223,7 +223,9 @@ func (c change) deliver(delivery *weirv1.TaskDelivery) error {
 	switch reported := delivery.Delivery.(type) {
 	case *weirv1.TaskDelivery_Failure:
 		// The failure takes effect when the agent reports the exit.
-		o.Task.Exit = &weirv1.Exit{Message: reported.Failure.GetMessage(), Permanent: reported.Failure.GetPermanent() && topology.MayFailPermanently(o, reported.Failure)}
+		o.Task.Exit = &weirv1.Exit{
+			Message: reported.Failure.GetMessage(), Permanent: reported.Failure.GetPermanent() && topology.MayFailPermanently(o, reported.Failure),
+		}
 		o.Task.Exit.Rejected = reported.Failure.GetRejected() && c.Has(rules.NodeHealth)
 		if c.Has(rules.Memory) {
 			o.Task.Exit.NeededMemoryBytes = reported.Failure.GetNeededMemoryBytes()

@@ -161,7 +161,8 @@ func (c change) scale(scale *weirv1.RunScale) error {
 		return err
 	}
 	if scale.MostWorkers > 0 && (scale.Workers == 0 || scale.MostWorkers < scale.Workers) {
-		return fmt.Errorf("%w: worker range %d..%d: the minimum must be at least 1 and must not exceed the maximum", rules.ErrInvalid, scale.Workers, scale.MostWorkers)
+		return fmt.Errorf("%w: worker range %d..%d: the minimum must be at least 1 and must not exceed the maximum",
+			rules.ErrInvalid, scale.Workers, scale.MostWorkers)
 	}
 	if max(scale.Workers, scale.MostWorkers) > topo.NumUnits() || scale.Servers > topo.Partitions {
 		return fmt.Errorf("%w: step %s can have at most %d workers (one per replica or replica shard) and at most %d parameter servers (one per partition)",

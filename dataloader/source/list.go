@@ -69,7 +69,8 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 }
 
 func unsupportedError(root string, format *directory.Format) error {
-	return fmt.Errorf("%s is an %s table, which Weir does not support; its data files include deleted records, so export the table as Parquet", root, format.Name)
+	return fmt.Errorf("%s is an %s table, which Weir does not support; its data files include deleted records, so export the table as Parquet",
+		root, format.Name)
 }
 
 func unappliedLog(root string, format *directory.Format) string {
@@ -93,7 +94,8 @@ func (l *lister) walk(root string, tree directory.Tree) ([]string, error) {
 		l.Warnings = append(l.Warnings, fmt.Sprintf("%s: skipped %s; to read those files, specify them with a glob pattern", root, abbreviate(found.Skipped)))
 	}
 	if len(found.Merged) > 1 {
-		l.Warnings = append(l.Warnings, fmt.Sprintf("%s: the subdirectories %s are read as one table; to read only one, specify its path", root, abbreviate(found.Merged)))
+		l.Warnings = append(l.Warnings, fmt.Sprintf("%s: the subdirectories %s are read as one table; to read only one, specify its path",
+			root, abbreviate(found.Merged)))
 	}
 	return found.Files, nil
 }

@@ -61,7 +61,8 @@ func (c Clicks) Check() error {
 		return fmt.Errorf("the index of the first record must be at least 0, got %d", c.First)
 	}
 	if c.Records < 1 || c.Users < 1 || c.Items < 1 || c.Users > maxIDs || c.Items > maxIDs {
-		return fmt.Errorf("invalid size (%d records, %d users, %d items): each count must be at least 1, and users and items are limited to %d each", c.Records, c.Users, c.Items, maxIDs)
+		return fmt.Errorf("invalid size (%d records, %d users, %d items): each count must be at least 1, and users and items are limited to %d each",
+			c.Records, c.Users, c.Items, maxIDs)
 	}
 	return nil
 }

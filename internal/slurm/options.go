@@ -105,7 +105,8 @@ func (o Options) parseLong(line *Line, word string, rest []string) ([]string, er
 			matches = Options{option}
 			break
 		}
-		if matchesPrefix := func(long string) bool { return strings.HasPrefix(long, name) }; matchesPrefix(option.Long) || slices.ContainsFunc(option.Aliases, matchesPrefix) {
+		if matchesPrefix := func(long string) bool { return strings.HasPrefix(long, name) }; matchesPrefix(option.Long) ||
+			slices.ContainsFunc(option.Aliases, matchesPrefix) {
 			matches = append(matches, option)
 		}
 	}

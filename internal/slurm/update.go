@@ -87,7 +87,8 @@ func setJobKey(change *weirv1.JobChange, word string, now time.Time) (err error)
 	if !hasValue {
 		key = ""
 	}
-	switch Keyword(key, "timelimit", "qos", "priority", "jobname", "name", "comment", "dependency", "starttime", "eligibletime", "arraytaskthrottle", "requeue") {
+	switch Keyword(key, "timelimit", "qos", "priority", "jobname", "name", "comment",
+		"dependency", "starttime", "eligibletime", "arraytaskthrottle", "requeue") {
 	case "timelimit":
 		err = setTimeLimit(change, value)
 	case "qos", "priority":

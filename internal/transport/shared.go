@@ -23,7 +23,8 @@ func (s *Shared) slice(offset uint64, size int) ([]byte, error) {
 		memory, start = s.Vectors, start-uint64(len(memory))
 	}
 	if offset == 0 || start >= uint64(len(memory)) || uint64(size) > uint64(len(memory))-start {
-		return nil, fmt.Errorf("%w: %d bytes at offset %d are outside the %d bytes of shared memory", wire.ErrCorrupt, size, offset, len(s.Scratch)+len(s.Vectors))
+		return nil, fmt.Errorf("%w: %d bytes at offset %d are outside the %d bytes of shared memory",
+			wire.ErrCorrupt, size, offset, len(s.Scratch)+len(s.Vectors))
 	}
 	return memory[start:][:size:size], nil
 }

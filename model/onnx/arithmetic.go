@@ -185,9 +185,11 @@ func compare(n *node) opFunc {
 	op := n.GetOpType()
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		a, b := in[0], in[1]
-		return dispatch(a, func([]float32) tensor.Tensor { return elementwise(a, b, comparisonKernel[float32](op)) }, func([]float64) tensor.Tensor { return elementwise(a, b, comparisonKernel[float64](op)) },
+		return dispatch(a, func([]float32) tensor.Tensor { return elementwise(a, b, comparisonKernel[float32](op)) },
+			func([]float64) tensor.Tensor { return elementwise(a, b, comparisonKernel[float64](op)) },
 			func([]int64) tensor.Tensor { return elementwise(a, b, comparisonKernel[int64](op)) },
-			func([]bool) tensor.Tensor { return elementwise(a, b, logicKernel(op)) }, func([]string) tensor.Tensor { return elementwise(a, b, comparisonKernel[string](op)) })
+			func([]bool) tensor.Tensor { return elementwise(a, b, logicKernel(op)) },
+			func([]string) tensor.Tensor { return elementwise(a, b, comparisonKernel[string](op)) })
 	})
 }
 

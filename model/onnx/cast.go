@@ -121,13 +121,17 @@ func cast(t tensor.Tensor, to tensor.Dtype) tensor.Tensor {
 	}
 	switch to {
 	case tensor.Float32:
-		return dispatch(t, func([]float32) tensor.Tensor { return t }, func(x []float64) tensor.Tensor { return dense(shape, convert[float32](x)) }, func(x []int64) tensor.Tensor { return dense(shape, convert[float32](x)) }, nil, nil)
+		return dispatch(t, func([]float32) tensor.Tensor { return t }, func(x []float64) tensor.Tensor { return dense(shape, convert[float32](x)) },
+			func(x []int64) tensor.Tensor { return dense(shape, convert[float32](x)) }, nil, nil)
 	case tensor.Float64:
-		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, convert[float64](x)) }, func(x []float64) tensor.Tensor { return t }, func(x []int64) tensor.Tensor { return dense(shape, convert[float64](x)) }, nil, nil)
+		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, convert[float64](x)) },
+			func(x []float64) tensor.Tensor { return t }, func(x []int64) tensor.Tensor { return dense(shape, convert[float64](x)) }, nil, nil)
 	case tensor.Int64:
-		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, mapSlice(x, truncate)) }, func(x []float64) tensor.Tensor { return dense(shape, mapSlice(x, truncate)) }, func(x []int64) tensor.Tensor { return t }, nil, nil)
+		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, mapSlice(x, truncate)) },
+			func(x []float64) tensor.Tensor { return dense(shape, mapSlice(x, truncate)) }, func(x []int64) tensor.Tensor { return t }, nil, nil)
 	case tensor.Bool:
-		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, toBools(x)) }, func(x []float64) tensor.Tensor { return dense(shape, toBools(x)) }, func(x []int64) tensor.Tensor { return dense(shape, toBools(x)) }, nil, nil)
+		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, toBools(x)) },
+			func(x []float64) tensor.Tensor { return dense(shape, toBools(x)) }, func(x []int64) tensor.Tensor { return dense(shape, toBools(x)) }, nil, nil)
 	}
 	return dispatch(t, nil, nil, func(x []int64) tensor.Tensor {
 		strs := make([]string, len(x))

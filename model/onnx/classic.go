@@ -185,7 +185,8 @@ func labelEncoder(n *node) opFunc {
 	}
 	stringDefault, intDefault, floatDefault := n.str("default_string", "_Unused"), int64(n.int("default_int64", -1)), n.float("default_float", 0)
 	if t := n.tensor("default_tensor"); t != nil {
-		dispatch(t, func(x []float32) any { floatDefault = x[0]; return nil }, nil, func(x []int64) any { intDefault = x[0]; return nil }, nil, func(x []string) any { stringDefault = x[0]; return nil })
+		dispatch(t, func(x []float32) any { floatDefault = x[0]; return nil }, nil,
+			func(x []int64) any { intDefault = x[0]; return nil }, nil, func(x []string) any { stringDefault = x[0]; return nil })
 	}
 	encode := func(keys, mapped tensor.Tensor) func(t tensor.Tensor) tensor.Tensor {
 		return dispatch(mapped, func(v []float32) func(tensor.Tensor) tensor.Tensor { return lookUp(keys, v, floatDefault) }, nil,

@@ -46,8 +46,10 @@ func triangle(n *node) opFunc {
 			row, col := i/cols%rows, i%cols
 			return upper && col-row >= diagonal || !upper && col-row <= diagonal
 		}
-		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(shape, maskElements(x, isKept)) }, func(x []float64) tensor.Tensor { return dense(shape, maskElements(x, isKept)) },
-			func(x []int64) tensor.Tensor { return dense(shape, maskElements(x, isKept)) }, func(x []bool) tensor.Tensor { return dense(shape, maskElements(x, isKept)) }, nil)
+		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(shape, maskElements(x, isKept)) },
+			func(x []float64) tensor.Tensor { return dense(shape, maskElements(x, isKept)) },
+			func(x []int64) tensor.Tensor { return dense(shape, maskElements(x, isKept)) },
+			func(x []bool) tensor.Tensor { return dense(shape, maskElements(x, isKept)) }, nil)
 	})
 }
 
@@ -121,8 +123,10 @@ func gatherElements(n *node) opFunc {
 				positions[i] += pos * steps[d]
 			}
 		}
-		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(shape, pickAll(x, positions)) }, func(x []float64) tensor.Tensor { return dense(shape, pickAll(x, positions)) },
-			func(x []int64) tensor.Tensor { return dense(shape, pickAll(x, positions)) }, func(x []bool) tensor.Tensor { return dense(shape, pickAll(x, positions)) }, nil)
+		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(shape, pickAll(x, positions)) },
+			func(x []float64) tensor.Tensor { return dense(shape, pickAll(x, positions)) },
+			func(x []int64) tensor.Tensor { return dense(shape, pickAll(x, positions)) },
+			func(x []bool) tensor.Tensor { return dense(shape, pickAll(x, positions)) }, nil)
 	})
 }
 

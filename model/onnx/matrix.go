@@ -84,7 +84,8 @@ func matMul(*node) opFunc {
 		}
 		result := dispatch(a, func([]float32) tensor.Tensor {
 			return batchMatMul(a, b, func(m, n, k int, a, b, c []float32) { kernel.Product(false, false, m, n, k, a, k, b, n, c, n) })
-		}, func([]float64) tensor.Tensor { return batchMatMul(a, b, product[float64]) }, func([]int64) tensor.Tensor { return batchMatMul(a, b, product[int64]) }, nil, nil)
+		}, func([]float64) tensor.Tensor { return batchMatMul(a, b, product[float64]) },
+			func([]int64) tensor.Tensor { return batchMatMul(a, b, product[int64]) }, nil, nil)
 		shape := slices.Clone([]int(result.Shape()))
 		if vectorB {
 			shape = shape[:len(shape)-1]

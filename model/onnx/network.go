@@ -106,7 +106,8 @@ func (n *Network) Outputs(in model.Arrays, out []float32) error {
 		return fmt.Errorf("the network of the model: %w", err)
 	}
 	if results[0].Dtype() != tensor.Float32 || results[0].Size() != len(out) {
-		return fmt.Errorf("the network of the model gives values of the shape %v for %d records, want %d for each", results[0].Shape(), in.Rows, len(out)/in.Rows)
+		return fmt.Errorf("the network of the model gives values of the shape %v for %d records, want %d for each",
+			results[0].Shape(), in.Rows, len(out)/in.Rows)
 	}
 	copy(out, values[float32](results[0]))
 	return nil

@@ -176,7 +176,8 @@ func unaryOperator(name string) func(*node) opFunc {
 	case "Elu":
 		return activation(1, 0, func(x, a, _ float64) float64 { return max(x, 0) + float64(a*math.Expm1(min(x, 0))) })
 	case "Selu":
-		return activation(1.67326319217681884765625, 1.05070102214813232421875, func(x, a, b float64) float64 { return b * (max(x, 0) + float64(a*math.Expm1(min(x, 0)))) })
+		return activation(1.67326319217681884765625, 1.05070102214813232421875,
+			func(x, a, b float64) float64 { return b * (max(x, 0) + float64(a*math.Expm1(min(x, 0)))) })
 	}
 	return nil
 }

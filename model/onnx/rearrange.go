@@ -156,8 +156,10 @@ func concat(n *node) opFunc {
 			}
 			shape[dim] += t.Shape()[dim]
 		}
-		return dispatch(in[0], func([]float32) tensor.Tensor { return join[float32](in, shape, dim) }, func([]float64) tensor.Tensor { return join[float64](in, shape, dim) },
-			func([]int64) tensor.Tensor { return join[int64](in, shape, dim) }, func([]bool) tensor.Tensor { return join[bool](in, shape, dim) }, func([]string) tensor.Tensor { return join[string](in, shape, dim) })
+		return dispatch(in[0], func([]float32) tensor.Tensor { return join[float32](in, shape, dim) },
+			func([]float64) tensor.Tensor { return join[float64](in, shape, dim) },
+			func([]int64) tensor.Tensor { return join[int64](in, shape, dim) }, func([]bool) tensor.Tensor { return join[bool](in, shape, dim) },
+			func([]string) tensor.Tensor { return join[string](in, shape, dim) })
 	})
 }
 
@@ -188,8 +190,11 @@ func gather(n *node) opFunc {
 			}
 		}
 		result := slices.Concat([]int(shape[:dim]), []int(in[1].Shape()), []int(shape[dim+1:]))
-		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) }, func(x []float64) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) },
-			func(x []int64) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) }, func(x []bool) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) }, func(x []string) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) })
+		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) },
+			func(x []float64) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) },
+			func(x []int64) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) }, func(x []bool) tensor.Tensor {
+				return dense(result, takeAlongAxis(x, shape, dim, indices))
+			}, func(x []string) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) })
 	})
 }
 
@@ -209,8 +214,11 @@ func where(*node) opFunc {
 		shape := broadcastShape(broadcastShape(in[0].Shape(), in[1].Shape()), in[2].Shape())
 		cond := values[bool](broadcastTo(in[0], shape))
 		ifTrue, ifFalse := broadcastTo(in[1], shape), broadcastTo(in[2], shape)
-		return dispatch(ifTrue, func(x []float32) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) }, func(x []float64) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) },
-			func(x []int64) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) }, func(x []bool) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) }, func(x []string) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) })
+		return dispatch(ifTrue, func(x []float32) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) },
+			func(x []float64) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) },
+			func(x []int64) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) }, func(x []bool) tensor.Tensor {
+				return dense(shape, selectWhere(cond, x, ifFalse))
+			}, func(x []string) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) })
 	})
 }
 

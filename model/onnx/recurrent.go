@@ -146,7 +146,8 @@ func (c *cell) run(x []float32, length int, lengths []int64, backward bool, stat
 			if int64(t) >= lengths[r] {
 				continue
 			}
-			c.step(stepInputGates[r*width:(r+1)*width], stateGates[r*width:(r+1)*width], state[r*c.units:(r+1)*c.units], memory[r*c.units:(r+1)*c.units], scratch)
+			c.step(stepInputGates[r*width:(r+1)*width], stateGates[r*width:(r+1)*width],
+				state[r*c.units:(r+1)*c.units], memory[r*c.units:(r+1)*c.units], scratch)
 			done(t, r)
 		}
 	}

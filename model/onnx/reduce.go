@@ -164,7 +164,8 @@ func argMinMax(n *node) opFunc {
 		if keepDims {
 			shape = kept
 		}
-		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, argExtremes(x, width, isMax, selectLast)) }, func(x []float64) tensor.Tensor { return dense(shape, argExtremes(x, width, isMax, selectLast)) },
+		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, argExtremes(x, width, isMax, selectLast)) },
+			func(x []float64) tensor.Tensor { return dense(shape, argExtremes(x, width, isMax, selectLast)) },
 			func(x []int64) tensor.Tensor { return dense(shape, argExtremes(x, width, isMax, selectLast)) }, nil, nil)
 	})
 }

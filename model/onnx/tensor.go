@@ -41,7 +41,9 @@ func values[T element](t tensor.Tensor) []T {
 }
 
 // dispatch calls the function that matches the element type of t. It fails if that function is nil.
-func dispatch[R any](t tensor.Tensor, float func([]float32) R, double func([]float64) R, intFunc func([]int64) R, boolFunc func([]bool) R, text func([]string) R) (result R) {
+func dispatch[R any](
+	t tensor.Tensor, float func([]float32) R, double func([]float64) R, intFunc func([]int64) R, boolFunc func([]bool) R, text func([]string) R,
+) (result R) {
 	if t == nil {
 		fail("an input is missing")
 	}
@@ -121,7 +123,8 @@ func reshape(t tensor.Tensor, shape []int) tensor.Tensor {
 		fail("cannot reshape %d values to %v", t.Size(), shape)
 	}
 	return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, x) }, func(x []float64) tensor.Tensor { return dense(shape, x) },
-		func(x []int64) tensor.Tensor { return dense(shape, x) }, func(x []bool) tensor.Tensor { return dense(shape, x) }, func(x []string) tensor.Tensor { return dense(shape, x) })
+		func(x []int64) tensor.Tensor { return dense(shape, x) }, func(x []bool) tensor.Tensor { return dense(shape, x) },
+		func(x []string) tensor.Tensor { return dense(shape, x) })
 }
 
 // view is a strided view of a tensor: element (i, j, …) is at offset + i·strides[0] + j·strides[1] + ….
@@ -132,8 +135,10 @@ type view struct {
 
 // materialize copies the elements of t that the view selects. Transposing, slicing and broadcasting all use it.
 func (v view) materialize(t tensor.Tensor) tensor.Tensor {
-	return dispatch(t, func(x []float32) tensor.Tensor { return dense(v.shape, pick(v, x)) }, func(x []float64) tensor.Tensor { return dense(v.shape, pick(v, x)) },
-		func(x []int64) tensor.Tensor { return dense(v.shape, pick(v, x)) }, func(x []bool) tensor.Tensor { return dense(v.shape, pick(v, x)) }, func(x []string) tensor.Tensor { return dense(v.shape, pick(v, x)) })
+	return dispatch(t, func(x []float32) tensor.Tensor { return dense(v.shape, pick(v, x)) },
+		func(x []float64) tensor.Tensor { return dense(v.shape, pick(v, x)) },
+		func(x []int64) tensor.Tensor { return dense(v.shape, pick(v, x)) }, func(x []bool) tensor.Tensor { return dense(v.shape, pick(v, x)) },
+		func(x []string) tensor.Tensor { return dense(v.shape, pick(v, x)) })
 }
 
 func pick[T any](v view, from []T) []T {

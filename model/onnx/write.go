@@ -26,7 +26,8 @@ const classesKey = "classes"
 // unnormalized numeric features, named model.FeaturesInput, and one string input per categorical column.
 func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
 	if b.Spec.Catalog != nil {
-		return nil, fmt.Errorf("a model with a catalog cannot be converted to ONNX; serve it with Weir, or read %s with a safetensors library", model.VectorsFile)
+		return nil, fmt.Errorf("a model with a catalog cannot be converted to ONNX; serve it with Weir, or read %s with a safetensors library",
+			model.VectorsFile)
 	}
 	if b.Schema.Tasks != nil {
 		return nil, errors.New("a model with several labels cannot be converted to ONNX; serve it with Weir, or train one model per label")
@@ -36,7 +37,8 @@ func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
 			"compute it as a column in a transform step, and train on that column")
 	}
 	if b.RowFiles != nil {
-		return nil, fmt.Errorf("the embedding table has %d rows in row files, which is too large for ONNX; serve the model with Weir, or read the row files with a safetensors library", b.RowFiles.Rows())
+		return nil, fmt.Errorf("the embedding table has %d rows in row files, which is too large for ONNX; "+
+			"serve the model with Weir, or read the row files with a safetensors library", b.RowFiles.Rows())
 	}
 	defer recoverError(&err)
 	w := &writer{bundle: b, model: m, decision: b.Decision, graph: &onnxpb.GraphProto{Name: b.Name}}
@@ -65,7 +67,8 @@ func Write(b *model.Bundle, m *model.Model) (content []byte, err error) {
 		return nil, err
 	}
 	return proto.Marshal(&onnxpb.ModelProto{
-		IrVersion: format, ProducerName: "weir", Graph: w.graph, OpsetImport: []*onnxpb.OperatorSetIdProto{{Version: opset}, {Domain: "ai.onnx.ml", Version: mlOpset}},
+		IrVersion: format, ProducerName: "weir", Graph: w.graph,
+		OpsetImport:   []*onnxpb.OperatorSetIdProto{{Version: opset}, {Domain: "ai.onnx.ml", Version: mlOpset}},
 		MetadataProps: []*onnxpb.StringStringEntryProto{{Key: "model_digest", Value: b.Digest}, {Key: model.FeaturesInput, Value: string(columns)}, {Key: classesKey, Value: string(classes)}},
 	})
 }
@@ -323,7 +326,9 @@ func (w *writer) image(name, x string, in []int, l model.Layer) (string, []int) 
 	} else {
 		out = []int{in[0] - l.Size + 1, in[1] - l.Size + 1, l.Units}
 		weight, shape := w.parameter(name + "/weight") // [height, width, channels, units]
-		permuted := pick(view{shape: []int{shape[3], shape[2], shape[0], shape[1]}, strides: []int{1, shape[3], shape[1] * shape[2] * shape[3], shape[2] * shape[3]}}, weight)
+		permuted := pick(view{
+			shape: []int{shape[3], shape[2], shape[0], shape[1]}, strides: []int{1, shape[3], shape[1] * shape[2] * shape[3], shape[2] * shape[3]},
+		}, weight)
 		x = w.activate(l.Activation, w.node("Conv", nil, x, w.floats([]int{shape[3], shape[2], shape[0], shape[1]}, permuted), w.weight(name+"/bias")))
 	}
 	x = w.node("Transpose", intsAttribute("perm", 0, 2, 3, 1), x)

@@ -37,7 +37,10 @@ func (w *writer) categories() (all categoryValues) {
 			all.weights = append(all.weights, rows)
 			continue
 		}
-		parts := &onnxpb.NodeProto{OpType: "Split", Attribute: intAttribute("axis", 1), Input: []string{rows, w.ints(int64(outputs), int64(factors))}, Output: []string{w.name(), w.name()}}
+		parts := &onnxpb.NodeProto{
+			OpType: "Split", Attribute: intAttribute("axis", 1),
+			Input: []string{rows, w.ints(int64(outputs), int64(factors))}, Output: []string{w.name(), w.name()},
+		}
 		w.graph.Node = append(w.graph.Node, parts)
 		all.weights, all.factors = append(all.weights, parts.Output[0]), append(all.factors, parts.Output[1])
 	}
@@ -89,7 +92,8 @@ func (w *writer) vocabulary(column string, terms []model.Term) []string {
 	switch {
 	case known:
 	case slices.ContainsFunc(terms, func(t model.Term) bool { return t.Function == "" }):
-		fail("the model has only hashes for the values of column %q; a model stores 1 to %d distinct values per column and 256 KiB in total, or none if an older release trained it; "+
+		fail("the model has only hashes for the values of column %q; "+
+			"a model stores 1 to %d distinct values per column and 256 KiB in total, or none if an older release trained it; "+
 			"list the values that matter with vocabulary(), and train again", column, model.MaxVocabulary)
 	case slices.ContainsFunc(terms, isExact):
 		fail("the model has only hashes for the term exact(%s); train on the plain column instead", column)

@@ -43,7 +43,8 @@ func (b *body) read(r io.Reader, size, limit int64) *protocol.StatusError {
 				next = min(2*len(b.bytes), int(limit)+1)
 			}
 			if !b.limiter.TryAcquire(next-b.chargedBytes, next) {
-				return protocol.Errorf(http.StatusTooManyRequests, "the memory limit for in-flight requests was reached; retry, or send fewer records per request")
+				return protocol.Errorf(http.StatusTooManyRequests,
+					"the memory limit for in-flight requests was reached; retry, or send fewer records per request")
 			}
 			b.chargedBytes = next
 			grown := append(mux.GetBuffer(next)[:0], b.bytes...)

@@ -162,7 +162,8 @@ func (g *Gateway) awaitCheckpoint(ctx context.Context, t *table, d *destination,
 	}
 	minValue, ok := model.ParsePoint(text)
 	if !ok {
-		return t, d, protocol.Errorf(http.StatusBadRequest, "%s must be a checkpoint name from a response, such as %s, got %q", parameterMinVersion, r.Version.Point, text).Response()
+		return t, d, protocol.Errorf(http.StatusBadRequest, "%s must be a checkpoint name from a response, such as %s, got %q",
+			parameterMinVersion, r.Version.Point, text).Response()
 	}
 	ctx, cancel := context.WithTimeout(ctx, minVersionTimeout)
 	defer cancel()

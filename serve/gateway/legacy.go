@@ -52,7 +52,8 @@ func (b *legacyBackend) Answer(ctx context.Context, r *mux.Request) (*mux.Answer
 		return b.forwardGRPC(ctx, r)
 	}
 	if r.Path != "" && r.Path[0] == ':' {
-		return protocol.Errorf(http.StatusNotFound, "%s is served by a process of an older release, which supports only the V2 protocol", r.Deployment).Response(), nil
+		return protocol.Errorf(http.StatusNotFound, "%s is served by a process of an older release, which supports only the V2 protocol",
+			r.Deployment).Response(), nil
 	}
 	path := "/v2/" + r.Path
 	if r.Deployment != "" {

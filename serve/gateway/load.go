@@ -158,7 +158,8 @@ func (l *load) report(now time.Time) *weirv1.ServingLoad {
 		d := l.deployments[name]
 		d.advance(now)
 		entry := &weirv1.DeploymentLoad{
-			Name: name, Arrived: d.arrivals, Waiting: uint32(d.waiting), Working: d.inFlightTime.Seconds() / period.Seconds(), Busy: d.computeTime.Seconds() / period.Seconds(),
+			Name: name, Arrived: d.arrivals, Waiting: uint32(d.waiting),
+			Working: d.inFlightTime.Seconds() / period.Seconds(), Busy: d.computeTime.Seconds() / period.Seconds(),
 			Versions: slices.SortedFunc(maps.Values(d.versions), func(a, b *weirv1.VersionLoad) int { return strings.Compare(a.Digest, b.Digest) }),
 		}
 		if entry.Working > 0 || entry.Waiting > 0 || len(entry.Versions) > 0 {

@@ -39,7 +39,8 @@ func newMetrics(registry prometheus.Registerer, l *load) *metrics {
 			Name: "weir_gateway_answers_total", Help: "Requests handled by the node's gateway, by HTTP status (also for gRPC).",
 		}, []string{"code"}),
 		seconds: factory.NewHistogram(prometheus.HistogramOpts{
-			Name: "weir_gateway_answer_seconds", Help: "Latency of prediction requests at the gateway, from receipt to response. Rejected requests are excluded.",
+			Name:    "weir_gateway_answer_seconds",
+			Help:    "Latency of prediction requests at the gateway, from receipt to response. Rejected requests are excluded.",
 			Buckets: prometheus.ExponentialBuckets(0.00025, 2, 17),
 		}),
 		shed: front.NewRequestCounter(registry), shedSeries: make(map[shedKey]prometheus.Counter),

@@ -234,7 +234,8 @@ func (s *supervisor) inherit() (*childProcess, error) {
 	for _, fd := range numbers[:3] {
 		syscall.CloseOnExec(fd)
 	}
-	s.socket, s.lifePipeWriter, s.lifePipeReader = os.NewFile(uintptr(numbers[0]), "socket"), os.NewFile(uintptr(numbers[1]), "life"), os.NewFile(uintptr(numbers[2]), "life")
+	s.socket, s.lifePipeWriter, s.lifePipeReader = os.NewFile(uintptr(numbers[0]), "socket"),
+		os.NewFile(uintptr(numbers[1]), "life"), os.NewFile(uintptr(numbers[2]), "life")
 	var children [2]*childProcess
 	for i, pid := range numbers[3:] {
 		process, err := os.FindProcess(pid)

@@ -45,7 +45,8 @@ func (q *Query) broadcast(maxBytes int) error {
 			size += 4 + s.end - s.start
 		}
 		if q.repeatedBytes += size * count; q.repeatedBytes > maxBytes {
-			return Errorf(codeTooLarge, "input %q: repeated for %d records, it exceeds the limit of %d bytes per request; send fewer records", t.name, count, maxBytes)
+			return Errorf(codeTooLarge, "input %q: repeated for %d records, it exceeds the limit of %d bytes per request; send fewer records",
+				t.name, count, maxBytes)
 		}
 		t.count, t.numbers, t.spans, t.raw = count, repeat(t.numbers, count), repeat(t.spans, count), bytes.Repeat(t.raw, count)
 		if len(t.shape) > 0 {

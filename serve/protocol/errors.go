@@ -50,7 +50,8 @@ var ErrOverloaded = Errorf(codeTooManyRequests, "the serving process is overload
 
 // NoEndpoint returns the error for an unknown path. The message suggests the common endpoints.
 func NoEndpoint(path string) *StatusError {
-	return Errorf(codeNotFound, "no endpoint at %s; use POST /v2/models/NAME/predict, /v2/models/NAME/infer or /v1/models/NAME:predict for predictions, and GET /v1/models to list models", path)
+	return Errorf(codeNotFound, "no endpoint at %s; "+
+		"use POST /v2/models/NAME/predict, /v2/models/NAME/infer or /v1/models/NAME:predict for predictions, and GET /v1/models to list models", path)
 }
 
 // valueErrorf returns the error for an invalid value at a location.

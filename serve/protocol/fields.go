@@ -28,7 +28,9 @@ func (r *reader) fields(subject string, visit func(field string) error) error {
 // fieldNames interns the protocol's field names to avoid allocations.
 var fieldNames = func() map[string]string {
 	names := make(map[string]string)
-	for _, name := range []string{"id", "parameters", "inputs", "outputs", "name", "shape", "datatype", "data", "binary_data_size", "binary_data_output", "binary_data", "content_type"} {
+	for _, name := range []string{
+		"id", "parameters", "inputs", "outputs", "name", "shape", "datatype", "data", "binary_data_size", "binary_data_output", "binary_data", "content_type",
+	} {
 		names[name] = name
 	}
 	return names

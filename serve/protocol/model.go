@@ -52,7 +52,10 @@ type group struct {
 
 // New returns a Model for a signature. predictor is nil for an imported model.
 func New(signature *model.Signature, predictor *model.Predictor) *Model {
-	m := &Model{signature: signature, public: signature, predictor: predictor, isImported: predictor == nil, groups: make(map[string]*group), classes: newClasses(signature.Classes)}
+	m := &Model{
+		signature: signature, public: signature, predictor: predictor, isImported: predictor == nil,
+		groups: make(map[string]*group), classes: newClasses(signature.Classes),
+	}
 	m.resultFields = ResultFields(signature)
 	var schema *model.Schema
 	if !m.isImported {
@@ -201,7 +204,8 @@ func (m *Model) describeInputs() string {
 		if n > limit {
 			columns = append(columns, "…")
 		}
-		names, inputs = append(names, fmt.Sprintf("%q with %d numbers per record, or each feature by name: %s", model.FeaturesInput, n, strings.Join(columns, ", "))), inputs[n:]
+		names, inputs = append(names, fmt.Sprintf("%q with %d numbers per record, or each feature by name: %s",
+			model.FeaturesInput, n, strings.Join(columns, ", "))), inputs[n:]
 	}
 	for _, p := range inputs[:min(len(inputs), limit)] {
 		names = append(names, strconv.Quote(p.Name))

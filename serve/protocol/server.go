@@ -104,7 +104,9 @@ func (s *Server) handleGRPC(r *Request) (*Answer, error) {
 		}
 		list := new(inferencev2.RepositoryIndexResponse)
 		for _, m := range s.index(request.GetReady()) {
-			list.Models = append(list.Models, &inferencev2.RepositoryIndexResponse_ModelIndex{Name: m.Name, Version: m.Version, State: m.State, Reason: m.Reason})
+			list.Models = append(list.Models, &inferencev2.RepositoryIndexResponse_ModelIndex{
+				Name: m.Name, Version: m.Version, State: m.State, Reason: m.Reason,
+			})
 		}
 		return ProtoResponse(list), nil
 	}

@@ -232,11 +232,13 @@ func (m *Model) Rank(r *Request, q *Query, maxBytes int, scores []float32, unsco
 	if g := m.groups[t.By]; g != nil && g.isString && !g.isSplit {
 		names = q.Records.Columns[g.first-m.signature.Numbers]
 	} else if names = m.Column(r, t.By, maxBytes); len(names) != len(scores) {
-		return nil, Errorf(codeBadRequest, "parameter top needs a name for each candidate, but the request has no input %q with %d values; set the parameter by to the input that names them",
+		return nil, Errorf(codeBadRequest, "parameter top needs a name for each candidate, but the request has no input %q with %d values; "+
+			"set the parameter by to the input that names them",
 			t.By, len(scores))
 	}
 	if len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return name != "" }) {
-		return nil, Errorf(codeBadRequest, "parameter top: all values of input %q are missing; name the candidates or, to search a catalog, omit the input", t.By)
+		return nil, Errorf(codeBadRequest,
+			"parameter top: all values of input %q are missing; name the candidates or, to search a catalog, omit the input", t.By)
 	}
 	candidates := make([]Item, 0, len(scores))
 	for i, score := range scores {

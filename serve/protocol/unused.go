@@ -94,7 +94,8 @@ func (q *Query) checkSearch() error {
 	if !q.options.top.SearchesCatalog || name == "" {
 		return nil
 	}
-	return Errorf(codeBadRequest, "input %.40q is unknown, so the whole catalog would be searched; name the candidates %q, or remove the input", name, q.model.catalogInput)
+	return Errorf(codeBadRequest, "input %.40q is unknown, so the whole catalog would be searched; name the candidates %q, or remove the input",
+		name, q.model.catalogInput)
 }
 
 // appendUnused appends the list of unused parameters as a further member of an object, unless it is empty.

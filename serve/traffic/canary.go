@@ -86,7 +86,8 @@ func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
 	elapsed := now.Sub(s.Since)
 	switch {
 	case s.Treatment.total() < uint64(c.Requests):
-		waitReason = fmt.Sprintf("it has served %s of the %s requests that each step requires", humanize.Count(s.Treatment.total()), humanize.Count(uint64(c.Requests)))
+		waitReason = fmt.Sprintf("it has served %s of the %s requests that each step requires",
+			humanize.Count(s.Treatment.total()), humanize.Count(uint64(c.Requests)))
 	case elapsed < c.Pause.Duration():
 		waitReason = fmt.Sprintf("the next step starts in %s", (c.Pause.Duration() - elapsed).Round(time.Second))
 	}
@@ -131,7 +132,8 @@ func checkErrors(c Canary, s CanaryState) (failure, pending string) {
 		return "", ""
 	}
 	baseline := rate(s.Control.Failed, s.Control.total())
-	description := fmt.Sprintf("%s of the candidate's %s requests failed (%s), compared with %s for the current version", humanize.Count(failed), humanize.Count(n), formatPercent(rate(failed, n)), formatPercent(baseline))
+	description := fmt.Sprintf("%s of the candidate's %s requests failed (%s), compared with %s for the current version",
+		humanize.Count(failed), humanize.Count(n), formatPercent(rate(failed, n)), formatPercent(baseline))
 	if excessEvidence(failed, n, highRate(s.Control.Failed, s.Control.total())+c.Errors) > 1/canaryAlpha {
 		return fmt.Sprintf("Too many errors: %s.", description), ""
 	}
@@ -153,7 +155,8 @@ func checkTailLatency(c Canary, s CanaryState) (failure, pending string) {
 		return "", ""
 	}
 	n, numSlow := s.Treatment.Times.Count(), s.Treatment.Times.countAbove(limit)
-	description := fmt.Sprintf("%s of the candidate's %s responses took longer than %s (%s); the limit is 1%% of responses", humanize.Count(numSlow), humanize.Count(n), limit.Round(10*time.Microsecond), reason)
+	description := fmt.Sprintf("%s of the candidate's %s responses took longer than %s (%s); the limit is 1%% of responses",
+		humanize.Count(numSlow), humanize.Count(n), limit.Round(10*time.Microsecond), reason)
 	if excessEvidence(numSlow, n, 2*tailFraction) > 1/canaryAlpha {
 		return fmt.Sprintf("Too slow: %s.", description), ""
 	}
@@ -172,7 +175,8 @@ func checkMedianLatency(c Canary, s CanaryState) (failure, pending string) {
 	baseline := s.Control.Times.Quantile(0.5)
 	limit := max(time.Duration(float64(baseline)*c.Slower), baseline+minLatencyIncrease)
 	n, numSlow := s.Treatment.Times.Count(), s.Treatment.Times.countAbove(limit)
-	description := fmt.Sprintf("%s of the candidate's %s responses took longer than %s, while the current version's p50 is %s", humanize.Count(numSlow), humanize.Count(n), limit.Round(10*time.Microsecond), baseline.Round(10*time.Microsecond))
+	description := fmt.Sprintf("%s of the candidate's %s responses took longer than %s, while the current version's p50 is %s",
+		humanize.Count(numSlow), humanize.Count(n), limit.Round(10*time.Microsecond), baseline.Round(10*time.Microsecond))
 	if excessEvidence(numSlow, n, 0.5) > 1/canaryAlpha {
 		return fmt.Sprintf("Too slow: %s.", description), ""
 	}

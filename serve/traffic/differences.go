@@ -67,7 +67,8 @@ func Describe(sums *weirv1.AnswersCompared) Differences {
 	old.Add(sums.ControlTimes)
 	candidate.Add(sums.TreatmentTimes)
 	if old.Count() > 0 && candidate.Count() > 0 {
-		d.Text += fmt.Sprintf(" The p99 latency is %s for the candidate and %s for the current version.", roundLatency(candidate.Quantile(0.99)), roundLatency(old.Quantile(0.99)))
+		d.Text += fmt.Sprintf(" The p99 latency is %s for the candidate and %s for the current version.",
+			roundLatency(candidate.Quantile(0.99)), roundLatency(old.Quantile(0.99)))
 	}
 	return d
 }

@@ -210,7 +210,8 @@ func (c Canary) Validate() error {
 	case c.Metric != "" && c.Window <= 0:
 		return errors.New("canary.window must be longer than 0")
 	case c.Metric != "" && c.Window >= c.Pause:
-		return fmt.Errorf("canary.window must be shorter than canary.pause, since each step counts anew: got %s and %s", c.Window.Duration(), c.Pause.Duration())
+		return fmt.Errorf("canary.window must be shorter than canary.pause, since each step counts anew: got %s and %s",
+			c.Window.Duration(), c.Pause.Duration())
 	}
 	return checkGoal("canary.goal", c.Goal)
 }

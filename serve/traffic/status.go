@@ -67,7 +67,8 @@ func (c Canary) Conditions(s CanaryState, now time.Time) (list []*weirv1.TrialCo
 		add(text, state)
 	}
 	served := s.Treatment.total()
-	add(fmt.Sprintf("%s of %s requests served in this step", humanize.Count(min(served, uint64(c.Requests))), humanize.Count(uint64(c.Requests))), stateOf(served >= uint64(c.Requests)))
+	add(fmt.Sprintf("%s of %s requests served in this step", humanize.Count(min(served, uint64(c.Requests))), humanize.Count(uint64(c.Requests))),
+		stateOf(served >= uint64(c.Requests)))
 	if remaining := c.Pause.Duration() - now.Sub(s.Since); remaining > 0 {
 		add(fmt.Sprintf("%s of %s left", formatDuration(remaining.Round(time.Second)), formatDuration(c.Pause.Duration())), conditionPending)
 	} else {

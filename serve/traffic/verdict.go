@@ -121,7 +121,8 @@ func Evaluate(t Test, share uint32, s Sums) Verdict {
 		// Capping changes what is compared, so it applies only while extreme values rule out an interval.
 		w := winsorize(s.Control.Histogram, s.Treatment.Histogram)
 		if w == nil || !nearlyNormal(w.Control, w.Treatment) {
-			v.Text = fmt.Sprintf("No verdict yet: a few outliers among the %s keys dominate the variance, so a confidence interval would be unreliable.", humanize.Count(a.Keys+b.Keys)) + s.meansSoFar(t.Metric)
+			v.Text = fmt.Sprintf("No verdict yet: a few outliers among the %s keys dominate the variance, so a confidence interval would be unreliable.",
+				humanize.Count(a.Keys+b.Keys)) + s.meansSoFar(t.Metric)
 			return v
 		}
 		a, b = w.Control, w.Treatment
@@ -145,7 +146,8 @@ func Evaluate(t Test, share uint32, s Sums) Verdict {
 	}
 	v.Text = v.summary(t, radius)
 	if v.isContradicted(t) {
-		v.Text = fmt.Sprintf("No verdict: extreme values make the capped and uncapped means disagree; %s. If the extreme values are valid, rely on the uncapped means. "+"Wait for more users, or promote or roll back manually.", v.describeMeans(t, radius))
+		v.Text = fmt.Sprintf("No verdict: extreme values make the capped and uncapped means disagree; %s. If the extreme values are valid, "+
+			"rely on the uncapped means. "+"Wait for more users, or promote or roll back manually.", v.describeMeans(t, radius))
 		v.Outcome, v.Interval, v.Low, v.High = NotYet, false, 0, 0
 	}
 	v.Notes = append(v.Notes, v.cappingNotes(t)...)
@@ -164,7 +166,8 @@ func (s *Sums) insufficientData(metric string) string {
 	case a.Keys+b.Keys > 0 && a.Replied+b.Replied == 0:
 		return fmt.Sprintf("No verdict yet: none of the %s keys has feedback for %s.", humanize.Count(a.Keys+b.Keys), metric)
 	case min(a.Keys, b.Keys) < minKeys:
-		return fmt.Sprintf("No verdict yet: the current version has %s counted keys and the candidate has %s; each needs %d.", humanize.Count(a.Keys), humanize.Count(b.Keys), minKeys)
+		return fmt.Sprintf("No verdict yet: the current version has %s counted keys and the candidate has %s; each needs %d.",
+			humanize.Count(a.Keys), humanize.Count(b.Keys), minKeys)
 	}
 	return ""
 }
@@ -261,7 +264,8 @@ func (s *Sums) KeylessNote() string {
 
 func (s *Sums) notes(t Test) (notes []string) {
 	if len(s.Misnamed) > 0 {
-		notes = append(notes, fmt.Sprintf("Feedback was received, but none for the metric %s. It contains these metrics: %s.", t.Metric, strings.Join(s.Misnamed, ", ")))
+		notes = append(notes, fmt.Sprintf("Feedback was received, but none for the metric %s. It contains these metrics: %s.",
+			t.Metric, strings.Join(s.Misnamed, ", ")))
 	}
 	if note := s.KeylessNote(); note != "" {
 		notes = append(notes, note)

@@ -145,7 +145,8 @@ func (k *kubelet) provision(ctx context.Context, claims map[string]Claim) {
 				"capacity": claim.Spec.Resources.Requests, "accessModes": claim.Spec.AccessModes, "storageClassName": claim.Spec.StorageClassName,
 				"persistentVolumeReclaimPolicy": "Retain", "hostPath": map[string]any{"path": k.claimDir(claim.Metadata.Namespace, claim.Metadata.Name)},
 				"claimRef": map[string]any{
-					"apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": claim.Metadata.Namespace, "name": claim.Metadata.Name, "uid": claim.Metadata.UID,
+					"apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": claim.Metadata.Namespace,
+					"name": claim.Metadata.Name, "uid": claim.Metadata.UID,
 				},
 			},
 		}, nil)

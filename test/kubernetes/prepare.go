@@ -32,7 +32,8 @@ func (s *sandbox) prepare(ctx context.Context, c Container) (ready container, re
 	}
 	podSecurity := s.pod.Spec.SecurityContext
 	user := lastSet(image.User, podSecurity.RunAsUser, c.SecurityContext.RunAsUser)
-	if nonRoot := c.SecurityContext.RunAsNonRoot; user == 0 && (nonRoot != nil && *nonRoot || nonRoot == nil && podSecurity.RunAsNonRoot != nil && *podSecurity.RunAsNonRoot) {
+	if nonRoot := c.SecurityContext.RunAsNonRoot; user == 0 &&
+		(nonRoot != nil && *nonRoot || nonRoot == nil && podSecurity.RunAsNonRoot != nil && *podSecurity.RunAsNonRoot) {
 		return container{}, reasonConfigError, errors.New("container has runAsNonRoot and image will run as root")
 	}
 	ready = container{
@@ -57,7 +58,8 @@ func (s *sandbox) prepare(ctx context.Context, c Container) (ready container, re
 		return container{}, reasonCreating, err
 	}
 	_ = os.Chmod(s.messagePath(c), 0o666) // override the umask
-	ready.Volumes = append(ready.Volumes, bindMount{s.messagePath(c), cmp.Or(c.TerminationMessagePath, "/dev/termination-log"), false}, bindMount{s.kubelet.hosts(), "/etc/hosts", true})
+	ready.Volumes = append(ready.Volumes, bindMount{s.messagePath(c), cmp.Or(c.TerminationMessagePath, "/dev/termination-log"), false},
+		bindMount{s.kubelet.hosts(), "/etc/hosts", true})
 	environment, err := s.environment(ctx, c, image)
 	if err != nil {
 		return container{}, reasonConfigError, err

@@ -128,7 +128,8 @@ func (s *sandbox) reportStatus(ctx context.Context) {
 	}
 	status.Conditions = []Condition{{Type: "Initialized", Status: "True"}, {Type: "ContainersReady", Status: ready}, {Type: "Ready", Status: ready}}
 	s.mu.Unlock()
-	_ = s.kubelet.client.Merge(ctx, s.path()+"/status", map[string]any{"metadata": map[string]any{"uid": s.pod.Metadata.UID}, "status": status}, nil) // the pod may already be gone
+	// the pod may already be gone
+	_ = s.kubelet.client.Merge(ctx, s.path()+"/status", map[string]any{"metadata": map[string]any{"uid": s.pod.Metadata.UID}, "status": status}, nil)
 }
 
 // runContainers runs the init containers in order and then the main containers concurrently.
@@ -273,7 +274,8 @@ func (s *sandbox) probe(c Container, exited <-chan struct{}, report func(bool)) 
 		ready := false
 		switch probe := c.ReadinessProbe; {
 		case probe.HTTPGet != nil:
-			address := strings.ToLower(cmp.Or(probe.HTTPGet.Scheme, "http")) + "://" + net.JoinHostPort(s.address, c.port(probe.HTTPGet.Port)) + probe.HTTPGet.Path
+			address := strings.ToLower(cmp.Or(probe.HTTPGet.Scheme, "http")) + "://" +
+				net.JoinHostPort(s.address, c.port(probe.HTTPGet.Port)) + probe.HTTPGet.Path
 			if response, err := client.Get(address); err == nil {
 				response.Body.Close()
 				ready = response.StatusCode < 400

@@ -23,7 +23,9 @@ func (l *Ledger) Report() *weirv1.Ledger {
 		r.Ettr = all.Parts[Productive].Seconds() / total.Seconds()
 	}
 	for _, c := range all.Causes {
-		r.Causes = append(r.Causes, &weirv1.LedgerCause{Part: c.Part.String(), Text: c.Reason, Seconds: c.Took.Seconds(), Times: uint32(c.Times), TaskId: c.Task})
+		r.Causes = append(r.Causes, &weirv1.LedgerCause{
+			Part: c.Part.String(), Text: c.Reason, Seconds: c.Took.Seconds(), Times: uint32(c.Times), TaskId: c.Task,
+		})
 	}
 	return r
 }
@@ -77,7 +79,8 @@ func taskOutcome(task string, events []*weirv1.Event) string {
 		}
 		return wording.Display(events[at].GetMessage())
 	}
-	late, end := firstMessage(weirv1.EventKind_EVENT_KIND_TASK_LATE), cmp.Or(firstMessage(weirv1.EventKind_EVENT_KIND_TASK_LOST), firstMessage(weirv1.EventKind_EVENT_KIND_PREEMPTED))
+	late, end := firstMessage(weirv1.EventKind_EVENT_KIND_TASK_LATE),
+		cmp.Or(firstMessage(weirv1.EventKind_EVENT_KIND_TASK_LOST), firstMessage(weirv1.EventKind_EVENT_KIND_PREEMPTED))
 	if late != "" && end != "" {
 		return late + "; later " + end
 	}

@@ -73,7 +73,8 @@ func (c *Control) Validate(length int) error {
 	end := 0
 	for _, w := range c.Writes {
 		if w.First < end || w.Count < 0 || w.First > length-w.Count {
-			return fmt.Errorf("invalid entry in 'writes' (%d values at offset %d): the range overlaps the previous entry or exceeds the vector length %d", w.Count, w.First, length)
+			return fmt.Errorf("invalid entry in 'writes' (%d values at offset %d): the range overlaps the previous entry or exceeds the vector length %d",
+				w.Count, w.First, length)
 		}
 		end = w.First + w.Count
 	}

@@ -22,7 +22,8 @@ type Optimizer struct {
 // New validates a spec and fills in its defaults.
 func New(s Spec) (Optimizer, error) {
 	if s.Name == rowwiseAdagrad {
-		return Optimizer{}, fmt.Errorf("optimizer: %s keeps one value per embedding row and does not apply to dense parameters; use adagrad here, and %s in table.optimizer",
+		return Optimizer{}, fmt.Errorf("optimizer: %s keeps one value per embedding row and does not apply to dense parameters; "+
+			"use adagrad here, and %s in table.optimizer",
 			rowwiseAdagrad, rowwiseAdagrad)
 	}
 	return ForRows(s)
@@ -116,7 +117,9 @@ func (o *Optimizer) Step(baseVersion, version uint64) Step {
 	parts, partsPerUpdate := max(o.partsPerStep, 1), max(o.partsPerUpdate, 1)
 	rate := float32(float64(s.Rate) * s.Schedule.multiplier((version+parts-1)/parts))
 	part := rate * float32(partsPerUpdate) / float32(parts)
-	step := Step{spec: s, rate: part, decayFactor: 1 - float32(part*s.WeightDecay), count: int(o.priorUpdates + (version-baseVersion+partsPerUpdate-1)/partsPerUpdate)}
+	step := Step{
+		spec: s, rate: part, decayFactor: 1 - float32(part*s.WeightDecay), count: int(o.priorUpdates + (version-baseVersion+partsPerUpdate-1)/partsPerUpdate),
+	}
 	if s.Name == "adagrad" || s.Name == rowwiseAdagrad || s.Name == "ftrl" {
 		step.rate = rate // Their effective rate already decays with the number of updates.
 	}

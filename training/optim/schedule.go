@@ -32,7 +32,8 @@ func (s Schedule) validate() error {
 		}
 	case "step", "cosine":
 		if s.Steps < 0 || s.Steps == 0 && s.Name == "step" {
-			return fmt.Errorf("optimizer: schedule: the '%s' schedule requires 'steps', the number of training steps over which the learning rate decays", s.Name)
+			return fmt.Errorf("optimizer: schedule: the '%s' schedule requires 'steps', the number of training steps over which the learning rate decays",
+				s.Name)
 		}
 	default:
 		return fmt.Errorf("optimizer: schedule: unknown name %q (available: constant, step, cosine, inverse_sqrt)", s.Name)

@@ -66,7 +66,9 @@ func (a *Analysis) diagnose() (f finding, lost float64) {
 	case lost > Notable:
 		f = worst(f, a.busyServers(), a.exchange(), a.jitter())
 	default:
-		f = finding{cause: CauseNone, problem: "Workers compute " + percent(1-lost) + " of the time", remedy: "to go faster, raise 'workers' or 'resources.cpu'"}
+		f = finding{
+			cause: CauseNone, problem: "Workers compute " + percent(1-lost) + " of the time", remedy: "to go faster, raise 'workers' or 'resources.cpu'",
+		}
 	}
 	return f, min(max(lost, f.cost), 1)
 }
@@ -260,12 +262,14 @@ func (a *Analysis) exchange() finding {
 		f.remedy = "raise 'batch', which changes the result, or try fewer 'workers'"
 		return f
 	}
-	f.cause, f.problem = CauseNetwork, fmt.Sprintf("the network takes %s of the time, with %s per step on the busiest link", percent(f.cost), humanize.Bytes(uint64(job.LinkBytes())))
+	f.cause, f.problem = CauseNetwork, fmt.Sprintf("the network takes %s of the time, with %s per step on the busiest link",
+		percent(f.cost), humanize.Bytes(uint64(job.LinkBytes())))
 	f.remedy = "use faster links, or raise 'batch' or set a 'codec', which change the result"
 	spread := job
 	spread.Servers = max(job.Nodes, job.Servers)
 	if speedup := job.StepSeconds() / spread.StepSeconds(); speedup > 1+Notable {
-		f.cause, f.problem = CauseServers, fmt.Sprintf("traffic to and from %s takes %s of the time", humanize.Amount(job.Servers, "server node"), percent(f.cost))
+		f.cause, f.problem = CauseServers, fmt.Sprintf("traffic to and from %s takes %s of the time",
+			humanize.Amount(job.Servers, "server node"), percent(f.cost))
 		f.remedy = fmt.Sprintf("%s, one for each node, for about %.1f times the speed", a.moreServers(job.Nodes), speedup)
 	}
 	return f

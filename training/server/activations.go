@@ -115,13 +115,15 @@ func (a *Activations) store(f *Frame, out *Out) error {
 	p := a.partFor(partKeyOf(h))
 	if p.values != nil {
 		if h.Digest != 0 && p.digest != h.Digest {
-			return fmt.Errorf("shard %d of replica %d, training step %d: %w: task %s computed checksum %016x, but task %s computed %016x; one of the nodes has faulty memory or a faulty CPU",
+			return fmt.Errorf("shard %d of replica %d, training step %d: %w: task %s computed checksum %016x, but task %s computed %016x; "+
+				"one of the nodes has faulty memory or a faulty CPU",
 				h.Lo, h.Partition, h.Version, shard.ErrMismatch, p.source, p.digest, f.Task, h.Digest)
 		}
 		return nil
 	}
 	if a.bytes += int64(len(values)); a.bytes > maxActivationBytes {
-		return fmt.Errorf("the shards exchange too much data in training step %d (more than %d bytes); use smaller batches or more servers", h.Version, int64(maxActivationBytes))
+		return fmt.Errorf("the shards exchange too much data in training step %d (more than %d bytes); use smaller batches or more servers",
+			h.Version, int64(maxActivationBytes))
 	}
 	p.values, p.digest, p.source = values, h.Digest, f.Task
 	for i := range p.waiting {

@@ -50,7 +50,8 @@ func (p *Partition) UpdateBuffer(h *wire.Header, values int) (payload Payload, e
 		buffer = p.snapshot.slots[h.Hi]
 	}
 	if first > len(buffer) || values > len(buffer)-first {
-		return payload, fmt.Errorf("%w: the range [%d, %d) is outside partition %d, which has %d values", errProtocol, first, first+values, h.Partition, len(buffer))
+		return payload, fmt.Errorf("%w: the range [%d, %d) is outside partition %d, which has %d values",
+			errProtocol, first, first+values, h.Partition, len(buffer))
 	}
 	return Payload{Dense: buffer[first : first+values]}, nil
 }

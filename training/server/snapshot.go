@@ -59,7 +59,8 @@ func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 	s := &Snapshot{task: task, frozen: f}
 	header, err := json.Marshal(snapshotHeader{
 		Skipped: f.Skipped, Chain: f.Chain, Marks: f.Marks, Counts: p.counts.Encode(), Points: points, Partial: f.Partial, Missed: f.Missed,
-		CheckpointAt: p.checkpointAt, CheckpointDue: p.state.CheckpointDue(), Origin: p.originFence, NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
+		CheckpointAt: p.checkpointAt, CheckpointDue: p.state.CheckpointDue(), Origin: p.originFence,
+		NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
 	})
 	if err != nil {
 		return nil, err
@@ -177,7 +178,8 @@ func (p *Partition) beginSnapshot(f *Frame) error {
 	p.needsSnapshot, p.session = false, f.Header.Digest
 	initial := shard.Initial(p.cfg.Shard, make([]float32, p.length()))
 	initial.Version, initial.Records, initial.Loss = f.Header.Version, int(f.Header.Records), f.Header.Loss
-	initial.Skipped, initial.Chain, initial.Marks, initial.Partial, initial.CheckpointDue = head.Skipped, head.Chain, head.Marks, head.Partial, head.CheckpointDue
+	initial.Skipped, initial.Chain, initial.Marks, initial.Partial, initial.CheckpointDue = head.Skipped,
+		head.Chain, head.Marks, head.Partial, head.CheckpointDue
 	initial.Missed = head.Missed
 	p.snapshot = &incomingSnapshot{initial: initial, slots: initial.Slots}
 	p.norm = norm{version: head.NormVersion, part: math.Float64frombits(head.NormPart)}

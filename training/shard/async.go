@@ -35,7 +35,8 @@ func (p *Partition) Push(c Contribution) (applied, newVersion bool, err error) {
 	case c.Step == lowest && lowest != highest && !planted.Is(planted.CountsTwice):
 		return false, false, fmt.Errorf("partition %d: training step %d of %v: %w", p.cfg.Partition, c.Step, c.Subtree, ErrPartlyApplied)
 	case c.Step > lowest:
-		return false, false, fmt.Errorf("partition %d: received training step %d of %v, but expected a step between %d and %d", p.cfg.Partition, c.Step, c.Subtree, lowest, highest)
+		return false, false, fmt.Errorf("partition %d: received training step %d of %v, but expected a step between %d and %d",
+			p.cfg.Partition, c.Step, c.Subtree, lowest, highest)
 	case !p.finite(&c):
 		return false, false, notFinite(&c, p.cfg.Partition)
 	}
@@ -136,7 +137,8 @@ func (p *Partition) setMarks(s *State) error {
 		p.marks = make([]uint64, p.cfg.Replicas)
 	}
 	if len(p.marks) != p.cfg.Replicas || slices.Min(p.marks) != s.Version {
-		return fmt.Errorf("partition %d: the step counters (%d replicas) do not match the partition's state (step %d, %d replicas)", p.cfg.Partition, len(p.marks), s.Version, p.cfg.Replicas)
+		return fmt.Errorf("partition %d: the step counters (%d replicas) do not match the partition's state (step %d, %d replicas)",
+			p.cfg.Partition, len(p.marks), s.Version, p.cfg.Replicas)
 	}
 	for _, mark := range p.marks {
 		p.updates += mark

@@ -78,7 +78,8 @@ func (r *rows) checkLimit() error {
 	if r.limit == 0 || size.Bytes <= r.limit {
 		return nil
 	}
-	return fmt.Errorf("table %s: %w: %d rows and %d keys awaiting admission exceed the limit of %d bytes per partition; raise table.memory, or reduce the rows with table.admit_after or table.expire_after",
+	return fmt.Errorf("table %s: %w: %d rows and %d keys awaiting admission exceed the limit of %d bytes per partition; "+
+		"raise table.memory, or reduce the rows with table.admit_after or table.expire_after",
 		r.Name, ErrFull, size.Rows, size.Waiting, r.limit)
 }
 

@@ -69,7 +69,8 @@ func (g Guard) check(step uint64, norm float64) error {
 	if g.SkipNonFinite || isFinite(norm) {
 		return nil
 	}
-	return fmt.Errorf("all replicas, training step %d: norm of the summed gradient: %w; the learning rate may be too high, or the data may contain extreme values",
+	return fmt.Errorf("all replicas, training step %d: norm of the summed gradient: %w; "+
+		"the learning rate may be too high, or the data may contain extreme values",
 		step, ErrNotFinite)
 }
 

@@ -51,7 +51,8 @@ func (s *simServer) writeCheckpoint(p int, f *server.Frozen) {
 				return
 			}
 			written.rows = append(written.rows, sparse.Rows{
-				Width: rows.Width, Keys: slices.Clone(rows.Keys), Counts: slices.Clone(rows.Counts), Used: slices.Clone(rows.Used), Values: slices.Clone(rows.Values),
+				Width: rows.Width, Keys: slices.Clone(rows.Keys), Counts: slices.Clone(rows.Counts),
+				Used: slices.Clone(rows.Used), Values: slices.Clone(rows.Values),
 			})
 			if from = after; from == 0 {
 				table++

@@ -55,7 +55,8 @@ const trainingName = "A/train"
 
 func newControl(w *world, workers uint32) *control {
 	return &control{
-		world: w, leader: &process{world: w}, machine: state.New(), copies: make([]training.Copies, w.model.partitions), late: make(map[string]bool), starting: make(map[string]bool),
+		world: w, leader: &process{world: w}, machine: state.New(), copies: make([]training.Copies, w.model.partitions),
+		late: make(map[string]bool), starting: make(map[string]bool),
 		saved: make(map[uint64]*checkpoint), parts: make(map[[2]uint64]map[int]*part), desired: [2]uint32{workers, 3},
 	}
 }

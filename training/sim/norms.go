@@ -99,7 +99,9 @@ func (s *simServer) sendNorms() {
 		if version == 0 {
 			continue
 		}
-		h := wire.Header{Type: training.FrameNorm, Version: version, Partition: p, Lineage: s.gang.GetLineage(), Fence: training.FenceOf(s.gang.Fence), Loss: part}
+		h := wire.Header{
+			Type: training.FrameNorm, Version: version, Partition: p, Lineage: s.gang.GetLineage(), Fence: training.FenceOf(s.gang.Fence), Loss: part,
+		}
 		l := s.collector
 		l.send(s.process, func() { collector.handleServerFrame(l, s.id, h, nil) })
 	}

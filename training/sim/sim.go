@@ -174,7 +174,8 @@ func (w *world) tracef(format string, args ...any) {
 // traceFrame adds a received frame to the transcript.
 func (w *world) traceFrame(from, to string, h *wire.Header) {
 	if w.frames {
-		w.tracef("    %s → %s: %s, partition %d, version %d, replicas %d to %d, request %d", from, to, frameName(h.Type), h.Partition, h.Version, h.Lo, h.Hi, h.Request)
+		w.tracef("    %s → %s: %s, partition %d, version %d, replicas %d to %d, request %d",
+			from, to, frameName(h.Type), h.Partition, h.Version, h.Lo, h.Hi, h.Request)
 	}
 }
 
@@ -189,8 +190,10 @@ var frameNames = map[wire.Type]string{
 	training.FramePush: "push", training.FramePull: "pull", training.FrameNewest: "newest?", training.FrameVersion: "newest", training.FrameValues: "values",
 	training.FrameOffer: "offer", training.FrameGrant: "grant",
 	training.FrameGone: "gone", training.FrameRefused: "refused", training.FrameMarks: "marks?", training.FrameMarksReply: "marks",
-	training.FrameNorm: "norm", training.FrameNormTotal: "total norm", training.FrameFollow: "follow", training.FrameSum: "sum", training.FrameRowSums: "sums of rows",
-	training.FrameUpdate: "update", training.FrameAck: "held", training.FrameNeedSnapshot: "unfit", training.FrameInSync: "vouch", training.FrameHandOver: "hand over", training.FrameSnapshot: "snapshot", training.FrameSlot: "values of snapshot",
+	training.FrameNorm: "norm", training.FrameNormTotal: "total norm", training.FrameFollow: "follow",
+	training.FrameSum: "sum", training.FrameRowSums: "sums of rows",
+	training.FrameUpdate: "update", training.FrameAck: "held", training.FrameNeedSnapshot: "unfit", training.FrameInSync: "vouch",
+	training.FrameHandOver: "hand over", training.FrameSnapshot: "snapshot", training.FrameSlot: "values of snapshot",
 	training.FrameTable: "rows of snapshot", training.FrameSnapshotEnd: "end of snapshot",
 }
 

@@ -68,7 +68,8 @@ func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount
 			}
 		}
 		if c.Thousands != "" {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: every period is followed by three digits, as in %s, which is read as a decimal number; if it means %s, set 'read: {thousands: \".\"}' in the split step",
+			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: every period is followed by three digits, as in %s, which is read as a decimal number; "+
+				"if it means %s, set 'read: {thousands: \".\"}' in the split step",
 				oneLine(c.Name), c.Thousands, strings.Replace(c.Thousands, ".", "", 1)))
 		}
 		if c.Missing > 0 {
@@ -104,13 +105,15 @@ func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount
 	case isCategorical && 2*c.Distinct > numPresent:
 		reason = "Most values are unique."
 		if c.Type == dataloader.TypeText && len(c.Frequent) > 0 && beginsWithNumber().MatchString(c.Frequent[0].Value) {
-			reason += fmt.Sprintf(" If values such as %q are quantities, remove the non-numeric characters; if they are times of day, add the date.", c.Frequent[0].Value)
+			reason += fmt.Sprintf(" If values such as %q are quantities, remove the non-numeric characters; if they are times of day, add the date.",
+				c.Frequent[0].Value)
 		}
 	case isCategorical:
 		reason := ""
 		if c.Odd > 0 && c.Numbers == nil {
 			reason = "Not numeric, because " + OddValues(c, records)
-			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: treated as categorical instead of numeric, because %s", oneLine(c.Name), OddValues(c, records)))
+			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: treated as categorical instead of numeric, because %s",
+				oneLine(c.Name), OddValues(c, records)))
 		}
 		values.categories += c.Distinct
 		p.Categories = append(p.Categories, Decision{c.Name, reason})

@@ -121,8 +121,9 @@ func (p *Proposal) warnOfRareClass(label dataloader.Column, records int) {
 	if p.Order == "" {
 		advice += "; 'stratify: true' in the split step gives the test set its exact share of the class"
 	}
-	p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: class %q is rare (%d of %d records), so a model that never predicts it still has a high accuracy; %s",
-		oneLine(label.Name), rarest.Value, rarest.Records, records, advice))
+	p.Warnings = append(p.Warnings,
+		fmt.Sprintf("column %s: class %q is rare (%d of %d records), so a model that never predicts it still has a high accuracy; %s",
+			oneLine(label.Name), rarest.Value, rarest.Records, records, advice))
 }
 
 // Baseline is the condition under which a model is deployed: it must beat a prediction that ignores all features.
@@ -140,7 +141,9 @@ func (p *Proposal) baseline(label dataloader.Column, records int, e edition.Edit
 		return Baseline{"steps.evaluate.rmse < " + stddev, "Baseline: always predicting the mean has an RMSE of " + stddev + "."}
 	}
 	loss := humanize.ThreeDigits(baselineLogLoss(label, records-label.Missing))
-	return Baseline{"steps.evaluate.log_loss < " + loss, "Baseline: predicting the class frequencies has a log loss of " + loss + ". You can also use accuracy or auc."}
+	return Baseline{
+		"steps.evaluate.log_loss < " + loss, "Baseline: predicting the class frequencies has a log loss of " + loss + ". You can also use accuracy or auc.",
+	}
 }
 
 // strictBaseline is the condition for a model that may have learned nothing, and could beat the baseline by chance. It

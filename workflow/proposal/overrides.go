@@ -96,7 +96,9 @@ func (p *Proposal) ColumnWarnings(settings map[string]string) (warnings []string
 	}
 	for _, c := range p.zonedColumns {
 		if settings["split.zone"] == "" && (!hasCategories || slices.Contains(read, c.Name)) {
-			warnings = append(warnings, fmt.Sprintf("column %s: its times have offsets such as %s and are converted to UTC, so the same local time without an offset gets a different prediction; always send the offset, or set 'zone' in the split step to the local time zone; in Python, for example, pass settings={'split.zone': 'Asia/Tokyo'}",
+			warnings = append(warnings, fmt.Sprintf("column %s: its times have offsets such as %s and are converted to UTC, so the same local time without "+
+				"an offset gets a different prediction; always send the offset, or set 'zone' in the split step to the local time zone; "+
+				"in Python, for example, pass settings={'split.zone': 'Asia/Tokyo'}",
 				oneLine(c.Name), c.Offset))
 		}
 	}

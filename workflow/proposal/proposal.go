@@ -147,10 +147,12 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	}
 	target := profile.Columns[labelIndex]
 	if profile.Unreadable > profile.Records {
-		return nil, fmt.Errorf("%s: %d of %d records cannot be read, too many to train a representative model: %s", data, profile.Unreadable, profile.Unreadable+profile.Records, profile.Errors[0])
+		return nil, fmt.Errorf("%s: %d of %d records cannot be read, too many to train a representative model: %s",
+			data, profile.Unreadable, profile.Unreadable+profile.Records, profile.Errors[0])
 	}
 	if target.Without != "" {
-		return nil, fmt.Errorf("%s: %s lacks the column %s, which other files have; all files must use the same column names in their header", data, target.Without, target.Name)
+		return nil, fmt.Errorf("%s: %s lacks the column %s, which other files have; all files must use the same column names in their header",
+			data, target.Without, target.Name)
 	}
 	if target.Distinct < 2 {
 		return nil, fmt.Errorf("%s: label column %s has %s in %d records, so there is nothing to predict; choose another with --label",
@@ -184,7 +186,8 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	} else if target.Numbers != nil && target.Distinct > 2 {
 		const maxUsualClasses = 10
 		if p.Numbered, p.Declared = true, target.Categorical; !p.Declared && target.Distinct > maxUsualClasses {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: its %d numbers are treated as classes; if they are quantities, set 'predict: number' in the split step, and use rmse in the deploy step's condition",
+			p.Warnings = append(p.Warnings, fmt.Sprintf("column %s: its %d numbers are treated as classes; "+
+				"if they are quantities, set 'predict: number' in the split step, and use rmse in the deploy step's condition",
 				oneLine(target.Name), target.Distinct))
 		}
 	} else if target.InOneCase != nil {

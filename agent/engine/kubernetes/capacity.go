@@ -56,7 +56,8 @@ func (e *Engine) Capacity(ctx context.Context) (engine.Capacity, error) {
 		capacity.Total, capacity.Largest = e.cfg.Limit, nil
 	}
 	if capacity.Total.GetCpuMillis() == 0 {
-		return engine.Capacity{}, errors.New("no Kubernetes node accepts pods with this template; if the cluster autoscales, set its capacity with --engine-limit")
+		return engine.Capacity{}, errors.New("no Kubernetes node accepts pods with this template; " +
+			"if the cluster autoscales, set its capacity with --engine-limit")
 	}
 	return capacity, nil
 }

@@ -42,7 +42,9 @@ func parseMachines(output string) (machines []machine) {
 			memory = 0
 		}
 		partition, isDefault := strings.CutSuffix(fields[1], "*")
-		machines = append(machines, machine{fields[0], partition, strings.TrimRight(fields[4], "*~#!%$@^-"), isDefault, uint32(cpus), memory, gpusOf(fields[5])})
+		machines = append(machines, machine{
+			fields[0], partition, strings.TrimRight(fields[4], "*~#!%$@^-"), isDefault, uint32(cpus), memory, gpusOf(fields[5]),
+		})
 	}
 	return machines
 }

@@ -53,7 +53,8 @@ func pack(tasks []size, machine size) (units [][]int, unitSize size) {
 		order[i] = i
 	}
 	slices.SortStableFunc(order, func(a, b int) int {
-		return cmp.Or(cmp.Compare(tasks[b].gpus, tasks[a].gpus), cmp.Compare(tasks[b].mebibytes, tasks[a].mebibytes), cmp.Compare(tasks[b].millis, tasks[a].millis))
+		return cmp.Or(cmp.Compare(tasks[b].gpus, tasks[a].gpus),
+			cmp.Compare(tasks[b].mebibytes, tasks[a].mebibytes), cmp.Compare(tasks[b].millis, tasks[a].millis))
 	})
 	var used []size
 	for _, i := range order {

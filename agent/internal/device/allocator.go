@@ -212,7 +212,8 @@ func (a Allocation) Warning() string {
 	if len(gpus) < 2 || !slices.ContainsFunc(gpus, Device.isMIG) {
 		return ""
 	}
-	return fmt.Sprintf("weir: the %d GPUs of this task include MIG instances, and CUDA may expose only one of them to each process; "+"use one process per GPU, or select whole GPUs with the 'where.gpu' setting\n", len(gpus))
+	return fmt.Sprintf("weir: the %d GPUs of this task include MIG instances, and CUDA may expose only one of them to each process; "+
+		"use one process per GPU, or select whole GPUs with the 'where.gpu' setting\n", len(gpus))
 }
 
 // GPUVariables select the GPUs that a program sees: the first for NVIDIA, the second for AMD.
@@ -270,7 +271,8 @@ func Parse(text string) ([]Device, error) {
 	kind, number, _ := strings.Cut(text, "=")
 	count, err := strconv.Atoi(number)
 	if err != nil || count < 1 || count > 1024 || !deviceKind().MatchString(kind) || kind == KindGPU {
-		return nil, fmt.Errorf("invalid device %q; write NAME=COUNT, such as fpga=2, with lower-case letters, digits and '-' in the name (for GPUs, use --gpus)", text)
+		return nil, fmt.Errorf("invalid device %q; "+
+			"write NAME=COUNT, such as fpga=2, with lower-case letters, digits and '-' in the name (for GPUs, use --gpus)", text)
 	}
 	return Numbered(kind, count), nil
 }

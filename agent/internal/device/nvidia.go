@@ -46,10 +46,12 @@ func findNVIDIA(root fs.FS, list func() (string, error)) (found []Device, warnin
 		err = errors.New("some GPUs are missing from its output")
 	}
 	for _, bus := range unknown {
-		warnings = append(warnings, fmt.Sprintf("GPU %s will not be used, because the driver reports no UUID for it and nvidia-smi failed (%v); "+"enable persistence mode and restart the agent", bus, err))
+		warnings = append(warnings, fmt.Sprintf("GPU %s will not be used, because the driver reports no UUID for it and nvidia-smi failed (%v); "+
+			"enable persistence mode and restart the agent", bus, err))
 	}
 	if hasMIG {
-		warnings = append(warnings, fmt.Sprintf("nvidia-smi failed (%v), so MIG instances are registered without their profiles and with legacy (pre-R470) "+"device names; make sure that nvidia-smi is on the agent's PATH", err))
+		warnings = append(warnings, fmt.Sprintf("nvidia-smi failed (%v), so MIG instances are registered without their profiles and with legacy (pre-R470) "+
+			"device names; make sure that nvidia-smi is on the agent's PATH", err))
 	}
 	return found, warnings
 }

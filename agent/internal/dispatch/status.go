@@ -102,7 +102,8 @@ func (d *Dispatcher) checkExit(t *task, info engine.TaskInfo, known bool, listed
 			Exit: &weirv1.Exit{Message: d.cfg.Engine.Name() + " no longer has a record of it", WithNode: true},
 		}
 		if silent {
-			status.Exit.Message = fmt.Sprintf("the task did not report its status within %v of being scheduled; check that %s can reach the blob store and the coordinators", silentAfter, cmp.Or(info.Machine, "its node"))
+			status.Exit.Message = fmt.Sprintf("the task did not report its status within %v of being scheduled; "+
+				"check that %s can reach the blob store and the coordinators", silentAfter, cmp.Or(info.Machine, "its node"))
 		} else if info.Exit != nil {
 			status.Exit = proto.CloneOf(info.Exit)
 		}

@@ -140,7 +140,9 @@ func (j *Job) notef(format string, args ...any) {
 
 // names returns this node's values for the placeholders in file name patterns.
 func (j *Job) names() batch.Names {
-	return batch.Names{Job: j.placement.Id, Name: j.placement.Spec.Name, User: j.placement.User, Array: j.placement.Task, Node: j.node(), NodeID: j.placement.Node}
+	return batch.Names{
+		Job: j.placement.Id, Name: j.placement.Spec.Name, User: j.placement.User, Array: j.placement.Task, Node: j.node(), NodeID: j.placement.Node,
+	}
 }
 
 // Start starts the main process and the server for job steps.
@@ -281,7 +283,8 @@ func (j *Job) Signal(signal syscall.Signal) {
 	} else {
 		j.announceWG.Go(func() {
 			defer close(announced)
-			fmt.Fprintf(j.stderr, "slurmstepd: error: *** JOB %d ON %s CANCELLED AT %s%s ***\n", j.placement.Id, j.node(), slurm.FormatTime(time.Now()), dueTo[endState])
+			fmt.Fprintf(j.stderr, "slurmstepd: error: *** JOB %d ON %s CANCELLED AT %s%s ***\n",
+				j.placement.Id, j.node(), slurm.FormatTime(time.Now()), dueTo[endState])
 		})
 	}
 	j.closed, j.terminating = true, true

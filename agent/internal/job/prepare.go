@@ -114,7 +114,9 @@ func (m *Manager) Prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workdir
 	if err := j.listen(ctx); err != nil {
 		return nil, process.Launch{}, err
 	}
-	return j, process.Launch{Spec: spec, Arguments: arguments, Umask: j.umaskOf(place.Spec.Umask), Environment: j.environment(exported, spec.Directory), User: w.User}, nil
+	return j, process.Launch{
+		Spec: spec, Arguments: arguments, Umask: j.umaskOf(place.Spec.Umask), Environment: j.environment(exported, spec.Directory), User: w.User,
+	}, nil
 }
 
 // checkDir returns an error if the job's user cannot enter dir.

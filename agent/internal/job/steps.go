@@ -66,7 +66,9 @@ func (j *Job) listen(ctx context.Context) error {
 	}
 	j.address = net.JoinHostPort(j.host.Host, strconv.Itoa(listener.Addr().(*net.TCPAddr).Port))
 	j.steps.addresses[j.node()] = j.address
-	ticket := launch.Ticket{Job: j.placement.Id, Key: j.placement.Key, Token: j.placement.Token, Coordinators: j.host.Coordinators(), Authority: j.host.Authority()}
+	ticket := launch.Ticket{
+		Job: j.placement.Id, Key: j.placement.Key, Token: j.placement.Token, Coordinators: j.host.Coordinators(), Authority: j.host.Authority(),
+	}
 	if len(j.placement.Layout.Nodes) > 1 {
 		err = j.host.Store.PutUnsynced(ctx, j.addressKey(int(j.placement.Node)), []byte(j.address))
 	}

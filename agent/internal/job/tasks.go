@@ -85,10 +85,13 @@ func (j *Job) RunTasks(stream weirv1.JobNodeService_RunTasksServer) error {
 	}
 	start := first.GetStart()
 	nodeIndex := slices.IndexFunc(start.GetStep().GetNodes(), func(n *weirv1.StepNode) bool { return n.GetName() == j.node() })
-	if nodeIndex < 0 || len(start.Command) == 0 || len(start.Step.Nodes[nodeIndex].Ranks) == 0 || len(start.Step.Nodes[nodeIndex].Ranks) > batch.MaxTasksPerNode {
+	if nodeIndex < 0 || len(start.Command) == 0 || len(start.Step.Nodes[nodeIndex].Ranks) == 0 ||
+		len(start.Step.Nodes[nodeIndex].Ranks) > batch.MaxTasksPerNode {
 		return status.Errorf(codes.InvalidArgument, "the step has no command, or no tasks for node %s", j.node())
 	}
-	step := &localStep{Job: j, start: start, nodeIndex: nodeIndex, dir: start.Directory, files: make(map[string]*outputFile), feedSem: make(chan struct{}, 1), stream: stream}
+	step := &localStep{
+		Job: j, start: start, nodeIndex: nodeIndex, dir: start.Directory, files: make(map[string]*outputFile), feedSem: make(chan struct{}, 1), stream: stream,
+	}
 	defer func() {
 		for _, file := range step.files {
 			file.close()
@@ -199,7 +202,9 @@ func (ls *localStep) startTask(local int, rank uint32) (task *stepTask, err erro
 		command = append(command, string(argument))
 	}
 	spec := &weirv1.TaskSpec{TaskId: ls.spec.TaskId, Role: ls.spec.Role, Directory: ls.dir, Resources: proto.CloneOf(ls.spec.Resources)}
-	l := process.Launch{Spec: spec, Arguments: command, Umask: ls.umaskOf(ls.start.Umask), Environment: variables.List(), User: ls.w.User, Within: ls.main, Observe: ls.observe}
+	l := process.Launch{
+		Spec: spec, Arguments: command, Umask: ls.umaskOf(ls.start.Umask), Environment: variables.List(), User: ls.w.User, Within: ls.main, Observe: ls.observe,
+	}
 	task = &stepTask{step: ls.start.Step.Number, rank: rank, hasTerminal: ls.start.Terminal != nil && rank == 0}
 	connectIO := ls.redirectIO
 	if task.hasTerminal {

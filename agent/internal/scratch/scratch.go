@@ -144,7 +144,8 @@ func (t *Tracker) Evict(diskUsedBytes uint64) (evicted bool) {
 	if victim == nil || total < diskUsedBytes/2 {
 		return false
 	}
-	t.kill(victim, fmt.Sprintf("was evicted: its node's disk stayed full, and this task used the most scratch space (%s); write less data, or use a node with a larger disk", formatMiB(largest)))
+	t.kill(victim, fmt.Sprintf("was evicted: its node's disk stayed full, and this task used the most scratch space (%s); "+
+		"write less data, or use a node with a larger disk", formatMiB(largest)))
 	return true
 }
 

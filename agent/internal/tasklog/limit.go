@@ -57,7 +57,8 @@ func (l *logLimit) admit(line logLine) []byte {
 			return encoded
 		}
 		l.reachedAt = line.time
-		notice = l.notice("the log has reached its limit of %.4g MiB; its last lines will be stored when the task exits (to raise the limit, use 'weir agent --log-limit')",
+		notice = l.notice("the log has reached its limit of %.4g MiB; "+
+			"its last lines will be stored when the task exits (to raise the limit, use 'weir agent --log-limit')",
 			float64(l.limitBytes)/(1<<20))
 	}
 	l.tail = append(l.tail, line)

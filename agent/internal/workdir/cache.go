@@ -169,7 +169,8 @@ func (c *Cache) evictFor(f cas.File) error {
 		}
 	}
 	if total+f.Bytes > limit {
-		return fmt.Errorf("not enough cache space: %d MiB are needed, but %s is limited to %d MiB and %d MiB are in use", f.Bytes>>20, c.Dir, limit>>20, total>>20)
+		return fmt.Errorf("not enough cache space: %d MiB are needed, but %s is limited to %d MiB and %d MiB are in use",
+			f.Bytes>>20, c.Dir, limit>>20, total>>20)
 	}
 	return nil
 }

@@ -40,7 +40,8 @@ func (w *Dir) deletionNotes(values map[string]string) json.RawMessage {
 			continue
 		}
 		if _, err := os.Lstat(filepath.Join(w.Cwd, relative)); err == nil {
-			notes = append(notes, fmt.Sprintf("output %s refers to %s, which was deleted with the command's work directory; to pass the file to later steps, add 'files: {%s: %s}' to the step", name, path, name, relative))
+			notes = append(notes, fmt.Sprintf("output %s refers to %s, which was deleted with the command's work directory; "+
+				"to pass the file to later steps, add 'files: {%s: %s}' to the step", name, path, name, relative))
 		}
 	}
 	if written := w.writtenFiles(); len(notes) == numNotes && len(w.files) == 0 && len(written) > 0 {
@@ -48,7 +49,8 @@ func (w *Dir) deletionNotes(values map[string]string) json.RawMessage {
 		if omitted := len(written) - maxListedFiles; omitted > 0 {
 			names += fmt.Sprintf(" and %d more", omitted)
 		}
-		notes = append(notes, fmt.Sprintf("the command's work directory was deleted, including %s; to pass a file to later steps, list it in the step's 'files' setting; to keep it on the node, write it to an absolute path", names))
+		notes = append(notes, fmt.Sprintf("the command's work directory was deleted, including %s; "+
+			"to pass a file to later steps, list it in the step's 'files' setting; to keep it on the node, write it to an absolute path", names))
 	}
 	notes = append(notes, w.Warnings...)
 	if len(notes) == numNotes {

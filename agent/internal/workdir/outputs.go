@@ -182,7 +182,8 @@ func (w *Dir) resolveOutput(path string) (string, error) {
 		return path, nil // the upload reports the missing file
 	}
 	if len(found) > 1 {
-		return "", fmt.Errorf("exited successfully, but created both %s and %s, and an output must match exactly one file", filepath.Base(found[0]), filepath.Base(found[1]))
+		return "", fmt.Errorf("exited successfully, but created both %s and %s, and an output must match exactly one file",
+			filepath.Base(found[0]), filepath.Base(found[1]))
 	}
 	return found[0], nil
 }

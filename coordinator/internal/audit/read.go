@@ -49,7 +49,8 @@ func (l *Log) Read(ctx context.Context, f func(*weirv1.AuditRecord) (more bool))
 			for j := len(part.records) - 1; j >= 0; j-- {
 				found := part.records[j]
 				if corruption == "" && (found.digest != next || found.record.Number != successor-1) {
-					corruption = fmt.Sprintf("record %d was modified after record %d was written: %s has been altered", found.record.Number, successor, key(batch))
+					corruption = fmt.Sprintf("record %d was modified after record %d was written: %s has been altered",
+						found.record.Number, successor, key(batch))
 				}
 				next, successor = found.record.Previous, found.record.Number
 				if !f(found.record) {

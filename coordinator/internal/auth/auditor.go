@@ -146,7 +146,8 @@ func (a *Auditor) RecordRefusal(ctx context.Context, id Identity, method string,
 // subjectFields is the allowlist of request fields that identify the target of a call. Other fields may contain specs,
 // secrets or tokens.
 var subjectFields = []protoreflect.Name{
-	"kind", "run", "run_id", "step", "deployment", "name", "model", "node", "team", "member", "person", "schedule", "alias", "version", "action", "decision", "id", "role", "removed",
+	"kind", "run", "run_id", "step", "deployment", "name", "model", "node", "team", "member",
+	"person", "schedule", "alias", "version", "action", "decision", "id", "role", "removed",
 }
 
 // maxSubject is the length in bytes at which a field of a record is truncated. It exceeds any valid name.
@@ -165,7 +166,8 @@ func subjectOf(request, response any) string {
 		m := m.ProtoReflect()
 		for _, name := range subjectFields {
 			field := m.Descriptor().Fields().ByName(name)
-			if field == nil || field.IsList() || field.IsMap() || field.Kind() == protoreflect.MessageKind || field.Kind() == protoreflect.BytesKind || !m.Has(field) {
+			if field == nil || field.IsList() || field.IsMap() || field.Kind() == protoreflect.MessageKind ||
+				field.Kind() == protoreflect.BytesKind || !m.Has(field) {
 				continue
 			}
 			if field.Kind() == protoreflect.BoolKind {

@@ -260,7 +260,8 @@ func ReportDamage(ctx context.Context, t *leader.Term, damage *weirv1.Checkpoint
 		return nil
 	}
 	if err := checkpoint.Confirm(ctx, t.Blobs(), damage.GetManifest(), damage.GetChunk()); !errors.Is(err, checkpoint.ErrDamaged) {
-		t.Logger().Warn("a parameter server reported a damaged checkpoint, but the coordinator cannot confirm it", "manifest", damage.GetManifest(), "reason", damage.GetReason(), "error", err)
+		t.Logger().Warn("a parameter server reported a damaged checkpoint, but the coordinator cannot confirm it",
+			"manifest", damage.GetManifest(), "reason", damage.GetReason(), "error", err)
 		return nil
 	}
 	_, err := t.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Damage{Damage: damage}})

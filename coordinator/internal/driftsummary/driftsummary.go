@@ -57,7 +57,8 @@ func Summarize(v *weirv1.RecordFigures, since time.Time, muted []string, lacksRe
 		findings = append(findings, "Distribution drift is not measured for inputs such as "+strings.Join(v.UnmeasuredInputs, ", ")+".")
 	}
 	if !v.MeasuredOutputs {
-		findings = append(findings, fmt.Sprintf("Drift of predictions and of unknown categories is not measured: version %d has no baseline for them.", v.Version))
+		findings = append(findings,
+			fmt.Sprintf("Drift of predictions and of unknown categories is not measured: version %d has no baseline for them.", v.Version))
 	}
 	if len(muted) > 0 {
 		findings = append(findings, "Muted: "+strings.Join(muted, ", ")+".")

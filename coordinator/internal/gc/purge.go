@@ -102,7 +102,8 @@ func DeletedSince(ctx context.Context, store blob.Store, m *state.Machine, state
 		for _, digest := range digests {
 			_, err := blob.Stat(ctx, store, cas.Prefix+digest)
 			if errors.Is(err, blob.ErrNotFound) {
-				problems = append(problems, fmt.Sprintf("%s %s@%d: its files are no longer in the store; add it again", version.Kind, version.Name, version.Version))
+				problems = append(problems, fmt.Sprintf("%s %s@%d: its files are no longer in the store; add it again",
+					version.Kind, version.Name, version.Version))
 				break
 			} else if err != nil {
 				return nil, err

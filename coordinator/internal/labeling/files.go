@@ -75,7 +75,8 @@ func Snapshot(ctx context.Context, store blob.Store, d *weirv1.Deployment) (stri
 		return "", err
 	}
 	if len(files) == 0 {
-		return "", fmt.Errorf("deployment %s has no labeled records; set 'labels' when you deploy it, send requests with an ID, and wait until their window closes", d.GetName())
+		return "", fmt.Errorf("deployment %s has no labeled records; "+
+			"set 'labels' when you deploy it, send requests with an ID, and wait until their window closes", d.GetName())
 	}
 	list := make([]cas.File, len(files))
 	for i, f := range files {

@@ -46,7 +46,10 @@ const maxRecentFiles = 1000
 
 // NewManager returns a Manager that has read nothing.
 func NewManager(store blob.Store, logger *slog.Logger) *Manager {
-	return &Manager{store: store, logger: logger, statuses: make(map[string]*weirv1.LabelStatus), recent: make(map[string]recentFiles), storedUntil: make(map[string]uint64)}
+	return &Manager{
+		store: store, logger: logger, statuses: make(map[string]*weirv1.LabelStatus),
+		recent: make(map[string]recentFiles), storedUntil: make(map[string]uint64),
+	}
 }
 
 // RecordWatermark records that the label events of a node's gateway before a time, in Unix microseconds, are in the store.

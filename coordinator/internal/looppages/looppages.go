@@ -88,7 +88,8 @@ func (s Store) create(ctx context.Context, step *weirv1.Step, change *weirv1.Loo
 		for i := position * loops.PageRows; i < min((position+1)*loops.PageRows, items.Len()); i++ {
 			value := items.At(i)
 			if len(value) > loops.MaxValueBytes {
-				return fmt.Errorf("each: item %d has %d bytes, and the limit in a large loop is %d; pass large values as files", i, len(value), loops.MaxValueBytes)
+				return fmt.Errorf("each: item %d has %d bytes, and the limit in a large loop is %d; pass large values as files",
+					i, len(value), loops.MaxValueBytes)
 			}
 			rows = append(rows, &weirv1.Child{Index: uint32(i), State: weirv1.RunState_RUN_STATE_PENDING, Each: value})
 		}

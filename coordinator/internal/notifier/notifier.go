@@ -80,7 +80,8 @@ func (n *Notifier) deliver(ctx context.Context, d outbox.Delivery) {
 		return // The receiver is not at fault.
 	}
 	if attempt.Error != "" {
-		n.term.Logger().Warn("cannot deliver a notification", "destination", attempt.Destination, "id", attempt.Id, "attempt", attempt.Attempt, "error", attempt.Error)
+		n.term.Logger().Warn("cannot deliver a notification", "destination", attempt.Destination,
+			"id", attempt.Id, "attempt", attempt.Attempt, "error", attempt.Error)
 	}
 	// Only the commit is repeated, so a log that cannot be written does not flood the receiver with duplicates.
 	for {

@@ -285,7 +285,8 @@ func (v View) Store(ctx context.Context, request *weirv1.StoreObjectsRequest) er
 	group.SetLimit(maxConcurrentStores)
 	for _, content := range request.GetContents() {
 		if len(content) > cas.ChunkBytes {
-			return status.Errorf(codes.InvalidArgument, "object is too large: got %d bytes, the limit is %d; upload larger objects in chunks", len(content), cas.ChunkBytes)
+			return status.Errorf(codes.InvalidArgument, "object is too large: got %d bytes, the limit is %d; upload larger objects in chunks",
+				len(content), cas.ChunkBytes)
 		}
 		group.Go(func() error {
 			_, err := objects.Put(groupCtx, content)
@@ -386,7 +387,8 @@ func AccessOfRun(t *leader.Term, run *weirv1.Run) source.Access {
 	t.ViewAll(func(m *state.Machine) { limits = m.Scope(run) })
 	AddBuckets(t, limits)
 	return source.Access{
-		Buckets: teamscope.Buckets(limits, t.Config().Storage), Private: teamscope.NewPrivate(t.Config().Storage, t.Config().Directory), PublicOnly: !t.Config().Development,
+		Buckets: teamscope.Buckets(limits, t.Config().Storage),
+		Private: teamscope.NewPrivate(t.Config().Storage, t.Config().Directory), PublicOnly: !t.Config().Development,
 	}
 }
 

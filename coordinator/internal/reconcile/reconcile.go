@@ -63,7 +63,8 @@ func Gather(ctx context.Context, store blob.Store, m *state.Machine, stateTime t
 		return nil, err
 	}
 	if e.calls["RotateSecret"] > 0 {
-		e.Problems = append(e.Problems, "the cluster secret may have been rotated after the restore point; "+"if the cluster starts with the old secret, run 'weir admin rotate-secret' again")
+		e.Problems = append(e.Problems, "the cluster secret may have been rotated after the restore point; "+
+			"if the cluster starts with the old secret, run 'weir admin rotate-secret' again")
 	}
 	return e, nil
 }

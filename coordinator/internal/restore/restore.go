@@ -120,7 +120,8 @@ func (r *Options) restore(ctx context.Context, storage *consensus.Storage) (*Res
 		r.ID = cmp.Or(r.ID, "c1")
 		last, problems, err = r.fromArchive(ctx, listing, machine)
 	case !known:
-		return nil, fmt.Errorf("%s contains no Raft log; restore from the blob store (--storage and --secret-file), "+"from a backup file, or from the data directory of a surviving coordinator (--dir)", r.Directory)
+		return nil, fmt.Errorf("%s contains no Raft log; restore from the blob store (--storage and --secret-file), "+
+			"from a backup file, or from the data directory of a surviving coordinator (--dir)", r.Directory)
 	default:
 		last, err = replay(machine, storage)
 	}
@@ -218,7 +219,8 @@ func (r *Options) describe(m *state.Machine) (*weirv1.Coordinator, *Result, erro
 		if r.Backup == nil && !r.FromStore {
 			return nil, nil, fmt.Errorf("coordinator %s not found; the cluster's coordinators were %s", restored.ID, strings.Join(restored.Before, ", "))
 		}
-		self = &weirv1.Coordinator{Id: restored.ID, Address: "127.0.0.1:7070", RaftAddress: "127.0.0.1:7073"} // The coordinator corrects the addresses at startup.
+		// The coordinator corrects the addresses at startup.
+		self = &weirv1.Coordinator{Id: restored.ID, Address: "127.0.0.1:7070", RaftAddress: "127.0.0.1:7073"}
 	}
 	for _, id := range m.RunIDs() {
 		restored.Runs++

@@ -38,7 +38,9 @@ type Controller struct {
 
 // New returns a controller that has observed no load.
 func New(t *leader.Term, routes *routing.Manager) *Controller {
-	return &Controller{term: t, routing: routes, feedback: feedback.NewBoard(t.Blobs()), labels: labeling.NewManager(t.Blobs(), t.Logger()), loads: newLoadTracker()}
+	return &Controller{
+		term: t, routing: routes, feedback: feedback.NewBoard(t.Blobs()), labels: labeling.NewManager(t.Blobs(), t.Logger()), loads: newLoadTracker(),
+	}
 }
 
 // Labels returns the manager of the deployments' labeled data.
@@ -46,7 +48,8 @@ func (ctl *Controller) Labels() *labeling.Manager { return ctl.labels }
 
 // Run drives deployments until ctx is canceled.
 func (ctl *Controller) Run(ctx context.Context) {
-	wait.All(ctx, ctl.startDeploySteps, ctl.finishDeploySteps, ctl.controlTraffic, ctl.persistLoad, ctl.deleteOldFeedback, ctl.compactFeedback, ctl.joinLabels, ctl.releaseIdleCPU)
+	wait.All(ctx, ctl.startDeploySteps, ctl.finishDeploySteps, ctl.controlTraffic, ctl.persistLoad,
+		ctl.deleteOldFeedback, ctl.compactFeedback, ctl.joinLabels, ctl.releaseIdleCPU)
 }
 
 // decisionInterval is the time between rollout and autoscaling decisions.

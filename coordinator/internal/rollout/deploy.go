@@ -227,7 +227,8 @@ func compareSignatures(ctx context.Context, t *leader.Term, check deploy.DeployC
 	if difference == "" {
 		return nil, ""
 	}
-	return nil, fmt.Sprintf("clients of version %d would get wrong predictions from version %d: %s; if this is intended, "+"set 'change_inputs: true' (--change-inputs); otherwise deploy under another name",
+	return nil, fmt.Sprintf("clients of version %d would get wrong predictions from version %d: %s; if this is intended, "+
+		"set 'change_inputs: true' (--change-inputs); otherwise deploy under another name",
 		check.Current.Version, check.Config.Model.Version, difference)
 }
 
@@ -249,7 +250,8 @@ func checkRoutingKey(ctx context.Context, t *leader.Term, config *workflow.Deplo
 	switch similar := humanize.Closest(config.By, names); {
 	case slices.Contains(names, config.By):
 	case similar != "":
-		return fmt.Sprintf("by: the model has no input %q; did you mean %q? For a further column of the requests, list it in 'keep' too", config.By, similar), ""
+		return fmt.Sprintf("by: the model has no input %q; did you mean %q? For a further column of the requests, list it in 'keep' too",
+			config.By, similar), ""
 	case t.Has(rules.DeployWarnings):
 		return "", fmt.Sprintf("by: %q is not an input of the model, so requests that do not send it are routed at random", config.By)
 	}

@@ -173,7 +173,9 @@ func (s *Manager) sizes(needed int) (sizes []poolSize) {
 }
 
 // grow returns the resize for a process that has reported too little memory for an awaited version.
-func (s *Manager) grow(deployment string, request stateview.LoadRequest, pool *stateview.ServingPool, process *weirv1.ServingProcess) (size poolSize, needsResize bool) {
+func (s *Manager) grow(
+	deployment string, request stateview.LoadRequest, pool *stateview.ServingPool, process *weirv1.ServingProcess,
+) (size poolSize, needsResize bool) {
 	proc := s.processes[process.TaskId]
 	if proc == nil {
 		return size, false
@@ -214,7 +216,8 @@ func (s *Manager) growAfterCrash(deployment string, request stateview.LoadReques
 		}
 		size.PoolSize = &weirv1.PoolSize{Pool: request.Pool, Processes: uint32(pool.Desired), Resources: withMemory(pool.Resources, d.memory)}
 		size.failure = &weirv1.Serving{Deployment: deployment, Version: version.Version, Digest: version.Digest, Error: fmt.Sprintf(
-			"a process that was loading the model %s; its node does not have enough free memory for a %d MiB process", wording.Plain.Exit(d.last), d.memory>>20)}
+			"a process that was loading the model %s; its node does not have enough free memory for a %d MiB process",
+			wording.Plain.Exit(d.last), d.memory>>20)}
 		return size, true
 	}
 	return size, false
@@ -281,7 +284,8 @@ func newProcess() *process {
 
 // setDesired sets the versions and request metrics of a deployment on the process. No versions means unload.
 func (proc *process) setDesired(deployment string, versions []*weirv1.ServedVersion, measures *weirv1.Measures) {
-	if proto.Equal(proc.measures[deployment], measures) && slices.EqualFunc(proc.desired[deployment], versions, func(a, b *weirv1.ServedVersion) bool { return proto.Equal(a, b) }) {
+	if proto.Equal(proc.measures[deployment], measures) &&
+		slices.EqualFunc(proc.desired[deployment], versions, func(a, b *weirv1.ServedVersion) bool { return proto.Equal(a, b) }) {
 		return
 	}
 	for _, version := range proc.desired[deployment] { // Drop the status of removed versions; a reload reports it again.
@@ -336,7 +340,8 @@ func (proc *process) orders() (orders []*weirv1.TaskOrder) {
 func (proc *process) recordStatuses(statuses []*weirv1.HeldStatus) {
 	for _, status := range statuses {
 		for _, version := range proc.desired[status.GetDeployment()] {
-			if version.Version == status.Version && version.Shards == status.Shards && (version.Digest == status.Digest || version.Digest == "" || status.Digest == "") {
+			if version.Version == status.Version && version.Shards == status.Shards &&
+				(version.Digest == status.Digest || version.Digest == "" || status.Digest == "") {
 				proc.loaded[modelKeyOf(status.Deployment, version)] = status
 			}
 		}

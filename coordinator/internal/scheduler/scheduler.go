@@ -83,8 +83,14 @@ type Scheduler struct {
 }
 
 // New returns a scheduler with an empty queue.
-func New(t *leader.Term, store *fsm.Store, monitor *liveness.Monitor, tracker *progress.Tracker, blocked *progress.BlockedReasons, m *metrics.Metrics, history *utilization.Recorder) *Scheduler {
-	return &Scheduler{term: t, store: store, liveness: monitor, progress: tracker, blockedReasons: blocked, metrics: m, history: history, snapshots: newSnapshotHolder(), queue: schedule.New()}
+func New(
+	t *leader.Term, store *fsm.Store, monitor *liveness.Monitor, tracker *progress.Tracker,
+	blocked *progress.BlockedReasons, m *metrics.Metrics, history *utilization.Recorder,
+) *Scheduler {
+	return &Scheduler{
+		term: t, store: store, liveness: monitor, progress: tracker, blockedReasons: blocked,
+		metrics: m, history: history, snapshots: newSnapshotHolder(), queue: schedule.New(),
+	}
 }
 
 // Run places waiting gangs whenever capacity may have become free or a backoff ends, until ctx is canceled.

@@ -247,7 +247,8 @@ func (r *Rotator) Blockers(ctx context.Context, rotation *weirv1.SecretRotation)
 		for _, node := range nodes {
 			switch authority, connected := r.liveness.Heartbeats().Authority(node); {
 			case connected && authority == "":
-				blockers = append(blockers, fmt.Sprintf("the agent on %s uses the old secret directly; restart it with the command that 'weir node token' prints", node))
+				blockers = append(blockers, fmt.Sprintf(
+					"the agent on %s uses the old secret directly; restart it with the command that 'weir node token' prints", node))
 			case connected && string(authority) != rotation.To:
 				blockers = append(blockers, fmt.Sprintf("%s is getting its new certificate", node))
 			case !connected && members[node]:

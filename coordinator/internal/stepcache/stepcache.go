@@ -212,7 +212,9 @@ func Record(ctx context.Context, t *leader.Term, taskID string) {
 	t.View(func(m *state.Machine) {
 		if result, ok := stateview.CacheableResult(m, id.Run, id.Step); ok {
 			key = result.Key
-			entry = cacheEntry{From: fmt.Sprintf("%d/%s", result.Number, result.Step), Made: time.Now(), Outputs: maps.Clone(result.Outputs), Software: result.Software}
+			entry = cacheEntry{
+				From: fmt.Sprintf("%d/%s", result.Number, result.Step), Made: time.Now(), Outputs: maps.Clone(result.Outputs), Software: result.Software,
+			}
 		}
 	})
 	if key == "" {

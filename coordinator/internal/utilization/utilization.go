@@ -94,7 +94,9 @@ func (r *Recorder) takeSample() (s usage.QueueSample, ok bool) {
 	}
 	s = usage.QueueSample{Free: amountOf(r.load.Free), Teams: make(map[string]usage.TeamSample)}
 	for _, t := range r.load.Teams {
-		s.Teams[cmp.Or(t.Team, rbac.DefaultTeam)] = usage.TeamSample{Waiting: t.Waiting, Running: t.Running, Requested: amountOf(t.Requested), Reserved: amountOf(t.Reserved)}
+		s.Teams[cmp.Or(t.Team, rbac.DefaultTeam)] = usage.TeamSample{
+			Waiting: t.Waiting, Running: t.Running, Requested: amountOf(t.Requested), Reserved: amountOf(t.Reserved),
+		}
 	}
 	for name, starts := range r.starts {
 		team := s.Teams[name]

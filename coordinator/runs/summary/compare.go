@@ -76,7 +76,8 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 	read := rows(data, func(d map[string]string) map[string]string { return d }, func(digest string) string { return digest })
 	for _, r := range read {
 		if strings.HasPrefix(r.name, evaluatedPrefix) && r.differs() && !slices.Contains(r.values, "") {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("%s evaluated different records in these runs, so its metrics are not comparable", strings.TrimPrefix(r.name, evaluatedPrefix)))
+			c.Warnings = append(c.Warnings, fmt.Sprintf("%s evaluated different records in these runs, so its metrics are not comparable",
+				strings.TrimPrefix(r.name, evaluatedPrefix)))
 		}
 	}
 	for _, r := range rows(runs, evaluatedLabels, strconv.Quote) {
@@ -108,7 +109,8 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 	})
 	c.Sentence = describeComparison(c, summaries, metricLabel(c, runs))
 	if len(ambiguous) > 0 {
-		c.Sentence = fmt.Sprintf("The runs are not ranked, because %s disagree on the best run; choose one metric to rank by. %s", strings.Join(ambiguous, " and "), c.Sentence)
+		c.Sentence = fmt.Sprintf("The runs are not ranked, because %s disagree on the best run; choose one metric to rank by. %s",
+			strings.Join(ambiguous, " and "), c.Sentence)
 	}
 	return c, nil
 }

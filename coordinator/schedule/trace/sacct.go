@@ -104,7 +104,8 @@ func (s *sacctParser) parseLine(text string) error {
 		r.values = slices.Delete(r.values, s.freeText, s.freeText+surplus)
 	}
 	if len(r.values) != s.numColumns {
-		return fmt.Errorf("the header has %d columns, but this line has %d; omit columns such as JobName and SubmitLine, which may contain %q or line breaks", s.numColumns, len(r.values), s.delimiter)
+		return fmt.Errorf("the header has %d columns, but this line has %d; omit columns such as JobName and SubmitLine, which may contain %q or line breaks",
+			s.numColumns, len(r.values), s.delimiter)
 	}
 	id := cmp.Or(r.value("JobID"), r.value("JobIDRaw"))
 	switch {
@@ -169,7 +170,9 @@ func (a allocation) groups() (groups []replay.Group, perNode int) {
 	slices.Sort(bounds)
 	bounds = slices.Compact(bounds)
 	for i, from := range bounds[:len(bounds)-1] {
-		perUnit := schedule.Resources{CPUMillis: 1000 * portion(a.cpus, count, from), GPUs: portion(a.gpus, count, from), MemoryBytes: a.memoryBytes / int64(count)}
+		perUnit := schedule.Resources{
+			CPUMillis: 1000 * portion(a.cpus, count, from), GPUs: portion(a.gpus, count, from), MemoryBytes: a.memoryBytes / int64(count),
+		}
 		groups = append(groups, replay.Group{Role: weirv1.Role_ROLE_COMMAND, Count: bounds[i+1] - from, Each: perUnit})
 	}
 	return groups, int(min(a.nodes, 1))

@@ -68,7 +68,8 @@ func (s *swfParser) parseLine(text string) error {
 	}
 	words := strings.Fields(text)
 	if len(words) < swfFields {
-		return fmt.Errorf("a Standard Workload Format job has %d fields, but this line has %d; use -1 for unknown values, and start comment lines with ';'", swfFields, len(words))
+		return fmt.Errorf("a Standard Workload Format job has %d fields, but this line has %d; use -1 for unknown values, and start comment lines with ';'",
+			swfFields, len(words))
 	}
 	var f [swfFields]float64
 	for i, bound := range swfBounds {
@@ -158,7 +159,8 @@ func (s *swfParser) end() (*Trace, error) {
 		numNodes = numProcessors
 	}
 	if numNodes > MaxNodes || numProcessors > MaxNodes*maxCPUs {
-		return nil, fmt.Errorf("the trace header declares %d processors in %d nodes, but the limit is %d nodes; correct MaxNodes and MaxProcs", numProcessors, numNodes, MaxNodes)
+		return nil, fmt.Errorf("the trace header declares %d processors in %d nodes, but the limit is %d nodes; correct MaxNodes and MaxProcs",
+			numProcessors, numNodes, MaxNodes)
 	}
 	for i := range numNodes {
 		s.trace.Nodes = append(s.trace.Nodes, node(i, schedule.Resources{CPUMillis: 1000 * portion(int64(numProcessors), numNodes, i)}))

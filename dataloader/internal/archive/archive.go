@@ -42,7 +42,8 @@ func Open(in io.ReaderAt, size int64, rank func(name string) int) (*zip.File, er
 	case len(best) == 0:
 		return nil, errors.New("the archive contains no table in a supported format; unpack it and specify the file to read")
 	case len(best) > 1:
-		return nil, fmt.Errorf("the archive contains %d tables, such as %q and %q; unpack it and specify the files to read", len(best), best[0].Name, best[1].Name)
+		return nil, fmt.Errorf("the archive contains %d tables, such as %q and %q; unpack it and specify the files to read",
+			len(best), best[0].Name, best[1].Name)
 	case best[0].Flags&1 != 0:
 		return nil, errors.New("the archive is encrypted; unpack it first")
 	case best[0].Method != zip.Store && best[0].Method != zip.Deflate:

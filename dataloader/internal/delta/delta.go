@@ -275,7 +275,9 @@ func (s *state) readCheckpoint(log Log, name string) error {
 			}
 		}
 		if schema := r.value(schemaString); schema != "" {
-			a.MetaData = &metadata{SchemaString: schema, PartitionColumns: r.list(partitionColumns), Configuration: r.pairs(configurationKeys, configurationValues)}
+			a.MetaData = &metadata{
+				SchemaString: schema, PartitionColumns: r.list(partitionColumns), Configuration: r.pairs(configurationKeys, configurationValues),
+			}
 			a.MetaData.Format.Provider = r.value(provider)
 		}
 		if version := r.value(readerVersion); version != "" {

@@ -158,4 +158,5 @@ func (b *Builder) loadRun() error {
 	return errors.Join(errKeys, errPositions, errIndexes)
 }
 
-var errTooManyKeys = fmt.Errorf("the categories have more than %d distinct values; train on the data in parts, as a stream or a chain of warm starts", uint32(math.MaxUint32))
+var errTooManyKeys = fmt.Errorf("the categories have more than %d distinct values; train on the data in parts, as a stream or a chain of warm starts",
+	uint32(math.MaxUint32))

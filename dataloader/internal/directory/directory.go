@@ -135,7 +135,8 @@ func listPlain(tree Tree, dir string) (files, dirs []string, err error) {
 		return nil, nil, err
 	}
 	if format != nil {
-		return nil, nil, fmt.Errorf("subdirectory %s is a table in the %s format, which cannot be combined with other files; specify only that directory", dir, format.Name)
+		return nil, nil, fmt.Errorf("subdirectory %s is a table in the %s format, which cannot be combined with other files; specify only that directory",
+			dir, format.Name)
 	}
 	return tree.List(dir)
 }

@@ -78,10 +78,12 @@ func NewLayout(name string, columns []string) (Layout, error) {
 	for i, column := range columns {
 		first, isDuplicate := seen[column]
 		if isDuplicate && column == "" {
-			return Layout{}, fmt.Errorf("%s: columns %d and %d have no name; the first line must name every column, with no title line above it", name, first+1, i+1)
+			return Layout{}, fmt.Errorf("%s: columns %d and %d have no name; the first line must name every column, with no title line above it",
+				name, first+1, i+1)
 		}
 		if isDuplicate {
-			return Layout{}, fmt.Errorf("%s: columns %d and %d are both named %q; if the file has no header, add one, or pass the names with --header a,b,c in 'weir init' or 'header: [a, b, c]' in the split step",
+			return Layout{}, fmt.Errorf("%s: columns %d and %d are both named %q; "+
+				"if the file has no header, add one, or pass the names with --header a,b,c in 'weir init' or 'header: [a, b, c]' in the split step",
 				name, first+1, i+1, column)
 		}
 		seen[column] = i

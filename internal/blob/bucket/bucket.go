@@ -64,7 +64,8 @@ func parse(rawURL string) (*url.URL, error) {
 		return nil, errors.New("invalid bucket URL; write s3://BUCKET or s3://BUCKET/DIRECTORY")
 	}
 	if u.User != nil {
-		return nil, errors.New("a bucket URL must not contain credentials; set them in environment variables such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+		return nil, errors.New("a bucket URL must not contain credentials; " +
+			"set them in environment variables such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	}
 	return u, nil
 }

@@ -89,7 +89,9 @@ func (e *friendlyError) Error() string { return e.message }
 func (e *friendlyError) Unwrap() error { return e.error }
 
 // ErrNoCredentials is returned if neither the environment nor the AWS configuration files provide credentials.
-var ErrNoCredentials error = &friendlyError{"no credentials for the bucket; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment", fs.ErrPermission}
+var ErrNoCredentials error = &friendlyError{
+	"no credentials for the bucket; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment", fs.ErrPermission,
+}
 
 // lacksCredentials reports whether err means that the SDK found no credentials. The SDK tries the EC2 instance metadata
 // service last, and returns that service's error. Throttling and server errors from it do not count, since a retry may

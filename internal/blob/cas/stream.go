@@ -255,7 +255,8 @@ func (s Store) Resume(ctx context.Context, state []byte) (*Writer, error) {
 		return nil, fmt.Errorf("object: writer state: %w", err)
 	}
 	if len(saved.Buffer) > ChunkBytes || saved.Bytes != int64(len(saved.Chunks))*ChunkBytes+int64(len(saved.Buffer)) {
-		return nil, fmt.Errorf("object: corrupt upload state: the total size is %d bytes, but there are %d chunks and %d buffered bytes", saved.Bytes, len(saved.Chunks), len(saved.Buffer))
+		return nil, fmt.Errorf("object: corrupt upload state: the total size is %d bytes, but there are %d chunks and %d buffered bytes",
+			saved.Bytes, len(saved.Chunks), len(saved.Buffer))
 	}
 	missing, err := s.Missing(ctx, saved.Chunks)
 	if err != nil {

@@ -34,14 +34,16 @@ func (d *database) warnOfDifferences() {
 		switch {
 		case t.is("CAST") && len(args) == 1:
 			operand := span{args[0].from, args[0].to - 2}
-			isRounded := list.at(operand.from).is(roundingFunctions...) && list.closer(operand.from+1) == operand.to-1 && len(list.arguments(operand.from+1)) == 1
+			isRounded := list.at(operand.from).is(roundingFunctions...) &&
+				list.closer(operand.from+1) == operand.to-1 && len(list.arguments(operand.from+1)) == 1
 			if strings.Contains(fold(list.at(args[0].to-1).text), "int") && !isRounded && d.estimate(operand).isReal {
 				d.warnAt(t, "CAST to an integer truncates in SQLite, whereas other databases round; apply round() or trunc() first, %s", engineAdvice)
 			}
 		case t.is("round") && len(args) == 2 && d.isNegative(args[1]):
 			d.warnAt(t, "round() ignores negative digits in SQLite; write round(x / 10.0) * 10, %s", engineAdvice)
 		case t.is("max", "min") && len(args) > 1 && !list.at(t.opener-1).is("coalesce", "ifnull") && d.estimate(span{i + 2, list.closer(i + 1)}).isNullable:
-			d.warnAt(t, "%s() of several values is NULL if one of them is, unlike greatest() and least(); write coalesce(%[1]s(a, b), a, b), %[2]s", t.text, engineAdvice)
+			d.warnAt(t, "%s() of several values is NULL if one of them is, unlike greatest() and least(); write coalesce(%[1]s(a, b), a, b), %[2]s",
+				t.text, engineAdvice)
 		case t.is("date", "datetime", "unixepoch", "julianday", "strftime"):
 			d.warnOfMonths(args)
 		case t.is("+", "-", "*", "/", "%"):

@@ -130,7 +130,8 @@ func (s *survey) conclude() (t Type, problem string) {
 	case 2*times > s.total && s.counts[otherTimeForm] > 0:
 		return textType, fmt.Sprintf("it is compared as text, because %s is not in the format 2006-01-02", s.example(otherTimeForm))
 	case 2*times > s.total:
-		return textType, fmt.Sprintf("it is compared as text, because %s is not a time", s.example(wordForm, codeForm, booleanForm, integerForm, wideForm, hugeForm, fractionForm))
+		return textType, fmt.Sprintf("it is compared as text, because %s is not a time",
+			s.example(wordForm, codeForm, booleanForm, integerForm, wideForm, hugeForm, fractionForm))
 	case s.isQuoted && numbers == s.total && s.counts[fractionForm] > 0:
 		return textType, fmt.Sprintf("it is compared as text, because the file stores numbers such as %s as strings", s.example(fractionForm))
 	case s.isQuoted, s.counts[codeForm] > 0:
@@ -143,7 +144,8 @@ func (s *survey) conclude() (t Type, problem string) {
 	case numbers == s.total:
 		return textType, fmt.Sprintf("it is compared as text, because a numeric type would round %s", s.example(hugeForm, wideForm))
 	case 2*numbers > s.total:
-		return textType, fmt.Sprintf("it is compared as text, because %s is not a number", s.example(wordForm, booleanForm, dateForm, localForm, instantForm, otherTimeForm))
+		return textType, fmt.Sprintf("it is compared as text, because %s is not a number",
+			s.example(wordForm, booleanForm, dateForm, localForm, instantForm, otherTimeForm))
 	}
 	return textType, ""
 }

@@ -264,7 +264,8 @@ func (d *database) scan(ctx context.Context, t *table, columns []*column, visit 
 			text, ok := strings.TrimSpace(fields[i]), true
 			switch isText := c.Storage == dataloader.StoreText; {
 			case isText && c.isUsed && at.IsList(i) && t.Types[c.name] == "":
-				return at.Wrong(i, fmt.Errorf("SQL has no lists; leave the column out, or read it as a string such as a|b with read: {%s: {types: {%s: text}}}", t.Name, c.name))
+				return at.Wrong(i, fmt.Errorf("SQL has no lists; leave the column out, or read it as a string such as a|b with read: {%s: {types: {%s: text}}}",
+					t.Name, c.name))
 			case fields[i] == "", (!isText || t.Source.MissingValues != nil) && markers.Missing(text, !isText):
 				values[i] = sqlite.Value{}
 				hasEmpty[i] = hasEmpty[i] || isText && c.isUsed && at.HasEmptyStrings(i)
@@ -294,7 +295,8 @@ func (d *database) scan(ctx context.Context, t *table, columns []*column, visit 
 func (d *database) warnOfDurations(t *table, columns []*column, pandasTypes map[string]string) {
 	for _, c := range columns {
 		if unit, ok := strings.CutPrefix(pandasTypes[c.name], "timedelta64"); ok && c.isUsed && t.Types[c.name] == "" {
-			d.host.Warnf("table %s, column %s: SQL has no durations, so it is read as an integer in the unit %s; to accept that, set read: {%[1]s: {types: {%[2]s: integer}}}", t.Name, c.name, strings.Trim(unit, "[]"))
+			d.host.Warnf("table %s, column %s: SQL has no durations, so it is read as an integer in the unit %s; "+
+				"to accept that, set read: {%[1]s: {types: {%[2]s: integer}}}", t.Name, c.name, strings.Trim(unit, "[]"))
 		}
 	}
 }

@@ -42,8 +42,9 @@ func (d *database) find(name string) token {
 
 const (
 	onlySelect  = "only a single SELECT is allowed, optionally with WITH; its result is the step's table"
-	clockAdvice = "the current time is not available, because the result must be reproducible; pass the run's time as a parameter, such as parameters: {now: \"${run.time}\"}, and write :now"
-	dateAdvice  = "write date(at, '-7 days') to shift a time, and unixepoch(a) - unixepoch(b) for the seconds between two"
+	clockAdvice = "the current time is not available, because the result must be reproducible; " +
+		"pass the run's time as a parameter, such as parameters: {now: \"${run.time}\"}, and write :now"
+	dateAdvice = "write date(at, '-7 days') to shift a time, and unixepoch(a) - unixepoch(b) for the seconds between two"
 )
 
 // dialectAdvice has the equivalents of constructs from other databases, by the token at which SQLite stops.
@@ -98,7 +99,8 @@ func (d *database) explain(err error, offsets bool) error {
 	case problem == "ambiguous column name":
 		return d.errorAt(at, "several tables have a column %q; write TABLE.%s", name, name)
 	case e.Message == "local time unavailable":
-		return d.errorAt(d.findString("localtime", "utc"), "the machine's time zone is not available, because the result must be reproducible; write to_local(at, 'Europe/Berlin') or to_utc(at, 'Europe/Berlin')")
+		return d.errorAt(d.findString("localtime", "utc"), "the machine's time zone is not available, because the result must be reproducible; "+
+			"write to_local(at, 'Europe/Berlin') or to_utc(at, 'Europe/Berlin')")
 	case e.Message == "incomplete input":
 		return d.errorAt(d.tokens.at(len(d.tokens)-1), "syntax error: the query ends too early; check for an unclosed parenthesis")
 	case e.Message == "integer overflow":
@@ -118,7 +120,8 @@ func (d *database) explainMisuse(e *sqlite.TypeError) error {
 	_, isTime := parseMoment(v.Text)
 	switch {
 	case e.Misuse == sqlite.RangeOfText:
-		return d.errorAt(token{}, "a RANGE with an offset needs a number, but got %s; for a time, write ORDER BY unixepoch(at), and the offset in seconds", quote(v))
+		return d.errorAt(token{}, "a RANGE with an offset needs a number, but got %s; "+
+			"for a time, write ORDER BY unixepoch(at), and the offset in seconds", quote(v))
 	case e.Misuse == sqlite.NotTime:
 		var args []string
 		for _, arg := range e.Values {
@@ -134,7 +137,8 @@ func (d *database) explainMisuse(e *sqlite.TypeError) error {
 	case e.Misuse == sqlite.NotNumber:
 		return d.errorAt(token{}, "%s needs a number, but got %s; exclude such values with CASE, or %s", e.Operation, quote(v), declareAdvice)
 	case v.Class != sqlite.Text:
-		return d.errorAt(token{}, "the number %s is compared with a string; write it in single quotes, convert one side with CAST, or %s", quote(v), declareAdvice)
+		return d.errorAt(token{}, "the number %s is compared with a string; write it in single quotes, convert one side with CAST, or %s",
+			quote(v), declareAdvice)
 	case formOf(v.Text) == booleanForm:
 		return d.errorAt(token{}, "the string %s is compared with a boolean or a number; write TRUE or FALSE without quotes", quote(v))
 	}
@@ -182,7 +186,8 @@ func (d *database) checkPitfalls() error {
 			return d.errorAt(t, "%s is a subtraction; write the date in single quotes, or pass it under 'parameters'", text[:t.end-t.start])
 		case t.is("ASOF", "SEMI", "ANTI", "POSITIONAL") && d.tokens.at(i+1).is("JOIN", "LEFT") && !d.tokens.at(i-1).is("AS", "FROM", "JOIN"):
 			// SQLite would take the word for an alias, and run an ordinary join.
-			return d.errorAt(t, "SQLite has no %s JOIN; use a correlated subquery, as docs/guides/sqlite.md shows, or set 'engine: duckdb'", strings.ToUpper(t.text))
+			return d.errorAt(t, "SQLite has no %s JOIN; use a correlated subquery, as docs/guides/sqlite.md shows, or set 'engine: duckdb'",
+				strings.ToUpper(t.text))
 		case !d.tokens.at(i-1).is("AS") || !d.tokens.at(t.opener-1).is("CAST"):
 		case t.is("date", "datetime", "time", "timestamp", "timestamptz"):
 			return d.errorAt(t, "CAST to %s yields a number in SQLite; write date(x), time(x) or datetime(x)", t.text)
@@ -220,7 +225,8 @@ func (d *database) warnOfZones() {
 			last = t
 		}
 		if m.offset != 0 && last.kind != noToken && !columns[fold(last.text)].Instant && !d.tokens.has("to_local", "to_utc") {
-			d.warnAt(t, "%s has an offset but the column %s has no time zone, so the column is taken to be in UTC; if it holds local times, compare it with to_local(TIME, 'Europe/Berlin')", d.query.Text[t.start:t.end], last.text)
+			d.warnAt(t, "%s has an offset but the column %s has no time zone, so the column is taken to be in UTC; "+
+				"if it holds local times, compare it with to_local(TIME, 'Europe/Berlin')", d.query.Text[t.start:t.end], last.text)
 		}
 	}
 }

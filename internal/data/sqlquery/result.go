@@ -71,7 +71,8 @@ func (c *resultColumn) observe(v sqlite.Value) error {
 		return nil
 	}
 	if c.candidates = slices.DeleteFunc(c.candidates, func(t Type) bool { return !t.holds(v) }); len(c.candidates) == 0 {
-		return fmt.Errorf("no type holds all of its values exactly, such as %s and %s; convert them with CAST, or declare a type under 'types'", quote(c.first), quote(v))
+		return fmt.Errorf("no type holds all of its values exactly, such as %s and %s; convert them with CAST, or declare a type under 'types'",
+			quote(c.first), quote(v))
 	}
 	if !c.hasOffset && c.candidates[0].Storage == dataloader.StoreTime {
 		m, _ := parseMoment(v.Text)
@@ -118,7 +119,8 @@ func (d *database) computesInstants(name string) bool {
 		hasInstants = hasInstants || m.isInstant
 	}
 	if hasInstants && hasLocal {
-		d.host.Warnf("result column %s: it is written without a time zone, but may hold instants in UTC; declare it as timestamp or timestamptz under 'types'", name)
+		d.host.Warnf("result column %s: it is written without a time zone, but may hold instants in UTC; "+
+			"declare it as timestamp or timestamptz under 'types'", name)
 	}
 	return hasInstants && !hasLocal
 }
@@ -193,7 +195,8 @@ func (d *database) tick() {
 	}
 	d.host.Logger.Info("the query is still running", "instructions", d.ticks*sqlite.ProgressInterval)
 	if d.ticks*sqlite.ProgressInterval > maxWorkPerRecord*d.records {
-		d.host.Warnf("query: it does far more work than its input suggests, so it probably scans a table for each record; add the columns of its joins and subqueries to 'indexes'")
+		d.host.Warnf("query: it does far more work than its input suggests, so it probably scans a table for each record; " +
+			"add the columns of its joins and subqueries to 'indexes'")
 	}
 }
 

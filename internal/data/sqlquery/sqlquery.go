@@ -319,7 +319,8 @@ func (d *database) decodeParameters() error {
 		}
 		encoded, ok := d.query.Parameters[t.text]
 		if isJSON := bytes.HasPrefix(encoded, []byte("[")) || bytes.HasPrefix(encoded, []byte("{")); isJSON && !d.tokens.takesJSON(i) {
-			return d.errorAt(t, "the parameter %s is a list or a mapping, which only JSON functions can read; write x IN (SELECT value FROM json_each(:%[1]s))", t.text)
+			return d.errorAt(t, "the parameter %s is a list or a mapping, which only JSON functions can read; "+
+				"write x IN (SELECT value FROM json_each(:%[1]s))", t.text)
 		}
 		if _, isKnown := d.parameters[t.text]; isKnown {
 			continue

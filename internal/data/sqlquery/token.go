@@ -159,7 +159,8 @@ func markTimes(query string, list tokens, isTime func(parameter string) bool) st
 		marked.WriteString(query[end:t.end] + " COLLATE " + timeCollation + " ")
 		end = t.end
 		// IN uses only the collation of its left operand, so the list gets the stored forms too.
-		if isLiteral && list.at(t.opener-1).is("IN") && !list.at(t.opener+1).is("SELECT", "WITH", "VALUES") && list.at(i-1).is("(", ",") && list.at(i+1).is(")", ",") {
+		if isLiteral && list.at(t.opener-1).is("IN") && !list.at(t.opener+1).is("SELECT", "WITH", "VALUES") &&
+			list.at(i-1).is("(", ",") && list.at(i+1).is(")", ",") {
 			stored := m.at.Format(timeLayout)
 			marked.WriteString(", '" + stored + "', '" + string(timeKey([]byte(stored))) + "'")
 		}

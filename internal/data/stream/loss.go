@@ -64,7 +64,9 @@ func (m *Meter) Observe(l *Log, version uint64, records int, sum float64) (loss 
 			loss.LastSegment = uint64(m.next + 1)
 		default:
 			if mean := m.mean(first, end); !math.IsNaN(mean) && !math.IsInf(mean, 0) {
-				loss = &weirv1.SegmentLoss{FirstSegment: uint64(m.next + 1), LastSegment: uint64(m.next + 1), Version: clean, Loss: mean, Steps: uint32(end - first)}
+				loss = &weirv1.SegmentLoss{
+					FirstSegment: uint64(m.next + 1), LastSegment: uint64(m.next + 1), Version: clean, Loss: mean, Steps: uint32(end - first),
+				}
 			}
 		}
 	}

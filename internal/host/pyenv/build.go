@@ -98,7 +98,8 @@ func (c Cache) admit(user *uid.User, entry string) error {
 		}
 	}
 	if err := user.In(nil).Do(func() error { _, err := os.Stat(entry + "/."); return err }); err != nil {
-		return fmt.Errorf("runs on this node use separate user ids, which cannot access %s; start the agent with another --cache, or run 'chmod o+x' on the directories above it", c.Dir)
+		return fmt.Errorf("runs on this node use separate user ids, which cannot access %s; "+
+			"start the agent with another --cache, or run 'chmod o+x' on the directories above it", c.Dir)
 	}
 	return nil
 }

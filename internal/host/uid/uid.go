@@ -85,7 +85,9 @@ func (u *User) UID() uint32 {
 }
 
 // userVariables are the host's environment variables that do not apply to a run's user.
-var userVariables = []string{"HOME", "USER", "LOGNAME", "TMPDIR", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME", "XDG_RUNTIME_DIR", EnvVar}
+var userVariables = []string{
+	"HOME", "USER", "LOGNAME", "TMPDIR", "XDG_CACHE_HOME", "XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME", "XDG_RUNTIME_DIR", EnvVar,
+}
 
 // maxTempDirBytes leaves room for the 32 bytes that Python's multiprocessing appends for a socket, whose path may have
 // 107. With a longer one, a DataLoader waits forever for its workers.

@@ -53,7 +53,9 @@ func (s *searchSettings) appendTo(dst []int64) []int64 {
 }
 
 func decodeSettings(header []int64) searchSettings {
-	s := searchSettings{position: int(header[0]), slots: int(header[1]), features: int(header[2]), minRows: int(int32(header[3])), hasBounds: header[3]>>32 != 0}
+	s := searchSettings{
+		position: int(header[0]), slots: int(header[1]), features: int(header[2]), minRows: int(int32(header[3])), hasBounds: header[3]>>32 != 0,
+	}
 	s.random, s.thresholds = stream(header[4]), int(header[5])
 	for i, x := range s.floats() {
 		*x = math.Float64frombits(uint64(header[6+i]))

@@ -64,7 +64,10 @@ func (k ranking) cuts() iter.Seq[cut] {
 }
 
 func (k ranking) point(c cut) Point {
-	return Point{Threshold: c.threshold, FalsePositiveRate: c.negatives / k.negatives, Recall: c.positives / k.positives, Precision: c.positives / (c.positives + c.negatives)}
+	return Point{
+		Threshold: c.threshold, FalsePositiveRate: c.negatives / k.negatives,
+		Recall: c.positives / k.positives, Precision: c.positives / (c.positives + c.negatives),
+	}
 }
 
 func (k ranking) hasBothSides() bool { return k.negatives > 0 && k.positives > 0 }

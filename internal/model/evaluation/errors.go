@@ -46,7 +46,8 @@ func (r *Records) residuals() *Residuals {
 			actual.add(r.list[x.record].Target, x.weight)
 			squared.add(residual*residual, x.weight)
 		}
-		result.ByPrediction = append(result.ByPrediction, ResidualBin{Predicted: predicted.value(), Actual: actual.value(), RMSE: math.Sqrt(squared.value()), Records: len(bin)})
+		result.ByPrediction = append(result.ByPrediction,
+			ResidualBin{Predicted: predicted.value(), Actual: actual.value(), RMSE: math.Sqrt(squared.value()), Records: len(bin)})
 	}
 	pairs := min(len(r.list), maxPairs)
 	for pair := range pairs {

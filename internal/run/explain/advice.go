@@ -40,9 +40,14 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 		return f.adviseStalled(c, retry)
 	}
 	if hasNoScore(step.GetChildren()) { // A retry would keep every trial, and fail in the same way.
-		list = append(list, &weirv1.Advice{Kind: "command", Text: "List the trials and their scores", Command: fmt.Sprintf("weir run items %d --step %s", f.Failed.GetNumber(), c.Step)})
+		list = append(list, &weirv1.Advice{
+			Kind: "command", Text: "List the trials and their scores", Command: fmt.Sprintf("weir run items %d --step %s", f.Failed.GetNumber(), c.Step),
+		})
 		if f.Run.GetParent() == "" {
-			list = append(list, &weirv1.Advice{Kind: "submit", Text: "Fix the code or the search space and resubmit", Command: fmt.Sprintf("weir submit FILE --from-run %d", f.Run.GetNumber())})
+			list = append(list, &weirv1.Advice{
+				Kind: "submit", Text: "Fix the code or the search space and resubmit",
+				Command: fmt.Sprintf("weir submit FILE --from-run %d", f.Run.GetNumber()),
+			})
 		}
 		return list
 	}
@@ -67,7 +72,9 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 		list = append(list, retry)
 	case kindData:
 		if name := f.inputOf(c.Message); name != "" {
-			list = append(list, &weirv1.Advice{Kind: "retry", Text: "Retry with a different " + name, Command: fmt.Sprintf("weir run retry %d -p %s=FILE", f.Run.GetNumber(), name)})
+			list = append(list, &weirv1.Advice{
+				Kind: "retry", Text: "Retry with a different " + name, Command: fmt.Sprintf("weir run retry %d -p %s=FILE", f.Run.GetNumber(), name),
+			})
 		}
 	}
 	if f.Run.GetParent() == "" {
@@ -93,15 +100,19 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 	}
 	if line := f.errorLineNumber(); line > 0 {
 		list = append(list, &weirv1.Advice{
-			Kind: "log", Text: "Open the log at the error", Command: fmt.Sprintf("weir run logs %d --from-line %d", f.Run.GetNumber(), max(line, 11)-10), Step: f.Run.GetFailure().GetStep(), Line: line,
+			Kind: "log", Text: "Open the log at the error", Command: fmt.Sprintf("weir run logs %d --from-line %d",
+				f.Run.GetNumber(), max(line, 11)-10), Step: f.Run.GetFailure().GetStep(), Line: line,
 		})
 	} else if c.Task != nil {
 		list = append(list, &weirv1.Advice{
-			Kind: "log", Text: "Open the log", Command: fmt.Sprintf("weir run logs %d --step %s", f.Run.GetNumber(), f.Run.GetFailure().GetStep()), Step: f.Run.GetFailure().GetStep(),
+			Kind: "log", Text: "Open the log", Command: fmt.Sprintf("weir run logs %d --step %s",
+				f.Run.GetNumber(), f.Run.GetFailure().GetStep()), Step: f.Run.GetFailure().GetStep(),
 		})
 	}
 	if _, runsCode := workflow.CodeOf(step); runsCode && c.Kind == kindExit && step.GetJob() == nil {
-		list = append(list, &weirv1.Advice{Kind: "command", Text: "Debug the step on this machine", Command: fmt.Sprintf("weir run debug %d %s", f.Failed.GetNumber(), c.Step)})
+		list = append(list, &weirv1.Advice{
+			Kind: "command", Text: "Debug the step on this machine", Command: fmt.Sprintf("weir run debug %d %s", f.Failed.GetNumber(), c.Step),
+		})
 	}
 	if c.Run > 0 {
 		list = append(list, &weirv1.Advice{Kind: "run", Text: fmt.Sprintf("Open run %d", c.Run), Command: fmt.Sprintf("weir run show %d", c.Run), Run: c.Run})
@@ -205,7 +216,9 @@ func (f Facts) adviseActive(waits []*weirv1.Wait) []*weirv1.Advice {
 		for _, found := range blockingRun.FindAllStringSubmatch(wait.Reason, -1) {
 			if number, err := strconv.ParseUint(found[1], 10, 64); err == nil && !mentioned[number] {
 				mentioned[number] = true
-				list = append(list, &weirv1.Advice{Kind: "run", Text: fmt.Sprintf("Open run %d, which blocks this run", number), Command: fmt.Sprintf("weir run show %d", number), Run: number})
+				list = append(list, &weirv1.Advice{
+					Kind: "run", Text: fmt.Sprintf("Open run %d, which blocks this run", number), Command: fmt.Sprintf("weir run show %d", number), Run: number,
+				})
 			}
 		}
 	}
@@ -227,7 +240,9 @@ func (f Facts) adviseSucceeded(o *weirv1.Outcome) []*weirv1.Advice {
 	for _, model := range o.Models {
 		name := fmt.Sprintf("%s@%d", model.Model, model.Version)
 		if len(model.Deployments) > 0 {
-			list = append(list, &weirv1.Advice{Kind: "predict", Text: "Get a prediction from " + name, Command: "weir predict " + model.Deployments[0] + " --file FILE"})
+			list = append(list, &weirv1.Advice{
+				Kind: "predict", Text: "Get a prediction from " + name, Command: "weir predict " + model.Deployments[0] + " --file FILE",
+			})
 			continue
 		}
 		list = append(list, &weirv1.Advice{

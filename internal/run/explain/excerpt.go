@@ -13,7 +13,8 @@ import (
 // errorHints are substrings, at least one of which occurs in every line that IsErrorLine accepts.
 var errorHints = [][]byte{
 	[]byte("Traceback (most recent"), []byte("Error"), []byte("Exception"), []byte("ERROR"), []byte("FATAL"), []byte("CRITICAL"),
-	[]byte("error: "), []byte("fatal: "), []byte("panic: "), []byte("panicked at"), []byte("Interrupt"), []byte("Segmentation fault"), []byte("command not found"),
+	[]byte("error: "), []byte("fatal: "), []byte("panic: "), []byte("panicked at"),
+	[]byte("Interrupt"), []byte("Segmentation fault"), []byte("command not found"),
 }
 
 // MayContainError is a fast prefilter for IsErrorLine. If it returns false, text contains no error line.

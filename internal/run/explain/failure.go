@@ -95,7 +95,8 @@ func blameWeight(exit *weirv1.Exit) int {
 // taskOf returns the task that an event refers to. If the task has been replaced, it is reconstructed from the event.
 func taskOf(run *weirv1.Run, id taskid.ID, event *weirv1.Event) *weirv1.Task {
 	task := &weirv1.Task{
-		Id: event.GetTaskId(), Role: id.Role, Index: id.Index, Incarnation: id.Incarnation, Pid: event.GetPid(), Exit: event.GetExit(), EndedAt: event.GetTime(),
+		Id: event.GetTaskId(), Role: id.Role, Index: id.Index, Incarnation: id.Incarnation,
+		Pid: event.GetPid(), Exit: event.GetExit(), EndedAt: event.GetTime(),
 		State: weirv1.TaskState_TASK_STATE_LOST,
 	}
 	step := stepNamed(run, id.Step)
@@ -159,7 +160,8 @@ func (f Facts) cause() *weirv1.Cause {
 // exitMessage returns a task's error message. For a failed command, that is the error line of its log.
 func (f Facts) exitMessage(step *weirv1.Step, task *weirv1.Task) string {
 	message := task.GetExit().GetMessage()
-	if task.GetRole() == weirv1.Role_ROLE_COMMAND && task.GetExit().GetCode() != 0 && !task.GetExit().GetPermanent() && !task.GetExit().GetWithNode() && f.ErrorLine >= 0 && f.ErrorLine < len(f.Lines) {
+	if task.GetRole() == weirv1.Role_ROLE_COMMAND && task.GetExit().GetCode() != 0 && !task.GetExit().GetPermanent() &&
+		!task.GetExit().GetWithNode() && f.ErrorLine >= 0 && f.ErrorLine < len(f.Lines) {
 		message = describeErrorLine(f.Lines[f.ErrorLine].GetText())
 	}
 	return strings.TrimPrefix(message, step.GetOperator()+": ")
@@ -224,7 +226,8 @@ func (f Facts) describeFailure(c *weirv1.Cause) (step, summary string) {
 		if child := FailedChild(f.Run); child.GetEach() != "" {
 			location += " with " + describeEach(child)
 		}
-		return step, fmt.Sprintf("%s failed in %d of %d runs, first in %s: %s%s", step, c.FailedRuns, c.AllRuns, location, strings.TrimPrefix(c.Step+cause, step+" failed: "), attemptSuffix(c.Attempt))
+		return step, fmt.Sprintf("%s failed in %d of %d runs, first in %s: %s%s",
+			step, c.FailedRuns, c.AllRuns, location, strings.TrimPrefix(c.Step+cause, step+" failed: "), attemptSuffix(c.Attempt))
 	}
 	return step, fmt.Sprintf("%s failed in child run %d: %s%s%s", step, c.Run, c.Step, cause, attemptSuffix(c.Attempt))
 }

@@ -41,7 +41,8 @@ func ParseEndpoint(address, signingSecret string) (e Endpoint, origin string, er
 	if signingSecret != "" {
 		encoded, hasPrefix := strings.CutPrefix(signingSecret, SecretPrefix)
 		if e.Key, err = base64.StdEncoding.DecodeString(encoded); !hasPrefix || err != nil || len(e.Key) < minKeyBytes || len(e.Key) > maxKeyBytes {
-			return Endpoint{}, "", fmt.Errorf("signing secret: invalid; use %s followed by %d to %d random bytes in base64", SecretPrefix, minKeyBytes, maxKeyBytes)
+			return Endpoint{}, "", fmt.Errorf("signing secret: invalid; use %s followed by %d to %d random bytes in base64",
+				SecretPrefix, minKeyBytes, maxKeyBytes)
 		}
 	}
 	return e, u.Scheme + "://" + u.Host, nil

@@ -23,7 +23,8 @@ var (
 	StepNote       = define("step.note", "^%s %v", "")
 	StepPreempted  = define("step.preempted", "^%s is preempted", "")
 	StepResized    = define("step.resized", "^%s restarts from its checkpoint %v", "")
-	StepStartsOver = define("step.starts-over", "^%s begins anew, since other settings were given: %v", "%s restarts from scratch because these settings changed: %v")
+	StepStartsOver = define("step.starts-over", "^%s begins anew, since other settings were given: %v",
+		"%s restarts from scratch because these settings changed: %v")
 	NextRound      = define("loop.round", "^%s lets the best %d of %d runs go on to %v", "%s continues the best %d of %d runs to %v")
 	ChildState     = define("loop.child", "^%s run %d %e", "")
 	ChildScore     = define("loop.score", " with %s %s", "")

@@ -88,7 +88,8 @@ var table = []entry{
 	},
 	{
 		" is in a test of version %d, which another version would spoil: promote it or take it back first ('weir deployment show %s' says how it goes)",
-		" is running an A/B test of version %d, which deploying another version would invalidate; promote it or roll it back first ('weir deployment show %s' shows its progress)",
+		" is running an A/B test of version %d, which deploying another version would invalidate; " +
+			"promote it or roll it back first ('weir deployment show %s' shows its progress)",
 	},
 	{
 		"a trial is a canary or a test, not both: a canary can judge by feedback, too, with canary.metric",

@@ -99,7 +99,8 @@ func InspectLocked(ctx context.Context, path, runtime, lock string) (*Found, err
 	for _, name := range names {
 		found.Paths[name] = filepath.Join(filepath.Dir(file), filepath.FromSlash(name))
 		if !fs.ValidPath(name) {
-			return nil, fmt.Errorf("%s: the external weights file %q is outside the model's directory; export the model again with the weights next to the model file", file, name)
+			return nil, fmt.Errorf("%s: the external weights file %q is outside the model's directory; "+
+				"export the model again with the weights next to the model file", file, name)
 		}
 		if _, err := os.Stat(found.Paths[name]); err != nil {
 			return nil, fmt.Errorf("%s: cannot read its external weights file: %w", file, err)
@@ -242,7 +243,8 @@ func readExamples(paths map[string]string) (map[string][]byte, error) {
 			continue
 		}
 		if input.Example == "" || input.Datatype != model.DatatypeText || len(input.Shape) > 0 {
-			return nil, fmt.Errorf(`%s: input %q is a file; give it the datatype BYTES, no shape, and a file to test it with, as in "example": "cat.jpg"`, TorchFile, input.Name)
+			return nil, fmt.Errorf(`%s: input %q is a file; give it the datatype BYTES, no shape, and a file to test it with, as in "example": "cat.jpg"`,
+				TorchFile, input.Name)
 		}
 		if examples[input.Name], err = read(input.Example); err != nil {
 			return nil, fmt.Errorf("%s: example of input %q: %w", TorchFile, input.Name, err)

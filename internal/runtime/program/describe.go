@@ -91,10 +91,14 @@ type description struct {
 func (p *Program) Describe(ctx context.Context) (*Description, error) {
 	schema := &p.cfg.Schema
 	if schema.Weight != "" && p.cfg.Program.Class == "" {
-		return nil, &Fault{p.cfg.Program.Title(), "the data has weights, which only built-in models and PyTorch modules support; remove 'weight' from the split step"}
+		return nil, &Fault{
+			p.cfg.Program.Title(), "the data has weights, which only built-in models and PyTorch modules support; remove 'weight' from the split step",
+		}
 	}
 	if schema.Tasks != nil && p.cfg.Program.Class == "" {
-		return nil, &Fault{p.cfg.Program.Title(), "the data has several labels, which only built-in models and PyTorch modules support; list one in the split step"}
+		return nil, &Fault{
+			p.cfg.Program.Title(), "the data has several labels, which only built-in models and PyTorch modules support; list one in the split step",
+		}
 	}
 	r := describeRequest{
 		Verb: "describe", Class: p.cfg.Program.Class, Arguments: p.cfg.Program.Arguments,
@@ -145,7 +149,8 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 	}
 	p.size, p.outputs, p.embeddings = m.NumParameters(), r.Outputs, desc.Embeddings
 	if unused := unusedCategories(schema, desc.Embeddings); p.cfg.Program.Class != "" && len(unused) > 0 {
-		desc.Notes = append(desc.Notes, fmt.Sprintf("the model does not use %s: forward() receives only numeric columns; read a categorical column with weir.Embedding(%q, 8)",
+		desc.Notes = append(desc.Notes, fmt.Sprintf(
+			"the model does not use %s: forward() receives only numeric columns; read a categorical column with weir.Embedding(%q, 8)",
 			strings.Join(unused, ", "), unused[0]))
 	}
 	return &Description{Layout: desc.Layout, Start: slices.Clone(raw.Floats(p.memory.Bytes()[:4*p.size])), Notes: desc.Notes}, nil

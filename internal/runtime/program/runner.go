@@ -35,7 +35,9 @@ func NewRunner(ctx context.Context, b *model.Bundle, output io.Writer) (*Runner,
 	if err != nil {
 		return nil, fmt.Errorf("create the directory for the model's code: %w", err)
 	}
-	r := &Runner{bundle: b, lock: lock, cfg: Config{Program: *b.Spec.Program, Schema: b.Schema, Dir: dir, Numerics: b.Spec.Program.Layout.Numerics, Output: output}}
+	r := &Runner{
+		bundle: b, lock: lock, cfg: Config{Program: *b.Spec.Program, Schema: b.Schema, Dir: dir, Numerics: b.Spec.Program.Layout.Numerics, Output: output},
+	}
 	if b.Code != nil {
 		err = cas.Unpack(bytes.NewReader(b.Code), dir)
 	}

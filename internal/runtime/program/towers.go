@@ -37,7 +37,10 @@ func (p *Program) checkTowers(m *model.Model, used []string) error {
 		case isItem && !slices.Contains(used, e.Name):
 			return &Fault{p.cfg.Program.Title(), fmt.Sprintf("query() uses embedding %s, but %s describes the item; use it only in item()", e.Name, e.Category)}
 		case !isItem && slices.Contains(used, e.Name):
-			return &Fault{p.cfg.Program.Title(), fmt.Sprintf("item() uses embedding %s, but %s is part of the query; list item features in catalog.categories", e.Name, e.Category)}
+			return &Fault{
+				p.cfg.Program.Title(),
+				fmt.Sprintf("item() uses embedding %s, but %s is part of the query; list item features in catalog.categories", e.Name, e.Category),
+			}
 		}
 	}
 	return nil
@@ -111,7 +114,9 @@ type pairRequest struct {
 }
 
 // PairGradient is GradientWithAbsent for a module with a catalog. The batch must not be empty.
-func (p *Program) PairGradient(parameters []float32, pairs *retrieval.Pairs, query, item TowerBatch, gradient []float32) (loss float64, absent []int, err error) {
+func (p *Program) PairGradient(
+	parameters []float32, pairs *retrieval.Pairs, query, item TowerBatch, gradient []float32,
+) (loss float64, absent []int, err error) {
 	head, copyBack := p.newRequest("gradient", parameters, gradient)
 	copies := []func(){copyBack}
 	place := func(datatype string, values []byte, shape ...int) *plugin.Tensor {

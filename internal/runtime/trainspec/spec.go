@@ -146,7 +146,8 @@ func (s *Spec) Validate() error {
 	case s.Division.NumShards() > 1 && (s.Mode != Sync || s.Config.DoubleAfter > 0):
 		return errors.New("model_parallel requires 'mode: sync' and cannot be used with speculate_after")
 	case s.Codec == codec.TopK && s.Mode != Async:
-		return errors.New("the topk codec requires mode 'ssp' or 'async', because its residuals are lost when a worker fails, so the result would not be reproducible")
+		return errors.New("the topk codec requires mode 'ssp' or 'async', " +
+			"because its residuals are lost when a worker fails, so the result would not be reproducible")
 	case s.Codec == codec.TopK && s.Model.NumAverages() > 0:
 		return errors.New("the topk codec cannot be used with running averages; use layer_norm instead of batch_norm, or another codec")
 	}

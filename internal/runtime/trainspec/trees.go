@@ -47,7 +47,8 @@ func NewTrees(c *workflow.TrainConfig, seed uint64) (*Trees, error) {
 		schema.Features[offset.Feature].KeepMissing = false
 	}
 	if leaves := t.Leaves * t.PerRound(); t.Rounds*leaves > maxTotalLeaves {
-		return nil, fmt.Errorf("trees: %d rounds with %d leaves each exceed the limit of %d leaves in total; lower rounds or leaves", t.Rounds, leaves, maxTotalLeaves)
+		return nil, fmt.Errorf("trees: %d rounds with %d leaves each exceed the limit of %d leaves in total; lower rounds or leaves",
+			t.Rounds, leaves, maxTotalLeaves)
 	}
 	return t, t.Validate()
 }

@@ -120,7 +120,10 @@ func (w *Model) resolve(ctx context.Context, value json.RawMessage) error {
 	if err := json.Unmarshal(description, &b); err != nil {
 		return err
 	}
-	w.base = model.Trained{Checkpoint: b.Checkpoint, Version: b.TrainingVersion, Digest: b.Digest, Decision: b.Decision, Spec: b.Spec, Schema: b.Schema, Parallel: b.Parallel, History: b.History}
+	w.base = model.Trained{
+		Checkpoint: b.Checkpoint, Version: b.TrainingVersion, Digest: b.Digest, Decision: b.Decision,
+		Spec: b.Spec, Schema: b.Schema, Parallel: b.Parallel, History: b.History,
+	}
 	return nil
 }
 
@@ -155,7 +158,8 @@ func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
 	case requested != nil && !w.keepsState && prev.Optimizer == "":
 		return errors.New("the model has no recorded optimizer state; remove 'optimizer_state'")
 	case requested != nil && !w.keepsState:
-		return fmt.Errorf("optimizer mismatch: the saved state of %s is incompatible with %s; use the same optimizer, or remove 'optimizer_state'", prev.Optimizer, cur.Optimizer)
+		return fmt.Errorf("optimizer mismatch: the saved state of %s is incompatible with %s; use the same optimizer, or remove 'optimizer_state'",
+			prev.Optimizer, cur.Optimizer)
 	case requested == nil && !w.keepsState:
 		w.Notes = append(w.Notes, "the optimizer differs from the earlier model's, so its state is reset; the first updates may be large")
 	}

@@ -62,12 +62,14 @@ func explainHandshakeError(address string, err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, pki.ErrUntrusted):
-		return fmt.Errorf("the server at %s does not belong to the cluster that issued this token; check the address, or get a new join command from 'weir node token' (%w)", address, err)
+		return fmt.Errorf("the server at %s does not belong to the cluster that issued this token; "+
+			"check the address, or get a new join command from 'weir node token' (%w)", address, err)
 	case errors.As(err, &name):
 		return fmt.Errorf("cannot resolve the host name in %s: %w", address, name)
 	case errors.As(err, &opErr) && opErr.Op == "dial", errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		_, port, _ := net.SplitHostPort(address)
-		return fmt.Errorf("cannot reach a coordinator at %s: %w; check that 'weir coordinator' is running there and that port %s is open to this machine", address, explainDialError(err), port)
+		return fmt.Errorf("cannot reach a coordinator at %s: %w; check that 'weir coordinator' is running there and that port %s is open to this machine",
+			address, explainDialError(err), port)
 	}
 	return fmt.Errorf("the server at %s is not a coordinator, or runs a release without certificates: %w", address, err)
 }
@@ -136,7 +138,9 @@ func Coordinator(ctx context.Context, cfg CoordinatorConfig) (*weirv1.EnterRespo
 	if err != nil {
 		return nil, err
 	}
-	request := &weirv1.EnterRequest{Role: string(pki.Coordinator), PublicKey: publicKey, Ports: fmt.Sprintf("%d and %d", cfg.Ports[0], cfg.Ports[1]), Format: cfg.Format}
+	request := &weirv1.EnterRequest{
+		Role: string(pki.Coordinator), PublicKey: publicKey, Ports: fmt.Sprintf("%d and %d", cfg.Ports[0], cfg.Ports[1]), Format: cfg.Format,
+	}
 	if cfg.Host != "" {
 		request.Hosts = []string{cfg.Host}
 	} else if hosts, err := CandidateHosts(cfg.Invitation.Addresses); err != nil {
@@ -158,7 +162,8 @@ func Coordinator(ctx context.Context, cfg CoordinatorConfig) (*weirv1.EnterRespo
 	server := StartProbeServer(listeners...)
 	defer server.Close()
 	request.Doors, request.Number = server.Ports(), server.Nonce
-	response, err := requestAdmission(ctx, admissionTimeout, control.Config{Addresses: cfg.Invitation.Addresses, Token: cfg.Invitation.Token.String(), Keys: keys}, request)
+	response, err := requestAdmission(ctx, admissionTimeout,
+		control.Config{Addresses: cfg.Invitation.Addresses, Token: cfg.Invitation.Token.String(), Keys: keys}, request)
 	if err != nil {
 		return nil, rejectionError(err)
 	}

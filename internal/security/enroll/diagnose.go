@@ -68,7 +68,9 @@ func CheckClock(remote, local time.Time) *weirv1.Examined {
 	if skew.Abs() <= warnSkew {
 		return &weirv1.Examined{Check: "clock", State: OK, Text: "in sync with the leader"}
 	}
-	result := &weirv1.Examined{Check: "clock", State: Warning, Text: fmt.Sprintf("%s %s the leader; enable NTP (timedatectl set-ntp true)", skew.Abs(), aheadOrBehind(skew))}
+	result := &weirv1.Examined{
+		Check: "clock", State: Warning, Text: fmt.Sprintf("%s %s the leader; enable NTP (timedatectl set-ntp true)", skew.Abs(), aheadOrBehind(skew)),
+	}
 	if skew.Abs() > maxSkew {
 		result.State = Error
 	}
@@ -127,7 +129,9 @@ func checkDisk(dir string, seen map[uint64]bool) *weirv1.Examined {
 }
 
 func checkCertificate(expires, now time.Time) *weirv1.Examined {
-	result := &weirv1.Examined{Check: "identity", State: OK, Text: "the certificate is valid until " + expires.Format("2006-01-02") + " and is renewed automatically"}
+	result := &weirv1.Examined{
+		Check: "identity", State: OK, Text: "the certificate is valid until " + expires.Format("2006-01-02") + " and is renewed automatically",
+	}
 	if now.After(expires) {
 		result.State, result.Text = Error, "the certificate expired on "+expires.Format("2006-01-02")+"; restart the agent to get a new one"
 	}

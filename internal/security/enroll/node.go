@@ -213,7 +213,8 @@ func isNonlocalAddress(err error) bool {
 }
 
 // ErrRemoved is returned if the cluster no longer recognizes this node.
-var ErrRemoved = errors.New("this node was removed from the cluster; to rejoin, run 'weir node token' against the cluster, then run the printed join command on this node")
+var ErrRemoved = errors.New("this node was removed from the cluster; " +
+	"to rejoin, run 'weir node token' against the cluster, then run the printed join command on this node")
 
 // CandidateHosts returns the addresses that this machine could advertise. The source addresses of the routes to the
 // coordinators come first, because machines that reach the coordinators can reach those too. No packets are sent.

@@ -26,7 +26,8 @@ import (
 // includes the command that fixes it.
 func UnreachableError(c Cluster) error {
 	if len(c.Addresses) == 0 {
-		return exitcode.Wrap(exitcode.Unreachable, errors.New("no cluster is configured\nstart a local cluster:  weir dev\nor log in to one:       weir login TOKEN@HOST"))
+		return exitcode.Wrap(exitcode.Unreachable,
+			errors.New("no cluster is configured\nstart a local cluster:  weir dev\nor log in to one:       weir login TOKEN@HOST"))
 	}
 	next := "start a local cluster:  weir dev"
 	if c.Directory == "" { // a remote cluster

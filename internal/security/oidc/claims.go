@@ -34,7 +34,8 @@ func (p *Provider) identity(issuer, subject string, token, userinfo map[string]a
 	if p.cfg.NameClaim == "" {
 		switch verified, reported := emailVerified(user.Email, token, userinfo); {
 		case !reported:
-			return user, fmt.Errorf("%s: cannot determine whether the email address %s is verified; an admin must configure the provider "+"to send email_verified or, for Entra ID, the optional claim xms_edov (see docs/operations/sso.md)", p.Name(), user.Email)
+			return user, fmt.Errorf("%s: cannot determine whether the email address %s is verified; an admin must configure the provider "+
+				"to send email_verified or, for Entra ID, the optional claim xms_edov (see docs/operations/sso.md)", p.Name(), user.Email)
 		case !verified:
 			return user, fmt.Errorf("%s: the address %s is not verified; verify it with the identity provider and sign in again", p.Name(), user.Email)
 		}

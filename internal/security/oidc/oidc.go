@@ -113,7 +113,9 @@ func (p *Provider) Finish(ctx context.Context, redirect string, attempt Attempt,
 		return Identity{}, fmt.Errorf("%s: the authorization code exchange failed: %w", p.Name(), err)
 	}
 	encoded, _ := tokens.Extra("id_token").(string)
-	verified, err := discovered.Verifier(&oidc.Config{ClientID: p.cfg.ClientID, Now: func() time.Time { return time.Now().Add(-maxClockSkew) }}).Verify(ctx, encoded)
+	verified, err := discovered.Verifier(&oidc.Config{
+		ClientID: p.cfg.ClientID, Now: func() time.Time { return time.Now().Add(-maxClockSkew) },
+	}).Verify(ctx, encoded)
 	if err != nil {
 		return Identity{}, fmt.Errorf("%s: invalid ID token: %w", p.Name(), err)
 	}

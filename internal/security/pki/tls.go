@@ -100,7 +100,9 @@ func (p Pins) Identify(state tls.ConnectionState, now time.Time) (Identity, erro
 		authorities := x509.NewCertPool()
 		authorities.AddCert(certificate)
 		// The validity period is checked below, because an expired certificate still identifies its holder.
-		options := x509.VerifyOptions{Roots: authorities, Intermediates: intermediates, CurrentTime: leaf.NotBefore, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+		options := x509.VerifyOptions{
+			Roots: authorities, Intermediates: intermediates, CurrentTime: leaf.NotBefore, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+		}
 		if _, err := leaf.Verify(options); err != nil {
 			return Identity{}, fmt.Errorf("%w: %w", ErrUntrusted, err)
 		}

@@ -97,7 +97,9 @@ func QueueCurves(h *weirv1.QueueHistory, isVisible func(team string) bool, perio
 	}
 
 	amounts := func(s *weirv1.GaugeSeries, first int) *weirv1.ResourceCurves {
-		return &weirv1.ResourceCurves{CpuCores: curve(s, w.times, mean, first), MemoryBytes: curve(s, w.times, mean, first+1), Gpus: curve(s, w.times, mean, first+2)}
+		return &weirv1.ResourceCurves{
+			CpuCores: curve(s, w.times, mean, first), MemoryBytes: curve(s, w.times, mean, first+1), Gpus: curve(s, w.times, mean, first+2),
+		}
 	}
 	response := &weirv1.GetQueueUsageResponse{
 		Times: w.times, Interval: w.interval, Waiting: curve(total, w.times, mean, waiting), Running: curve(total, w.times, mean, running),

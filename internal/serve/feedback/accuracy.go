@@ -201,7 +201,8 @@ func (s *scorer) notes(every uint32) (notes []string) {
 	add(every > 1, "Because of the request volume, only a random sample of 1 in %d request IDs is counted.", every)
 	add(s.problem != "", "Some feedback is malformed: %s.", s.problem)
 	add(s.ambiguous > 0, "Some feedback is unknown because different requests had the same ID. Give each request its own.")
-	add(s.total.Matched == 0 && s.total.Unknown > s.pending+s.ambiguous, "No feedback matches a request. Send the same 'id' in the request and in its feedback.")
+	add(s.total.Matched == 0 && s.total.Unknown > s.pending+s.ambiguous,
+		"No feedback matches a request. Send the same 'id' in the request and in its feedback.")
 	add(s.total.Dropped > 0, "The predictions of %s were not stored, because of overload or storage errors.", humanize.Amount(int(s.total.Dropped), "request"))
 	add(s.total.Damaged > 0, "%s of predictions or feedback could not be read.", humanize.Amount(int(s.total.Damaged), "file"))
 	return notes

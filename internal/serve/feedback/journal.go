@@ -72,8 +72,10 @@ func Open(dir string, logger *slog.Logger) (*Journal, error) {
 	}
 	return &Journal{
 		files: newJournalFiles(dir), logger: logger,
-		labels: &labelJournal{files: newJournalFiles(filepath.Join(dir, labelDirName)), logger: logger, lost: make(map[uint64]uint64), logs: make(map[uint64]bool)},
-		wake:   make(chan struct{}, 1), pairs: make(chan responsePair, 64), done: make(chan struct{}),
+		labels: &labelJournal{
+			files: newJournalFiles(filepath.Join(dir, labelDirName)), logger: logger, lost: make(map[uint64]uint64), logs: make(map[uint64]bool),
+		},
+		wake: make(chan struct{}, 1), pairs: make(chan responsePair, 64), done: make(chan struct{}),
 		rollouts: make(map[uint64]*pendingEvents), deployments: make(map[uint64]*weirv1.TrialNews),
 		nextCommit: &groupCommit{done: make(chan struct{})},
 	}, nil

@@ -161,7 +161,8 @@ func requestBody(d *weirv1.DescribeModelResponse) string {
 		for i, in := range inputs[:n] {
 			values[i] = in.Example
 		}
-		tensors = append(tensors, fmt.Sprintf(`{"name": %s, "shape": [1, %d], "datatype": %q, "data": [%s]}`, quoteJSON(model.FeaturesInput), n, model.DatatypeFloat, strings.Join(values, ", ")))
+		tensors = append(tensors, fmt.Sprintf(`{"name": %s, "shape": [1, %d], "datatype": %q, "data": [%s]}`,
+			quoteJSON(model.FeaturesInput), n, model.DatatypeFloat, strings.Join(values, ", ")))
 		inputs = inputs[n:]
 	}
 	for _, in := range inputs {
@@ -173,7 +174,8 @@ func requestBody(d *weirv1.DescribeModelResponse) string {
 		if in.Example[0] == '"' {
 			datatype = model.DatatypeText
 		}
-		tensors = append(tensors, fmt.Sprintf(`{"name": %s, "shape": [%s], "datatype": %q, "data": [%s]}`, quoteJSON(in.Name), strings.Join(shape, ", "), datatype, coerce(datatype, json.RawMessage(in.Example))))
+		tensors = append(tensors, fmt.Sprintf(`{"name": %s, "shape": [%s], "datatype": %q, "data": [%s]}`,
+			quoteJSON(in.Name), strings.Join(shape, ", "), datatype, coerce(datatype, json.RawMessage(in.Example))))
 	}
 	return `{"inputs": [` + strings.Join(tensors, ",\n    ") + "]}"
 }
@@ -219,7 +221,8 @@ func Summary(spec model.Spec, schema model.Schema) string {
 	case p != nil && p.Layout.Network != "":
 		return fmt.Sprintf("The model is %s with %s. Weir runs it without the external program.", p.Title(), size)
 	case p != nil:
-		return fmt.Sprintf("The model is %s with %s, and runs alongside each serving process. Weir cannot run it natively: %s.", p.Title(), size, p.Layout.WhyNoNetwork())
+		return fmt.Sprintf("The model is %s with %s, and runs alongside each serving process. Weir cannot run it natively: %s.",
+			p.Title(), size, p.Layout.WhyNoNetwork())
 	case spec.Catalog != nil:
 		return fmt.Sprintf("The model is a two-tower retrieval model with a catalog of %s. It has %s.", humanize.Amount(spec.Catalog.Items, "item"), size)
 	case len(spec.Layers) == 0 && spec.Factors > 0:

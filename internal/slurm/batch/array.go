@@ -66,7 +66,8 @@ func (s Indices) All() iter.Seq[uint32] {
 func ParseArray(text string) (*weirv1.JobArray, error) {
 	indices, throttle, err := slurm.ParseIndices(text)
 	if err != nil || len(indices) == 0 || slices.Max(indices) > MaxIndex {
-		return nil, reject(BadArray, "a job array can have up to %d indices, each between 0 and %d; use a form such as 0-99, 1,5,7 or 0-99:2%%4", slurm.MaxIndices, MaxIndex)
+		return nil, reject(BadArray, "a job array can have up to %d indices, each between 0 and %d; use a form such as 0-99, 1,5,7 or 0-99:2%%4",
+			slurm.MaxIndices, MaxIndex)
 	}
 	array := &weirv1.JobArray{Throttle: throttle, Count: uint32(len(indices)), Min: indices[0], Max: indices[len(indices)-1], Stride: 1}
 	if len(indices) > 1 {

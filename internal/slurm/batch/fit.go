@@ -109,7 +109,8 @@ func nodeRange(spec *weirv1.JobSpec, d devices) (lo, hi uint32, err error) {
 	numRequired := uint32(len(spec.GetRequiredNodes()))
 	switch lo = cmp.Or(spec.GetNodes(), numRequired); {
 	case numRequired > 0 && lo > numRequired:
-		return 0, 0, reject(BadNodeCount, "--nodelist lists %d node(s), but the job requests %d; list every node for the job, or select nodes by label with --constraint", numRequired, lo)
+		return 0, 0, reject(BadNodeCount, "--nodelist lists %d node(s), but the job requests %d; "+
+			"list every node for the job, or select nodes by label with --constraint", numRequired, lo)
 	case lo == 0 && spec.GetTasksPerNode() > 0:
 		lo = ceilDiv(max(spec.GetTasks(), 1), spec.TasksPerNode)
 	case lo == 0:
@@ -155,9 +156,11 @@ func perNodeResources(spec *weirv1.JobSpec, d devices, nodes uint32, capacities 
 	if spec.GetOvercommit() {
 		tasks = 1
 	}
-	cpus := max(saturatingMul(tasks, uint64(max(spec.GetCpusPerTask(), 1)), maxCPUs), saturatingMul(gpus, uint64(spec.GetCpusPerGpu()), maxCPUs), min(uint64(spec.GetMinCpus()), maxCPUs))
+	cpus := max(saturatingMul(tasks, uint64(max(spec.GetCpusPerTask(), 1)), maxCPUs),
+		saturatingMul(gpus, uint64(spec.GetCpusPerGpu()), maxCPUs), min(uint64(spec.GetMinCpus()), maxCPUs))
 	perNode := &weirv1.Resources{CpuMillis: uint32(cpus * 1000), Gpus: uint32(gpus), Devices: d.others}
-	perNode.MemoryBytes = cmp.Or(min(spec.GetMemoryPerNode(), maxMemory), saturatingMul(cpus, spec.GetMemoryPerCpu(), maxMemory), saturatingMul(gpus, spec.GetMemoryPerGpu(), maxMemory))
+	perNode.MemoryBytes = cmp.Or(min(spec.GetMemoryPerNode(), maxMemory),
+		saturatingMul(cpus, spec.GetMemoryPerCpu(), maxMemory), saturatingMul(gpus, spec.GetMemoryPerGpu(), maxMemory))
 	if perNode.MemoryBytes == 0 {
 		perNode.MemoryBytes = defaultMemory(perNode, spec.GetAllMemory() || spec.GetExclusive(), capacities)
 	}
@@ -206,7 +209,8 @@ func fitError(shape Shape, capacities []*weirv1.Resources) error {
 	}
 	perNode := shape.Each
 	if cpus := maxOf(func(r *weirv1.Resources) uint64 { return uint64(r.GetCpuMillis()) }); uint64(perNode.CpuMillis) > cpus {
-		return reject(NotAvailable, "CPU count per node can not be satisfied\nthe job needs %d CPUs on a node, and the largest has %g", perNode.CpuMillis/1000, float64(cpus)/1000)
+		return reject(NotAvailable, "CPU count per node can not be satisfied\nthe job needs %d CPUs on a node, and the largest has %g",
+			perNode.CpuMillis/1000, float64(cpus)/1000)
 	}
 	if gpus := maxOf(func(r *weirv1.Resources) uint64 { return uint64(r.GetGpus()) }); uint64(perNode.Gpus) > gpus {
 		return reject(NotAvailable, "the job needs %d GPUs per node, but no node has more than %d", perNode.Gpus, gpus)
@@ -220,7 +224,8 @@ func fitError(shape Shape, capacities []*weirv1.Resources) error {
 		return reject(NotAvailable, "Memory specification can not be satisfied\nthe job needs %s on a node, and the largest has %s",
 			slurm.FormatSize(perNode.MemoryBytes), slurm.FormatSize(memory))
 	}
-	return reject(NotAvailable, "the job needs %d nodes with %d CPUs and %s each, but the cluster has only %d such node(s)", shape.Nodes, perNode.CpuMillis/1000,
+	return reject(NotAvailable, "the job needs %d nodes with %d CPUs and %s each, but the cluster has only %d such node(s)",
+		shape.Nodes, perNode.CpuMillis/1000,
 		slurm.FormatSize(perNode.MemoryBytes), countFitting(capacities, perNode))
 }
 

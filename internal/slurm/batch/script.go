@@ -83,7 +83,9 @@ func parseDirectives(words, notes []string) ([]slurm.Setting, []string, error) {
 	case len(line.Args) == 0:
 		return line.Settings, notes, nil
 	case line.Args[0] == "hetjob" || line.Args[0] == "packjob":
-		return nil, nil, UsageError{Text: "heterogeneous jobs are not supported; submit one job per component, or a workflow with one step per component", Code: 1}
+		return nil, nil, UsageError{
+			Text: "heterogeneous jobs are not supported; submit one job per component, or a workflow with one step per component", Code: 1,
+		}
 	}
 	return nil, nil, UsageError{Text: "Invalid directive found in batch script: " + line.Args[0], Code: 255}
 }

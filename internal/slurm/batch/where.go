@@ -25,7 +25,8 @@ func Where(spec *weirv1.JobSpec, known []map[string]string) (where []*weirv1.Whe
 	if partitions := strings.Split(spec.GetPartition(), ","); spec.GetPartition() != "" && !slices.Contains(partitions, slurm.DefaultPartition) {
 		for _, name := range partitions {
 			if name == "" || !exists(slurm.PartitionLabel, name) {
-				return nil, reject(BadPartition, "invalid partition specified: %s\nlist partitions with 'sinfo', or create one with 'weir node label NODE partition=%[1]s'", name)
+				return nil, reject(BadPartition, "invalid partition specified: %s\n"+
+					"list partitions with 'sinfo', or create one with 'weir node label NODE partition=%[1]s'", name)
 			}
 		}
 		where = append(where, &weirv1.Where{Label: slurm.PartitionLabel, Values: partitions})
@@ -87,7 +88,8 @@ func parseConstraint(term string, known []map[string]string) (*weirv1.Where, err
 		case label == "":
 			unknown = feature
 		case requirement.Label != "" && requirement.Label != label:
-			return nil, reject(BadFeature, "%s: features joined with | must be values of the same node label, but these belong to the labels %s and %s", term, requirement.Label, label)
+			return nil, reject(BadFeature, "%s: features joined with | must be values of the same node label, but these belong to the labels %s and %s",
+				term, requirement.Label, label)
 		default:
 			requirement.Label, requirement.Values = label, append(requirement.Values, value)
 		}

@@ -36,7 +36,8 @@ var associationFields = sheet[association]{
 // submit. The first team is the default.
 func Associations(line slurm.Line, teams []string, view View) (string, error) {
 	if len(line.Args) < 2 || slurm.Keyword(line.Args[0], "list", "show") == "" || slurm.Keyword(line.Args[1], "users", "associations", "accounts") == "" {
-		return "", errors.New("this command can only list your accounts, as in 'sacctmgr show user'; manage teams with 'weir team' and their limits with 'weir queue'")
+		return "", errors.New("this command can only list your accounts, as in 'sacctmgr show user'; " +
+			"manage teams with 'weir team' and their limits with 'weir queue'")
 	}
 	nameKey, format := "user", ""
 	if slurm.Keyword(line.Args[1], "users", "associations") == "" {

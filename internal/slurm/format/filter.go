@@ -54,7 +54,8 @@ func ParseStates(names []string) (states []string, err error) {
 		}
 		idx := slices.IndexFunc(all, func(state string) bool { return state == upper || stateCodes[state] == upper })
 		if idx < 0 {
-			return nil, fmt.Errorf("Invalid job state specified: %s\nValid job states include: %s", name, strings.Join(all, ",")) //lint:ignore ST1005 Slurm's wording
+			//lint:ignore ST1005 Slurm's wording
+			return nil, fmt.Errorf("Invalid job state specified: %s\nValid job states include: %s", name, strings.Join(all, ","))
 		}
 		states = append(states, all[idx])
 	}

@@ -68,7 +68,8 @@ func NewInfo(line slurm.Line) (i *Info, err error) {
 		for name := range strings.SplitSeq(alternative, "&") {
 			test := nodeTest(strings.ToLower(name))
 			if test == nil {
-				return nil, fmt.Errorf("Bad state string: %q\nvalid states: idle,mixed,allocated,drain,drained,draining,down,no_respond", name) //lint:ignore ST1005 Slurm's wording
+				//lint:ignore ST1005 Slurm's wording
+				return nil, fmt.Errorf("Bad state string: %q\nvalid states: idle,mixed,allocated,drain,drained,draining,down,no_respond", name)
 			}
 			tests = append(tests, test)
 		}

@@ -70,7 +70,8 @@ func (j job) stateBlock() (b block) {
 	b.addf("UserId=%s GroupId=%s(65534) MCS_label=N/A", v.userAndUID(j.GetUser()), orNull(j.GetTeam()))
 	b.addf("Priority=%d Nice=0 Account=%s QOS=%s", j.priority(), orNull(j.GetTeam()), j.qos())
 	b.addf("JobState=%s Reason=%s Dependency=%s", stateName(j.GetState()), j.reason(), orNull(j.GetDependency()))
-	b.addf("Requeue=%d Restarts=%d BatchFlag=%d Reboot=0 ExitCode=%s", boolToInt(j.isRequeueable()), j.GetRestarts(), boolToInt(j.isBatch()), exitCode(j.scriptExit()))
+	b.addf("Requeue=%d Restarts=%d BatchFlag=%d Reboot=0 ExitCode=%s",
+		boolToInt(j.isRequeueable()), j.GetRestarts(), boolToInt(j.isBatch()), exitCode(j.scriptExit()))
 	b.addf("RunTime=%s TimeLimit=%s TimeMin=N/A", slurm.FormatDuration(j.elapsed()), j.limitAs(slurm.FormatDuration(j.limit())))
 	b.addf("SubmitTime=%s EligibleTime=%s", v.formatTime(timeOf(j.GetSubmittedAt()), "Unknown"), v.formatTime(timeOf(j.GetEligibleAt()), "Unknown"))
 	b.addf("StartTime=%s EndTime=%s Deadline=N/A", v.formatTime(j.start(), "Unknown"), v.formatTime(j.end(), "Unknown"))
@@ -118,7 +119,8 @@ func (s Show) Steps(records []*weirv1.Job, filter Filter) string {
 	var out strings.Builder
 	for _, step := range runningSteps(filter.selectJobs(records, s.View), filter) {
 		var b block
-		b.addf("StepId=%s UserId=%s StartTime=%s TimeLimit=UNLIMITED", step.name(), s.View.uid(step.job.GetUser()), s.View.formatTime(timeOf(step.GetStartedAt()), "Unknown"))
+		b.addf("StepId=%s UserId=%s StartTime=%s TimeLimit=UNLIMITED",
+			step.name(), s.View.uid(step.job.GetUser()), s.View.formatTime(timeOf(step.GetStartedAt()), "Unknown"))
 		b.addf("State=%s Partition=%s NodeList=%s", stateName(step.GetState()), step.job.partition(), hostList(step.GetNodes()))
 		b.addf("Nodes=%d CPUs=%d Tasks=%d Name=%s Network=(null)", step.nodeCount(), step.GetCpus(), step.GetTasks(), step.title())
 		out.WriteString(s.text(b))

@@ -71,8 +71,9 @@ func queuedData(j job) object {
 		"cpus_per_task": orNil(spec.GetCpusPerTask()), "tasks_per_node": spec.GetTasksPerNode(), "features": spec.GetConstraint(),
 		"memory_per_node": orNil(spec.GetMemoryPerNode() >> 20), "memory_per_cpu": orNil(spec.GetMemoryPerCpu() >> 20),
 		"required_nodes": hostList(spec.GetRequiredNodes()), "excluded_nodes": hostList(spec.GetExcludedNodes()),
-		"tres_req_str": j.resources(), "tres_alloc_str": strings.Repeat(j.resources(), boolToInt(!j.isPending())), "tres_per_node": devices("gres:", spec.GetGres()),
-		"command": j.command(), "current_working_directory": spec.GetDirectory(),
+		"tres_req_str": j.resources(), "tres_alloc_str": strings.Repeat(j.resources(), boolToInt(!j.isPending())),
+		"tres_per_node": devices("gres:", spec.GetGres()),
+		"command":       j.command(), "current_working_directory": spec.GetDirectory(),
 		"standard_input": j.stdin(), "standard_output": j.GetOutput(), "standard_error": j.stderr(),
 	}
 }

@@ -77,7 +77,10 @@ func (j *Job) Run(ctx context.Context, step Step) (*weirv1.JobStep, error) {
 	if err != nil {
 		return nil, fmt.Errorf("Unable to create step for job %d: %w", j.ticket.Job, err)
 	}
-	r := &runningStep{Step: step, job: j.ticket.Job, grant: grant, end: &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_COMPLETED}, events: make(chan nodeEvent), lines: make(map[outputID]*LineWriter)}
+	r := &runningStep{
+		Step: step, job: j.ticket.Job, grant: grant, end: &weirv1.JobStep{State: weirv1.JobState_JOB_STATE_COMPLETED},
+		events: make(chan nodeEvent), lines: make(map[outputID]*LineWriter),
+	}
 	start := proto.CloneOf(step.Start)
 	start.Step = grant
 	r.streams = make([]weirv1.JobNodeService_RunTasksClient, len(grant.Nodes))
@@ -255,7 +258,8 @@ func (r *runningStep) supervise(ctx context.Context) {
 				r.killIn(killWait)
 			}
 		case <-limit:
-			fmt.Fprintf(r.Stderr, "slurmstepd: error: *** STEP %d.%d ON %s CANCELLED AT %s DUE TO TIME LIMIT ***\n", r.job, r.grant.Number, r.grant.Nodes[0].Name, slurm.FormatTime(time.Now()))
+			fmt.Fprintf(r.Stderr, "slurmstepd: error: *** STEP %d.%d ON %s CANCELLED AT %s DUE TO TIME LIMIT ***\n",
+				r.job, r.grant.Number, r.grant.Nodes[0].Name, slurm.FormatTime(time.Now()))
 			send(&weirv1.TasksInput{Signal: "SIGTERM"})
 			r.killIn(killWait)
 		case <-r.killAt:

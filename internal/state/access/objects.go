@@ -145,7 +145,9 @@ func Objects(entry *weirv1.Entry) (objects []Object) {
 	case *weirv1.Entry_AddVersion:
 		creates(command.AddVersion.GetKind(), command.AddVersion.GetName())
 	case *weirv1.Entry_RemoveVersion:
-		objects = append(objects, Object{Kind: command.RemoveVersion.GetKind(), Name: command.RemoveVersion.GetName(), Version: command.RemoveVersion.GetVersion()})
+		objects = append(objects, Object{
+			Kind: command.RemoveVersion.GetKind(), Name: command.RemoveVersion.GetName(), Version: command.RemoveVersion.GetVersion(),
+		})
 	case *weirv1.Entry_SetAlias:
 		changes(command.SetAlias.GetKind(), command.SetAlias.GetName())
 	case *weirv1.Entry_ShareName:

@@ -42,7 +42,9 @@ func (dir Directory) Secret(team, name string) *weirv1.Secret {
 
 // Secrets returns the encrypted secrets of a team, sorted by name, or those of all teams if team is empty.
 func (dir Directory) Secrets(team string) []*weirv1.Secret {
-	return rules.CloneMatching(dir.state.GetAccess().GetSecrets(), func(s *weirv1.Secret) bool { return team == "" || s.Team == team && workflow.IsSecretName(s.Name) })
+	return rules.CloneMatching(dir.state.GetAccess().GetSecrets(), func(s *weirv1.Secret) bool {
+		return team == "" || s.Team == team && workflow.IsSecretName(s.Name)
+	})
 }
 
 // ChangeSecrets atomically sets and removes secrets. When it reencrypts, Resealed holds the expected old ciphertexts,
@@ -55,7 +57,8 @@ func (c Change) ChangeSecrets(request *weirv1.SecretsChange) error {
 	for _, s := range request.Set {
 		isInternal := s.GetName() == JobsKey && c.Has(rules.Jobs) || isDestinationSecret(s.GetName()) && c.Has(rules.Notify)
 		if s.GetTeam() == "" || !workflow.IsSecretName(s.GetName()) && !isInternal || len(s.Sealed) > maxSealed || len(s.Sealed) == 0 && !s.Lost {
-			return fmt.Errorf("%w: a secret needs a team, a valid name (letters, digits and underscores) and a value of at most %d bytes", rules.ErrInvalid, maxSealed)
+			return fmt.Errorf("%w: a secret needs a team, a valid name (letters, digits and underscores) and a value of at most %d bytes",
+				rules.ErrInvalid, maxSealed)
 		}
 	}
 	for _, s := range request.Removed {
@@ -125,7 +128,8 @@ func (c Change) ChangeTrust(request *weirv1.TrustChange) error {
 	}
 	current := c.state.GetAccess().GetRotation()
 	switch {
-	case next.Step == LearnSecret && (current == nil || current.Step == ForgetSecret && current.To == next.From) && next.To != next.From && len(next.Sealed) > 0:
+	case next.Step == LearnSecret && (current == nil || current.Step == ForgetSecret && current.To == next.From) &&
+		next.To != next.From && len(next.Sealed) > 0:
 		next.BeganAt, next.LastRunNumber = c.Timestamp(), 0
 		c.edit().Rotation = next
 	case current != nil && next.To == current.To && next.Step == current.Step+1 && next.Step <= ForgetSecret:

@@ -183,7 +183,8 @@ func WithheldReason(run *weirv1.Run) (code, message string) {
 	case job.GetHeld():
 		return "JobHeldUser", fmt.Sprintf("the job is held; release it with 'scontrol release %d'", run.Number)
 	case NeverSatisfied(job):
-		return "DependencyNeverSatisfied", fmt.Sprintf("dependency %s can never be satisfied; cancel the job, or clear the dependency with 'scontrol update job=%d dependency='",
+		return "DependencyNeverSatisfied", fmt.Sprintf(
+			"dependency %s can never be satisfied; cancel the job, or clear the dependency with 'scontrol update job=%d dependency='",
 			batch.FormatDependency(job.Dependencies, job.AnyDependency), run.Number)
 	case len(job.GetDependencies()) > 0:
 		return "Dependency", "waiting for dependency " + batch.FormatDependency(job.Dependencies, job.AnyDependency)
@@ -231,7 +232,8 @@ func addProcesses(job *weirv1.Job, run *weirv1.Run, steps bool) {
 	all := rules.CloneAll(report.GetSteps())
 	if run.Job.Kind == weirv1.JobKind_JOB_KIND_BATCH {
 		script := &weirv1.JobStep{
-			Batch: true, Name: "batch", State: job.Outcome, Nodes: []string{first.Node}, Tasks: 1, Cpus: LayoutOf(step).Cpus[0], StartedAt: proto.CloneOf(job.StartedAt),
+			Batch: true, Name: "batch", State: job.Outcome, Nodes: []string{first.Node},
+			Tasks: 1, Cpus: LayoutOf(step).Cpus[0], StartedAt: proto.CloneOf(job.StartedAt),
 			EndedAt: proto.CloneOf(first.EndedAt), CpuSeconds: first.Exit.GetCpuSeconds(), PeakMemoryBytes: first.Exit.GetPeakMemoryBytes(),
 		}
 		script.ExitCode, script.Signal = slurmExit(first.Exit)
@@ -261,7 +263,9 @@ var stepStates = map[weirv1.StepState]weirv1.JobState{
 // once it has finished, those of its largest step.
 func addWorkflow(job *weirv1.Job, run *weirv1.Run, steps bool) {
 	for i, step := range run.Steps {
-		jobStep := &weirv1.JobStep{Number: uint32(i), Name: step.Name, State: stepStates[step.State], StartedAt: proto.CloneOf(step.StartedAt), EndedAt: proto.CloneOf(step.EndedAt)}
+		jobStep := &weirv1.JobStep{
+			Number: uint32(i), Name: step.Name, State: stepStates[step.State], StartedAt: proto.CloneOf(step.StartedAt), EndedAt: proto.CloneOf(step.EndedAt),
+		}
 		var millis, memory uint64
 		var gpus uint32
 		for _, group := range step.Groups {
@@ -271,7 +275,8 @@ func addWorkflow(job *weirv1.Job, run *weirv1.Run, steps bool) {
 		jobStep.Cpus = uint32((millis + 999) / 1000)
 		for _, task := range step.Tasks {
 			jobStep.Nodes = append(jobStep.Nodes, task.Node)
-			jobStep.CpuSeconds, jobStep.PeakMemoryBytes = jobStep.CpuSeconds+task.Exit.GetCpuSeconds(), max(jobStep.PeakMemoryBytes, task.Exit.GetPeakMemoryBytes())
+			jobStep.CpuSeconds, jobStep.PeakMemoryBytes = jobStep.CpuSeconds+
+				task.Exit.GetCpuSeconds(), max(jobStep.PeakMemoryBytes, task.Exit.GetPeakMemoryBytes())
 		}
 		slices.SortFunc(jobStep.Nodes, slurm.CompareHosts)
 		jobStep.Nodes = slices.Compact(jobStep.Nodes)

@@ -85,7 +85,9 @@ func ServingVersion(d *weirv1.Deployment) *weirv1.ServedVersion {
 	if d.GetVersion() == 0 {
 		return nil
 	}
-	return &weirv1.ServedVersion{Model: d.Model, Version: d.Version, Prefix: d.Prefix, Digest: d.Digest, Runtime: d.Runtime, Point: d.Point, Layout: proto.CloneOf(d.Layout)}
+	return &weirv1.ServedVersion{
+		Model: d.Model, Version: d.Version, Prefix: d.Prefix, Digest: d.Digest, Runtime: d.Runtime, Point: d.Point, Layout: proto.CloneOf(d.Layout),
+	}
 }
 
 // CheckpointsOf returns the checkpoints that a deployment needs: current, pending, candidate and previous.

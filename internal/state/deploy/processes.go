@@ -172,7 +172,8 @@ func SettleShards(d *weirv1.Deployment, next *weirv1.Exchange) error {
 		next.Shards = 0
 	}
 	if replicas := max(next.Replicas, next.MostReplicas); next.Shards > route.MaxShards || ProcessesFor(replicas, next.Shards) > MaxReplicas {
-		return fmt.Errorf("%w: deployment %s: %d replicas of %d shards are too many processes; the limit is %d", rules.ErrInvalid, d.Name, replicas, next.Shards, MaxReplicas)
+		return fmt.Errorf("%w: deployment %s: %d replicas of %d shards are too many processes; the limit is %d",
+			rules.ErrInvalid, d.Name, replicas, next.Shards, MaxReplicas)
 	}
 	return nil
 }

@@ -52,7 +52,9 @@ func crowdingOf(step *weirv1.Step) Crowding {
 			c.FullNodes = append(c.FullNodes, task.Node)
 		} else if onNode[task.Node] > maxPerNode && err == nil {
 			id.Incarnation++
-			c.Surplus = append(c.Surplus, schedule.Task{TaskID: id.String(), Role: task.Role, Resources: schedule.FromProto(proc.GroupOf(step, task.Role).GetResources())})
+			c.Surplus = append(c.Surplus, schedule.Task{
+				TaskID: id.String(), Role: task.Role, Resources: schedule.FromProto(proc.GroupOf(step, task.Role).GetResources()),
+			})
 		}
 	}
 	return c

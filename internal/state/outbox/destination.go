@@ -142,7 +142,9 @@ func (box Outboxes) Destinations() (visible []*weirv1.Destination) {
 			if d.Restricted && len(teams) == 0 {
 				continue
 			}
-			d = &weirv1.Destination{Name: d.Name, Format: d.Format, Restricted: d.Restricted, Teams: teams, Signed: d.Signed, ConsoleUrl: d.ConsoleUrl, ChangedAt: d.ChangedAt}
+			d = &weirv1.Destination{
+				Name: d.Name, Format: d.Format, Restricted: d.Restricted, Teams: teams, Signed: d.Signed, ConsoleUrl: d.ConsoleUrl, ChangedAt: d.ChangedAt,
+			}
 		}
 		d.Lost = access.Of(box.state, nil).Secret(rbac.Cluster, access.DestinationSecret(d.Name)).GetLost()
 		for _, n := range o.Pending {

@@ -46,7 +46,8 @@ func CheckGang(step *weirv1.Step) error {
 	processes := uint32(0)
 	for _, group := range step.Groups {
 		if group.GetCount() > MaxGang || group.GetMost() > MaxGang || roles[group.GetRole()] {
-			return fmt.Errorf("step %s requests %d processes with role %s, which is invalid or repeats the role", step.Name, group.GetCount(), taskid.RoleName(group.GetRole()))
+			return fmt.Errorf("step %s requests %d processes with role %s, which is invalid or repeats the role",
+				step.Name, group.GetCount(), taskid.RoleName(group.GetRole()))
 		}
 		roles[group.GetRole()] = true
 		processes += group.GetCount()

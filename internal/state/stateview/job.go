@@ -41,7 +41,9 @@ func JobOrders(m *state.Machine, node string) (orders []JobOrder) {
 		if o.Step.Job == nil {
 			continue
 		}
-		order := JobOrder{Order: &weirv1.JobOrder{TaskId: o.Task.Id, Suspended: o.Run.Job.GetSuspendedAt() != nil, Signals: slices.Clone(o.Run.Job.GetSignals())}}
+		order := JobOrder{
+			Order: &weirv1.JobOrder{TaskId: o.Task.Id, Suspended: o.Run.Job.GetSuspendedAt() != nil, Signals: slices.Clone(o.Run.Job.GetSignals())},
+		}
 		if !o.IsCurrent() {
 			order.Order.Ending = stopReason(o)
 			order.Order.Preempted = o.Task.Preempted && o.Step.Reason == proc.ReasonPreempted

@@ -277,12 +277,17 @@ func PoolOf(m *state.Machine, name string) *ServingPool {
 	if d == nil || !deploy.HasOwnProcesses(d) {
 		return nil
 	}
-	pool := &ServingPool{Pool: &weirv1.Pool{Name: name, Sharded: deploy.IsSharded(d)}, Desired: int(deploy.DesiredProcesses(d)), Resources: proto.CloneOf(cmp.Or(d.Resources, deploy.ProcessResources(d))), ReadyVersions: make(map[string]uint64)}
+	pool := &ServingPool{
+		Pool: &weirv1.Pool{Name: name, Sharded: deploy.IsSharded(d)}, Desired: int(deploy.DesiredProcesses(d)),
+		Resources: proto.CloneOf(cmp.Or(d.Resources, deploy.ProcessResources(d))), ReadyVersions: make(map[string]uint64),
+	}
 	for i, task := range d.Tasks {
 		if task.State != weirv1.TaskState_TASK_STATE_RUNNING || task.Address == "" {
 			continue
 		}
-		pool.Processes = append(pool.Processes, &weirv1.ServingProcess{TaskId: task.Id, Node: task.Node, Address: task.Address, Frames: task.Frames, Certificate: task.Certificate})
+		pool.Processes = append(pool.Processes, &weirv1.ServingProcess{
+			TaskId: task.Id, Node: task.Node, Address: task.Address, Frames: task.Frames, Certificate: task.Certificate,
+		})
 		if !task.Frames {
 			pool.ReadyVersions[task.Id] = d.ReadyVersions[i]
 		}

@@ -86,7 +86,8 @@ func plannedFaults(o proc.Ref) string {
 	var values []string
 	for _, f := range o.Step.Faults {
 		planned, err := PlannedFault(f)
-		if err != nil || f.Role != o.ID.Role || planned.Kind != fault.Trace && (o.ID.Attempt != 1 || f.Index != o.ID.Index || o.ID.Incarnation != cmp.Or(f.Process, 1+o.Task.Requeues)) {
+		if err != nil || f.Role != o.ID.Role ||
+			planned.Kind != fault.Trace && (o.ID.Attempt != 1 || f.Index != o.ID.Index || o.ID.Incarnation != cmp.Or(f.Process, 1+o.Task.Requeues)) {
 			continue
 		}
 		values = append(values, planned.String())

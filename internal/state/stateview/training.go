@@ -139,7 +139,8 @@ func ProfileJob(step *weirv1.Step) profile.Job {
 	}
 	_ = json.Unmarshal([]byte(step.Config), &config) // The step was queued with valid settings.
 	return profile.Job{
-		Replicas: int(config.Replicas), Partitions: int(config.Partitions), Copies: int(step.Assignment.GetCopiesWanted()), CheckpointEvery: config.CheckpointEvery,
+		Replicas: int(config.Replicas), Partitions: int(config.Partitions),
+		Copies: int(step.Assignment.GetCopiesWanted()), CheckpointEvery: config.CheckpointEvery,
 		IsStream: step.Stream != nil, IsScript: config.Command != nil, HasTrees: config.Model.Trees != nil,
 		IsAsync:         config.Mode == workflow.ModeAsync || config.Mode == workflow.ModeSSP,
 		IsModelParallel: config.Parallel.Shards > 1, KeepsReplicas: config.Rebalance != nil && !*config.Rebalance,

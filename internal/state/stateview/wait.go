@@ -285,7 +285,9 @@ func waitingWork(m *state.Machine, key string) *weirv1.WaitingWork {
 			continue
 		}
 		since := cmp.Or(step.QueuedAt, run.SubmittedAt)
-		return &weirv1.WaitingWork{Name: gangplan.WorkName(run, second), Run: run.Number, Step: second, Since: timestamppb.New(since.AsTime()), Team: access.TeamName(run.Team)}
+		return &weirv1.WaitingWork{
+			Name: gangplan.WorkName(run, second), Run: run.Number, Step: second, Since: timestamppb.New(since.AsTime()), Team: access.TeamName(run.Team),
+		}
 	}
 	return nil
 }

@@ -53,7 +53,8 @@ type OrderError struct {
 func (e *OrderError) Error() string {
 	first, last := e.Orders[0], e.Orders[len(e.Orders)-1]
 	if first == last {
-		return fmt.Sprintf("%.40q is %s in the date order %s; specify the order after the column, as in month(column, %s)", e.Text, e.describe(first), first, first)
+		return fmt.Sprintf("%.40q is %s in the date order %s; specify the order after the column, as in month(column, %s)",
+			e.Text, e.describe(first), first, first)
 	}
 	return fmt.Sprintf("%.40q is ambiguous: it can be %s or %s; specify %s or %s after the column, as in month(column, %s)",
 		e.Text, e.describe(first), e.describe(last), first, last, first)

@@ -136,7 +136,8 @@ func parse(e edition.Edition, text string, fallback Kind) (*Formula, error) {
 	}
 	f.aggregates = c.aggregates
 	if len(c.aggregates) > 0 && c.bareColumn != "" {
-		return nil, fmt.Errorf("cannot mix the per-record value %s with the aggregate %s; aggregate both, as in mean(%s)", c.bareColumn, c.aggregates[0].name, c.bareColumn)
+		return nil, fmt.Errorf("cannot mix the per-record value %s with the aggregate %s; aggregate both, as in mean(%s)",
+			c.bareColumn, c.aggregates[0].name, c.bareColumn)
 	}
 	return f, nil
 }

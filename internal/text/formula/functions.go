@@ -37,11 +37,15 @@ type function struct {
 const variadic = 100
 
 func numberFunc(usage string, f func(x float64) float64) function {
-	return function{usage: usage, minArgs: 1, maxArgs: 1, params: []Kind{Number}, result: Number, apply: func(a []Value) Value { return number(f(a[0].Number)) }}
+	return function{
+		usage: usage, minArgs: 1, maxArgs: 1, params: []Kind{Number}, result: Number, apply: func(a []Value) Value { return number(f(a[0].Number)) },
+	}
 }
 
 func stringFunc(usage string, f func(text string) string) function {
-	return function{usage: usage, minArgs: 1, maxArgs: 1, params: []Kind{Text}, result: Text, apply: func(a []Value) Value { return Value{Text: f(a[0].Text), Is: true} }}
+	return function{
+		usage: usage, minArgs: 1, maxArgs: 1, params: []Kind{Text}, result: Text, apply: func(a []Value) Value { return Value{Text: f(a[0].Text), Is: true} },
+	}
 }
 
 func timeFunc(usage string, f func(at time.Time) float64) function {
@@ -71,20 +75,29 @@ func boolean(b bool) Value {
 
 // functions maps names to the built-in functions.
 var functions = map[string]function{
-	"abs": numberFunc("abs(x)", math.Abs), "floor": numberFunc("floor(x)", math.Floor), "ceil": numberFunc("ceil(x)", math.Ceil), "sqrt": numberFunc("sqrt(x)", math.Sqrt),
-	"log": numberFunc("log(x)", func(x float64) float64 { return viaFloat32(kernel.Log, x) }), "exp": numberFunc("exp(x)", func(x float64) float64 { return viaFloat32(kernel.Exp, x) }),
+	"abs": numberFunc("abs(x)", math.Abs), "floor": numberFunc("floor(x)", math.Floor),
+	"ceil": numberFunc("ceil(x)", math.Ceil), "sqrt": numberFunc("sqrt(x)", math.Sqrt),
+	"log":   numberFunc("log(x)", func(x float64) float64 { return viaFloat32(kernel.Log, x) }),
+	"exp":   numberFunc("exp(x)", func(x float64) float64 { return viaFloat32(kernel.Exp, x) }),
 	"round": {usage: "round(x) or round(x, decimals)", minArgs: 1, maxArgs: 2, params: []Kind{Number}, result: Number, apply: round},
 
-	"lower": stringFunc("lower(text)", strings.ToLower), "upper": stringFunc("upper(text)", strings.ToUpper), "trim": stringFunc("trim(text)", strings.TrimSpace),
-	"length": {usage: "length(text)", minArgs: 1, maxArgs: 1, params: []Kind{Text}, result: Number, apply: func(a []Value) Value { return number(float64(len([]rune(a[0].Text)))) }},
+	"lower": stringFunc("lower(text)", strings.ToLower), "upper": stringFunc("upper(text)", strings.ToUpper),
+	"trim": stringFunc("trim(text)", strings.TrimSpace),
+	"length": {
+		usage: "length(text)", minArgs: 1, maxArgs: 1, params: []Kind{Text}, result: Number,
+		apply: func(a []Value) Value { return number(float64(len([]rune(a[0].Text)))) },
+	},
 	"replace": {usage: "replace(text, old, new)", minArgs: 3, maxArgs: 3, params: []Kind{Text}, result: Text, apply: func(a []Value) Value {
 		return Value{Text: strings.ReplaceAll(a[0].Text, a[1].Text, a[2].Text), Is: true}
 	}},
 	"part": {usage: `part(text, separator, number), where parts are numbered from 1`, minArgs: 3, maxArgs: 3, params: []Kind{Text, Text, Number}, result: Text, apply: part},
 
-	"minute": timeFunc("minute(time)", func(at time.Time) float64 { return float64(at.Minute()) }), "hour": timeFunc("hour(time)", func(at time.Time) float64 { return float64(at.Hour()) }),
-	"day": timeFunc("day(time)", func(at time.Time) float64 { return float64(at.Day()) }), "weekday": timeFunc("weekday(time)", func(at time.Time) float64 { return float64(at.Weekday()) }),
-	"month": timeFunc("month(time)", func(at time.Time) float64 { return float64(at.Month()) }), "year": timeFunc("year(time)", func(at time.Time) float64 { return float64(at.Year()) }),
+	"minute":    timeFunc("minute(time)", func(at time.Time) float64 { return float64(at.Minute()) }),
+	"hour":      timeFunc("hour(time)", func(at time.Time) float64 { return float64(at.Hour()) }),
+	"day":       timeFunc("day(time)", func(at time.Time) float64 { return float64(at.Day()) }),
+	"weekday":   timeFunc("weekday(time)", func(at time.Time) float64 { return float64(at.Weekday()) }),
+	"month":     timeFunc("month(time)", func(at time.Time) float64 { return float64(at.Month()) }),
+	"year":      timeFunc("year(time)", func(at time.Time) float64 { return float64(at.Year()) }),
 	"dayofyear": timeFunc("dayofyear(time)", func(at time.Time) float64 { return float64(at.YearDay()) }),
 	"seconds":   timeFunc("seconds(time)", func(at time.Time) float64 { return float64(at.Unix()) + float64(at.Nanosecond())/1e9 }),
 
@@ -93,7 +106,9 @@ var functions = map[string]function{
 		return Field(a[0].Text, textCast)
 	}},
 
-	"if": {usage: "if(condition, value, otherwise)", minArgs: 3, maxArgs: 3, params: []Kind{Truth, sameKind}, acceptsMissing: true, apply: func(a []Value) Value {
+	"if": {usage: "if(condition, value, otherwise)", minArgs: 3, maxArgs: 3, params: []Kind{
+		Truth, sameKind,
+	}, acceptsMissing: true, apply: func(a []Value) Value {
 		switch {
 		case !a[0].Is:
 			return a[0]
@@ -119,9 +134,11 @@ var functions = map[string]function{
 	"column": {usage: `column("column name")`, minArgs: 1, maxArgs: 0, params: []Kind{Text}},
 
 	"count": aggregateFunc("count() or count(condition)", 0, 1, Truth, Number), "share": aggregateFunc("share(condition)", 1, 1, Truth, Number),
-	"sum": aggregateFunc("sum(x)", 1, 1, Number, Number), "mean": aggregateFunc("mean(x)", 1, 1, Number, Number), "deviation": aggregateFunc("deviation(x)", 1, 1, Number, Number),
-	"distinct": aggregateFunc("distinct(x) or distinct(x, y)", 1, variadic, anyKind, Number), "unique": aggregateFunc("unique(x) or unique(x, y)", 1, variadic, anyKind, Truth),
-	"min": extremum("min", -1), "max": extremum("max", 1),
+	"sum": aggregateFunc("sum(x)", 1, 1, Number, Number), "mean": aggregateFunc("mean(x)", 1, 1, Number, Number),
+	"deviation": aggregateFunc("deviation(x)", 1, 1, Number, Number),
+	"distinct":  aggregateFunc("distinct(x) or distinct(x, y)", 1, variadic, anyKind, Number),
+	"unique":    aggregateFunc("unique(x) or unique(x, y)", 1, variadic, anyKind, Truth),
+	"min":       extremum("min", -1), "max": extremum("max", 1),
 }
 
 // exactFunctions overrides some functions since edition.TypedFormulas.

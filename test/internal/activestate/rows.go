@@ -94,9 +94,11 @@ var Rows = []Row{
 	{
 		Name: "search", Entries: "update_search",
 		Start: func(w *World) error {
-			return w.submit(spec("search", `steps: {trial: {each: {x: 0.0..1.0}, search: {sampler: tpe, samples: 4}, at_most: 1, best: lowest score.loss, steps: {
+			return w.submit(spec("search",
+				`steps: {trial: {each: {x: 0.0..1.0}, search: {sampler: tpe, samples: 4}, at_most: 1, best: lowest score.loss, steps: {
 				wait: {operator: command, restarts: 1, resources: {cpu: 0.1}, with: {command: [sleep, 1s]}},
-				score: {operator: command, restarts: 1, resources: {cpu: 0.1}, with: {command: [`+w.Output+`, '{"loss": ${each.x}}']}}}}}`), "trial", hasSucceeded(1))
+				score: {operator: command, restarts: 1, resources: {cpu: 0.1}, with: {command: [`+w.Output+`, '{"loss": ${each.x}}']}}}}}`),
+				"trial", hasSucceeded(1))
 		},
 		Advance: func(w *World) { w.await("another trial", func() bool { return hasSucceeded(2)(w.step("trial")) }) },
 		Finish: func(w *World) string {
@@ -111,7 +113,8 @@ var Rows = []Row{
 	{
 		Name: "backfill", Entries: "put_schedule change_schedule schedule_instant schedule_failure schedule_owner change_backfill",
 		Start: func(w *World) error {
-			request := spec("yearly", `start: [{cron: "0 12 29 2 *"}], steps: {work: {operator: command, restarts: 1, resources: {cpu: 0.1}, with: {command: [sleep, 1s]}}}`)
+			request := spec("yearly",
+				`start: [{cron: "0 12 29 2 *"}], steps: {work: {operator: command, restarts: 1, resources: {cpu: 0.1}, with: {command: [sleep, 1s]}}}`)
 			must(w.API.PutSchedule(w.T.Context(), &weirv1.PutScheduleRequest{RequestId: rand.Text(), Run: request}))(w)
 			return w.backfill(func(b *weirv1.Backfill) bool { return b.Succeeded > 0 })
 		},

@@ -22,7 +22,8 @@ func BuildCatalog(ctx context.Context, step Step, config *workflow.TrainConfig, 
 	spec := *config.Model.Catalog
 	if earlier != nil {
 		if earlier.By != spec.By || !slices.Equal(earlier.Numbers, spec.Numbers) || !slices.Equal(earlier.Categories, spec.Categories) {
-			return nil, Permanent(errors.New("from: the earlier model's catalog has other columns; use the same 'by', 'categories' and 'numbers', or train a new model"))
+			return nil, Permanent(errors.New("from: the earlier model's catalog has other columns; " +
+				"use the same 'by', 'categories' and 'numbers', or train a new model"))
 		}
 		spec.Features = earlier.Features
 	}
@@ -47,7 +48,8 @@ func BuildCatalog(ctx context.Context, step Step, config *workflow.TrainConfig, 
 		return nil, DataError(err)
 	}
 	if added := b.Len() - listed; added > 0 && config.Catalog.Data != "" {
-		step.Notes.Notef("catalog: %d items of the training set are not in catalog.data, and were added without features; list them there, or remove their records", added)
+		step.Notes.Notef("catalog: %d items of the training set are not in catalog.data, and were added without features; "+
+			"list them there, or remove their records", added)
 	}
 	catalog, spec, err := b.Finish()
 	if err != nil {
@@ -87,10 +89,12 @@ func readItems(ctx context.Context, step Step, config *workflow.TrainConfig, b *
 	}
 	for _, input := range signature.Inputs {
 		if slices.Contains(columns[1:], input.Name) {
-			return fmt.Errorf("column %s describes the item, but is also an input of the query, which would reveal the item; add it to 'ignore' in the split step", input.Name)
+			return fmt.Errorf("column %s describes the item, but is also an input of the query, which would reveal the item; "+
+				"add it to 'ignore' in the split step", input.Name)
 		}
 	}
-	if unused := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(columns, name) }); len(unused) > 0 && len(columns) == 1 {
+	if unused := slices.DeleteFunc(slices.Clone(names),
+		func(name string) bool { return slices.Contains(columns, name) }); len(unused) > 0 && len(columns) == 1 {
 		step.Notes.Notef("catalog: the columns %.200s are not used; list item features under catalog.categories or catalog.numbers", strings.Join(unused, ", "))
 	}
 	return source.Read(ctx, open, columns, func(fields []string, at *dataloader.Place) error {

@@ -40,7 +40,9 @@ func runCheck(ctx context.Context, step Step, config workflow.CheckConfig) (map[
 	if err != nil {
 		return nil, Permanent(err)
 	}
-	c := &checker{source: source, open: step.files().Open, markers: source.Markers(), limit: min(maxTotalsBytes, int64(step.Spec.GetResources().GetMemoryBytes())/2)}
+	c := &checker{
+		source: source, open: step.files().Open, markers: source.Markers(), limit: min(maxTotalsBytes, int64(step.Spec.GetResources().GetMemoryBytes())/2),
+	}
 	c.edition, c.types = edition.Edition(step.Spec.GetEdition()), newColumnTypes(ctx, c.open, source)
 	if err := c.addExpectations(config); err != nil {
 		return nil, DataError(err)
@@ -255,7 +257,8 @@ func (c *checker) checkMemory() error {
 		}
 	}
 	if bytes > c.limit {
-		return fmt.Errorf("after %d records, unique() and distinct() use %s of memory; set resources: {memory: %s} in this step, or remove those expectations", c.records, formatMemory(bytes), formatMemory(4*bytes))
+		return fmt.Errorf("after %d records, unique() and distinct() use %s of memory; set resources: {memory: %s} in this step, or remove those expectations",
+			c.records, formatMemory(bytes), formatMemory(4*bytes))
 	}
 	return nil
 }

@@ -135,7 +135,8 @@ func checkSameTask(a, b model.Schema) error {
 	case a.IsNumber() != b.IsNumber():
 		return fmt.Errorf("one model is a regression model and the other is a classifier for column %s", a.Label)
 	case !slices.Equal(slices.Sorted(slices.Values(a.Classes)), slices.Sorted(slices.Values(b.Classes))):
-		return fmt.Errorf("the models have different classes for column %s: %.100q and %.100q; set 'classes' in the split step to make them match", a.Label, a.Classes, b.Classes)
+		return fmt.Errorf("the models have different classes for column %s: %.100q and %.100q; set 'classes' in the split step to make them match",
+			a.Label, a.Classes, b.Classes)
 	}
 	return nil
 }
@@ -149,7 +150,8 @@ func checkSameRecords(a, b []float32) error {
 		same = max(a[i]-b[i], b[i]-a[i]) <= 1e-4*max(1, a[i], -a[i])
 	}
 	if !same {
-		return errors.New("the models handle missing values differently, so they cannot read the same records; compare them on a dataset without invalid records")
+		return errors.New("the models handle missing values differently, so they cannot read the same records; " +
+			"compare them on a dataset without invalid records")
 	}
 	return nil
 }

@@ -82,10 +82,12 @@ func evaluateCatalog(ctx context.Context, step Step, config workflow.EvaluateCon
 		step.Notes.Notef("only records with identical queries count as one user; set 'group' in the split step to the user's column")
 	}
 	if ranker.Unknown > 0 {
-		step.Notes.Notef("%d of %d records have an item that is not in the catalog, and count as not retrieved; list all items in catalog.data", ranker.Unknown, data.Records)
+		step.Notes.Notef("%d of %d records have an item that is not in the catalog, and count as not retrieved; list all items in catalog.data",
+			ranker.Unknown, data.Records)
 	}
 	if ranker.Repeated > 0 {
-		step.Notes.Notef("%d of %d records repeat an item of the user's history, and count as not retrieved; if users choose items again, set catalog.repeats", ranker.Repeated, data.Records)
+		step.Notes.Notef("%d of %d records repeat an item of the user's history, and count as not retrieved; if users choose items again, set catalog.repeats",
+			ranker.Repeated, data.Records)
 	}
 	step.Logger.Info("model evaluated", "metrics", outputs)
 	return outputs, nil

@@ -46,7 +46,8 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 		return exportFile(ctx, step, file, settings)
 	}
 	if !settings.IsZero() || settings.Reference != "" {
-		return nil, Permanent(errors.New("'columns', 'label', 'classes' and 'reference' apply only to a model file, but this model is trained or registered; remove them"))
+		return nil, Permanent(errors.New(
+			"'columns', 'label', 'classes' and 'reference' apply only to a model file, but this model is trained or registered; remove them"))
 	}
 	if settings.ZeroAsMissing != nil {
 		return nil, Permanent(errors.New("'zero_as_missing' applies only to a model file, but this model is trained or registered; remove it"))
@@ -84,7 +85,8 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	}
 	prefix, err := writeBundle(ctx, step.Store, dir, model.Bundle{
 		Name: config.Name, Digest: trained.Digest, Decision: trained.Decision, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
-		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters, Rows: b.Rows, RowFiles: b.RowFiles, Catalog: b.Catalog, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
+		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters,
+		Rows: b.Rows, RowFiles: b.RowFiles, Catalog: b.Catalog, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
 		OutputBaseline: baseline,
 	})
 	if err != nil {

@@ -79,7 +79,9 @@ func distinct(names []string) []string {
 
 // readExamples reads the data once. It returns the model's inputs for a sample, which is sorted by index, and the values
 // of the distinct input columns for each error. It also sets the places of the errors.
-func (s *Scorer) readExamples(ctx context.Context, data dataloader.Dataset, sample []evaluation.Record, worst []evaluation.Error) (_ scoring.Batch, values [][]string, err error) {
+func (s *Scorer) readExamples(
+	ctx context.Context, data dataloader.Dataset, sample []evaluation.Record, worst []evaluation.Error,
+) (_ scoring.Batch, values [][]string, err error) {
 	if len(sample) == 0 && len(worst) == 0 {
 		return scoring.Batch{}, nil, nil
 	}

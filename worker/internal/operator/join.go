@@ -106,7 +106,8 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 			if merge := right.describeMerge(first, record); merge != "" && t.edition.Has(edition.ExactKeys) {
 				return location.Wrong(0, fmt.Errorf("a join needs unique keys, but %s", merge))
 			}
-			return location.Wrong(0, fmt.Errorf("duplicate key %.80q: a join needs unique keys; deduplicate with 'unique' or 'group' in a transform step", strings.Join(record[:len(keys)], ", ")))
+			return location.Wrong(0, fmt.Errorf("duplicate key %.80q: a join needs unique keys; deduplicate with 'unique' or 'group' in a transform step",
+				strings.Join(record[:len(keys)], ", ")))
 		}
 		if j.rightExample == "" {
 			j.rightExample = right.quote(record)

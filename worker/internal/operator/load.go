@@ -114,7 +114,8 @@ func OpenTable(ctx context.Context, step Step, data dataloader.Dataset) (table *
 		step.Logger.Warn("dataset cache unavailable; loading the dataset into memory", "error", err)
 	}
 	if allowed > 0 && needed > allowed {
-		err := fmt.Errorf("%d records with %d features need %s of memory, but the task's limit is %s; set resources: {memory: %s} in this step, or ignore some columns",
+		err := fmt.Errorf("%d records with %d features need %s of memory, but the task's limit is %s; "+
+			"set resources: {memory: %s} in this step, or ignore some columns",
 			data.Records, len(data.Schema.Features)+len(data.Schema.Categories), formatMemory(needed), formatMemory(allowed), formatMemory(needed+needed/4))
 		if cacheErr != nil {
 			return nil, nil, fmt.Errorf("%w; this memory is needed only because of an error in the %w", err, cacheErr)

@@ -13,7 +13,8 @@ func (s *Scorer) choosePositive(name string) (err error) {
 	records, positive := s.collected, 1
 	switch decision := s.Predictor.Info().Decision; {
 	case name != "" && records.Task != evaluation.Binary:
-		return Permanent(fmt.Errorf("positive: only a binary classifier has a choice of its positive class, but this is a %s model; remove the setting", records.Task))
+		return Permanent(fmt.Errorf("positive: only a binary classifier has a choice of its positive class, but this is a %s model; remove the setting",
+			records.Task))
 	case name != "":
 		first, err := scoring.WithClasses(s.Predictor, []string{name})
 		if err != nil {

@@ -86,7 +86,9 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 }
 
 // predictionSource returns the records of a dataset, of a table or, for a model that takes files, of a directory.
-func predictionSource(ctx context.Context, step Step, config workflow.PredictConfig, info scoring.Info) (source dataloader.Source, open dataloader.Opener, err error) {
+func predictionSource(
+	ctx context.Context, step Step, config workflow.PredictConfig, info scoring.Info,
+) (source dataloader.Source, open dataloader.Opener, err error) {
 	schema := config.Model.Schema
 	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: verbatimColumns(schema)}
 	if isDataset(config.Data) {
@@ -162,7 +164,8 @@ func (p *predictPipeline) plan(ctx context.Context, to string) (fields []dataloa
 	p.read = slices.Concat(p.passthrough, p.info.Columns())
 	for _, added := range p.predictionFields() {
 		if dataloader.FieldNamed(fields, added.Name) >= 0 {
-			return nil, fmt.Errorf("the data already has a column %s; exclude it by listing only the columns to keep, as in 'columns: [%s]'", added.Name, p.passthrough[0])
+			return nil, fmt.Errorf("the data already has a column %s; exclude it by listing only the columns to keep, as in 'columns: [%s]'",
+				added.Name, p.passthrough[0])
 		}
 		fields = append(fields, added)
 	}

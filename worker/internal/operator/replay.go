@@ -21,7 +21,9 @@ const minProbability = 0x1p-52
 
 // openReplay is openScorer for a model that predicts only from raw columns. It predicts all records once, and returns a
 // Scorer that replays the predictions as the outputs of a network. Every metric thus has one implementation.
-func openReplay(ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset) (s *Scorer, data dataloader.Dataset, release func(), err error) {
+func openReplay(
+	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset,
+) (s *Scorer, data dataloader.Dataset, release func(), err error) {
 	m, stop, err := openModel(ctx, step, trained)
 	if err != nil {
 		return nil, data, nil, err

@@ -37,7 +37,8 @@ func (s *Scorer) addReport(ctx context.Context, step Step, config workflow.Evalu
 	scores, _ := outputs["slices"].([]map[string]any)
 	for _, score := range scores {
 		report.Slices = append(report.Slices, evaluation.Slice{
-			Slice: score["slice"].(string), Value: evaluation.Truncate(score["value"].(string)), Records: score["records"].(int), Metrics: mergeMetrics(score, nil),
+			Slice: score["slice"].(string), Value: evaluation.Truncate(score["value"].(string)),
+			Records: score["records"].(int), Metrics: mergeMetrics(score, nil),
 		})
 	}
 	if s.Table.Records() > records.Capacity() {

@@ -25,7 +25,9 @@ var errNoRecords = errors.New("the dataset has no records; a split with 'holdout
 // openScorer loads a model and the records to score it on. It returns the dataset with the model's schema, because
 // records must be encoded as in training. Callers must take the label and the classes from that schema, since an
 // imported model has none of its own. The caller must call release.
-func openScorer(ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset) (s *Scorer, data dataloader.Dataset, release func(), err error) {
+func openScorer(
+	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset,
+) (s *Scorer, data dataloader.Dataset, release func(), err error) {
 	if trained.Spec.Catalog != nil {
 		return nil, data, nil, Permanent(errCatalogModel)
 	} else if from.Schema.Positives {
@@ -61,7 +63,10 @@ func openScorer(ctx context.Context, step Step, trained model.Trained, from data
 		release()
 		return nil, data, nil, Permanent(err)
 	}
-	s = &Scorer{Model: m.ForData(data.Schema), Params: b.Parameters, Network: b.Network, Table: table, Predictor: scoring.Native(predictor), open: step.files().Of(data)}
+	s = &Scorer{
+		Model: m.ForData(data.Schema), Params: b.Parameters, Network: b.Network,
+		Table: table, Predictor: scoring.Native(predictor), open: step.files().Of(data),
+	}
 	if b.Rows != nil || b.RowReader != nil {
 		var releaseRows func()
 		if s.Rows, s.Unknown, releaseRows, err = readRows(ctx, b.Table(), table.Keys(), m.Tables()[0].Dimension); err != nil {

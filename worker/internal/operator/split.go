@@ -88,10 +88,13 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 			if column == config.Label {
 				advice = ""
 			}
-			step.Notes.Notef("column %s: %d values have several spellings, such as %q and %q, which are merged%s", column, values, example[0], example[1], advice)
+			step.Notes.Notef("column %s: %d values have several spellings, such as %q and %q, which are merged%s",
+				column, values, example[0], example[1], advice)
 		},
 		Coarse: func(column string, resolution float64) {
-			step.Notes.Notef("column %s: the values are large and close together, so the model sees them with a resolution of only %g; subtract a constant offset from them, both in training and in prediction requests, or, if they are times, add elapsed(%[1]s) to 'categories'", column, resolution)
+			step.Notes.Notef("column %s: the values are large and close together, so the model sees them with a resolution of only %g; "+
+				"subtract a constant offset from them, both in training and in prediction requests, or, if they are times, add elapsed(%[1]s) to 'categories'",
+				column, resolution)
 		},
 		ConstantLabel: func() { constant = true },
 		Outlier: func(column string, o dataloader.Outlier) {
@@ -101,11 +104,13 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		},
 		Empty: func(file string) { step.Notes.Notef("%s is empty and was skipped", file) },
 		Unused: func(column string) {
-			step.Notes.Notef("column %q was left out because it has text or missing values and comes only from directory names or later files; to use it, add it to 'categories' or 'missing'; otherwise add it to 'ignore'", column)
+			step.Notes.Notef("column %q was left out because it has text or missing values and comes only from directory names or later files; "+
+				"to use it, add it to 'categories' or 'missing'; otherwise add it to 'ignore'", column)
 		},
 		Code: func(column string) { step.Notes.Notef("%s", workflow.CodeWarning(column, nil)) },
 		Foreign: func(file string, line int) {
-			step.Notes.Notef("%s:%d: the text is not valid UTF-8 and was read as Windows-1252; if accented letters look wrong, save the file as UTF-8", file, line)
+			step.Notes.Notef("%s:%d: the text is not valid UTF-8 and was read as Windows-1252; if accented letters look wrong, save the file as UTF-8",
+				file, line)
 		},
 	})
 	if err != nil {
@@ -126,7 +131,8 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		step.Notes.Notef("column %q has the same value in all %d training records: a warm start can use them, but a new model has nothing to learn",
 			config.Label, train.Records)
 	} else if absent := slices.Index(train.Schema.ClassRecords, 0); absent >= 0 {
-		step.Notes.Notef("none of the %d training records has the class %q, so the model cannot learn it; check whether the records are sorted by class, or the class is spelled differently in the test set",
+		step.Notes.Notef("none of the %d training records has the class %q, so the model cannot learn it; "+
+			"check whether the records are sorted by class, or the class is spelled differently in the test set",
 			train.Records, train.Schema.Classes[absent])
 	}
 	if mean := parts.MeanWeight; mean > 0 && (mean < 1/maxMeanWeight || mean > maxMeanWeight) {

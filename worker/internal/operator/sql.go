@@ -102,7 +102,9 @@ func queryError(ctx context.Context, host sqlquery.Host, err error) error {
 }
 
 // storeRecords writes the result of a query as a table. Only NULL is missing in it.
-func (step Step) storeRecords(ctx context.Context, to string, fields []dataloader.Field, each func(context.Context, func([]string) error) error) (cas.File, error) {
+func (step Step) storeRecords(
+	ctx context.Context, to string, fields []dataloader.Field, each func(context.Context, func([]string) error) error,
+) (cas.File, error) {
 	output, err := newTableOutput(ctx, step, to, fields, model.NewMarkers(edition.Newest, []string{}), "")
 	if err != nil {
 		return cas.File{}, err

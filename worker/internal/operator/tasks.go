@@ -13,7 +13,9 @@ import (
 
 // openLabel is openScorer for one label of a model, which may have several. The empty name selects the first. The scorer
 // and the dataset's schema are then those of a model with only that label, and records that lack it have the weight 0.
-func openLabel(ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset, name string) (s *Scorer, data dataloader.Dataset, release func(), err error) {
+func openLabel(
+	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset, name string,
+) (s *Scorer, data dataloader.Dataset, release func(), err error) {
 	if s, data, release, err = openScorer(ctx, step, trained, from); err != nil {
 		return nil, data, nil, err
 	}
@@ -41,7 +43,8 @@ func (s *Scorer) forLabel(data dataloader.Dataset, name string) (*Scorer, datalo
 	view.whole, view.wholeData, view.Model = s, data, s.Model.ForTask(i)
 	table, labeled := s.Table.ForTask(tasks, i)
 	if view.Table, view.unlabeled = table, table.Records()-labeled; labeled == 0 {
-		return nil, data, fmt.Errorf("none of the %d records has a value for %q; use other data, or set 'label' to another column", table.Records(), tasks[i].Name)
+		return nil, data, fmt.Errorf("none of the %d records has a value for %q; use other data, or set 'label' to another column",
+			table.Records(), tasks[i].Name)
 	}
 	view.Predictor, err = scoring.ForTask(s.Predictor, i)
 	data.Schema = data.Schema.ForTask(i)

@@ -18,7 +18,8 @@ var DecisionThreshold = define("decision_threshold", runThreshold)
 
 func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfig) (map[string]any, error) {
 	if config.Model.Schema.Tasks != nil {
-		return nil, Permanent(errors.New("a decision threshold needs a model with one label, but this one has several; apply thresholds to its outputs in the client"))
+		return nil, Permanent(errors.New("a decision threshold needs a model with one label, but this one has several; " +
+			"apply thresholds to its outputs in the client"))
 	}
 	s, data, release, err := openScorer(ctx, step, config.Model, config.Data)
 	if err != nil {

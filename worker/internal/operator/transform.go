@@ -39,7 +39,10 @@ var errWidened = errors.New("a new column needs a wider type")
 // transform writes the table once. widened holds the types of new columns that a float64 cannot hold; transform returns
 // errWidened after it changes the map.
 func transform(ctx context.Context, step Step, config workflow.TransformConfig, widened map[string]dataloader.Storage) (map[string]any, error) {
-	t := &transformation{config: config, step: step, edition: edition.Edition(step.Spec.GetEdition()), widened: widened, markers: dataloader.Source{}.Markers(), budget: &memoryBudget{remaining: int64(step.Spec.GetResources().GetMemoryBytes()) / 2}}
+	t := &transformation{
+		config: config, step: step, edition: edition.Edition(step.Spec.GetEdition()), widened: widened,
+		markers: dataloader.Source{}.Markers(), budget: &memoryBudget{remaining: int64(step.Spec.GetResources().GetMemoryBytes()) / 2},
+	}
 	t.budget.bounded = t.budget.remaining > 0
 	if err := t.plan(ctx); err != nil {
 		return nil, DataError(err)

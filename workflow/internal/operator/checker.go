@@ -384,7 +384,8 @@ func (c *Checker) checkString(t Type, n *syntax.Node, loc Location) (any, bool) 
 
 // rejectPath reports a file path that is written directly in a setting instead of being declared as an input.
 func (c *Checker) rejectPath(n *syntax.Node, loc Location) (any, bool) {
-	c.Report(n.At, "%s must reference an input of type 'file', so that the run records the file's content; declare the file under 'inputs' and write ${inputs.NAME}", loc.Path)
+	c.Report(n.At, "%s must reference an input of type 'file', so that the run records the file's content; "+
+		"declare the file under 'inputs' and write ${inputs.NAME}", loc.Path)
 	return nil, false
 }
 

@@ -44,7 +44,9 @@ const SharedCheckpoints = "shared"
 var _ = register(Operator{
 	Name: "command", position: 6,
 	Traits: Traits{RunsCommand: true},
-	Doc:    "Run a program. To produce outputs, write a JSON object to the file $WEIR_OUTPUTS. To log metrics, append lines such as {\"step\": 10, \"loss\": 0.3} to the file $WEIR_METRICS. To save a checkpoint, move finished files into the directory $WEIR_CHECKPOINTS with an atomic rename; they are restored when the program is restarted.",
+	Doc: "Run a program. To produce outputs, write a JSON object to the file $WEIR_OUTPUTS. To log metrics, append lines such as {\"step\": 10, \"loss\": " +
+		"0.3} to the file $WEIR_METRICS. To save a checkpoint, move finished files into the directory $WEIR_CHECKPOINTS with an atomic rename; " +
+		"they are restored when the program is restarted.",
 	Settings: ObjectOf(
 		Setting{Name: "command", Required: true, Type: Type{Kind: List, Items: &Type{Kind: Text, JSON: true}, AtLeast: 1}, Doc: "Program and arguments. The command is not run in a shell."},
 		Setting{Name: "environment", Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}}, Doc: "Environment variables, in addition to PATH, HOME, LANG and TZ."},
@@ -70,7 +72,8 @@ var valueFilesSetting = Setting{
 
 func commandRule(config map[string]any, node *syntax.Node) (setting, problem string) {
 	if config["checkpoints"] != nil && config["sbatch"] == true {
-		return "checkpoints", "checkpoints: a Slurm batch script cannot share its checkpoint directory; remove the setting, or use 'processes' instead of 'sbatch'"
+		return "checkpoints", "checkpoints: a Slurm batch script cannot share its checkpoint directory; " +
+			"remove the setting, or use 'processes' instead of 'sbatch'"
 	}
 	if setting, problem := mlflowRule(config); problem != "" {
 		return setting, problem

@@ -107,9 +107,11 @@ var _ = register(Operator{
 	Name: "deploy", position: 5,
 	Traits:  Traits{Deploys: true, SideEffects: true},
 	Summary: []string{"endpoint {endpoint}"},
-	Doc:     "Serve a registered model version. A new version either replaces the current version without failing any request, or runs next to it as the candidate of a rollout (canary, A/B test or shadow).",
+	Doc: "Serve a registered model version. A new version either replaces the current version without failing any request, " +
+		"or runs next to it as the candidate of a rollout (canary, A/B test or shadow).",
 	Settings: withHints(map[string]string{
-		"min_replicas": "; write a range such as 'replicas: 1..4'", "max_replicas": "; write a range such as 'replicas: 1..4'", "strategy": "; write 'canary: {}' for a gradual rollout",
+		"min_replicas": "; write a range such as 'replicas: 1..4'", "max_replicas": "; write a range such as 'replicas: 1..4'",
+		"strategy": "; write 'canary: {}' for a gradual rollout",
 	},
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Exported}, Doc: "Model version to serve. A trained model that is not registered yet is exported first, under the name of the deployment or of the workflow."},
 		Setting{Name: "name", Type: Type{Kind: Text, Pattern: modelPattern, Form: modelDescription}, Doc: "Name of the deployment. Default: the name of the model."},
@@ -147,9 +149,15 @@ var canaryType, testType = rolloutTypes(traffic.DefaultCanary(), traffic.Default
 
 func rolloutTypes(c traffic.Canary, t traffic.Test) (canary, test Type) {
 	metric := func(doc string) Setting { return Setting{Name: "metric", Type: Type{Kind: Text}, Doc: doc} }
-	goal := Setting{Name: "goal", Type: OneOf(traffic.GoalHigher, traffic.GoalLower), Doc: "Whether higher or lower values of the metric are better. Default: " + traffic.GoalHigher + "."}
+	goal := Setting{
+		Name: "goal", Type: OneOf(traffic.GoalHigher, traffic.GoalLower),
+		Doc: "Whether higher or lower values of the metric are better. Default: " + traffic.GoalHigher + ".",
+	}
 	window := func(defaultValue traffic.Milliseconds) Setting {
-		return Setting{Name: "window", Type: Type{Kind: Duration, Range: AtLeast(1)}, Doc: "Attribution window: how long feedback for a routing key is counted after the first prediction for that key. Default: " + shortDuration(defaultValue) + "."}
+		return Setting{
+			Name: "window", Type: Type{Kind: Duration, Range: AtLeast(1)}, Doc: "Attribution window: " +
+				"how long feedback for a routing key is counted after the first prediction for that key. Default: " + shortDuration(defaultValue) + ".",
+		}
 	}
 	fraction := Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, AboveLow: true}}
 	canary = ObjectOf(

@@ -27,7 +27,8 @@ func (c *DeployConfig) LabelWindows() (windows []*weirv1.LabelWindow) {
 
 var labelsSetting = Setting{
 	Name: "labels", Since: edition.FeedbackLabels,
-	Doc: "Labels that feedback supplies, by name, such as {click: {window: 1h, otherwise: 0}}. Logged requests are joined with their feedback, and 'data: deployment:NAME' reads the result. Requires 'log'. An empty mapping removes all labels. Default: unchanged.",
+	Doc: "Labels that feedback supplies, by name, such as {click: {window: 1h, otherwise: 0}}. Logged requests are joined with their feedback, " +
+		"and 'data: deployment:NAME' reads the result. Requires 'log'. An empty mapping removes all labels. Default: unchanged.",
 	Type: Type{Kind: Map, AtMost: 16, Items: new(ObjectOf(
 		Setting{Name: "window", Required: true, Type: Type{Kind: Duration, Range: Between(1000, 24*60*60*1000)}, Doc: "How long after a request its feedback counts, from 1s to 24h."},
 		Setting{Name: "otherwise", Type: Type{Kind: Number}, Doc: "Label of a record that receives no feedback. Default: missing; a record without any label is left out."},

@@ -74,7 +74,8 @@ func parseMetric(text string) (f *formula.Formula, problem string) {
 	case err != nil:
 		return nil, fmt.Sprintf("%s: %v", syntax.Shorten(text), err)
 	case f.IsAggregate():
-		return nil, fmt.Sprintf("%s is an aggregate; write a per-record formula, such as age or price > 100000, whose mean is then reported", syntax.Shorten(text))
+		return nil, fmt.Sprintf("%s is an aggregate; write a per-record formula, such as age or price > 100000, whose mean is then reported",
+			syntax.Shorten(text))
 	}
 	return f, ""
 }

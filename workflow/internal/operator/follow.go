@@ -9,8 +9,15 @@ import (
 )
 
 var (
-	followSetting = Setting{Name: "follow", Since: edition.Streams, Type: Type{Kind: Boolean}, Doc: "Streaming training: the train step keeps reading the files that are added to 'data', which is a directory, a bucket prefix, dataset:NAME or deployment:NAME. The first file fixes the columns, classes and scaling. No records are held out. See docs/guides/streaming.md."}
-	windowSetting = Setting{Name: "window", Since: edition.Streams, Type: Type{Kind: Integer, Range: Between(1, 1<<26)}, Doc: "With 'follow': number of consecutive records to shuffle together, rounded up to whole training steps. Training waits until a window is full. Default: no shuffling."}
+	followSetting = Setting{
+		Name: "follow", Since: edition.Streams, Type: Type{Kind: Boolean}, Doc: "Streaming training: " +
+			"the train step keeps reading the files that are added to 'data', which is a directory, a bucket prefix, dataset:NAME or deployment:NAME. " +
+			"The first file fixes the columns, classes and scaling. No records are held out. See docs/guides/streaming.md.",
+	}
+	windowSetting = Setting{
+		Name: "window", Since: edition.Streams, Type: Type{Kind: Integer, Range: Between(1, 1<<26)},
+		Doc: "With 'follow': number of consecutive records to shuffle together, rounded up to whole training steps. Training waits until a window is full. Default: no shuffling.",
+	}
 	formatSetting = Setting{
 		Name: "format", Since: edition.StreamFormats, Type: OneOf("csv", "tsv", "jsonl", "libsvm", "tfrecord", "parquet"),
 		Doc: "With 'follow': format of the files whose names have no known extension, such as part-00000. Default: they are reported and not read.",
@@ -39,7 +46,8 @@ func followRule(config map[string]any, with *syntax.Node) (setting, problem stri
 		return "", ""
 	}
 	if data, ok := config["data"].(string); ok && !strings.HasPrefix(data, "/") && !strings.ContainsAny(data, ":$") {
-		return "data", "data: a stream needs an absolute path, a bucket prefix, dataset:NAME or deployment:NAME; for a relative path, declare an input of type 'file'"
+		return "data", "data: a stream needs an absolute path, a bucket prefix, dataset:NAME or deployment:NAME; " +
+			"for a relative path, declare an input of type 'file'"
 	}
 	for _, name := range []string{"holdout", "hold_out", "validation", "stratify", "folds", "group_split", "downsample", "positives"} {
 		if with.Get(name) != nil {

@@ -45,12 +45,14 @@ func gangRule(config map[string]any, with *syntax.Node, maxWorkers uint64, limit
 			continue
 		}
 		if with.Get(gang.role) != nil {
-			return gang.role, fmt.Sprintf("%d %s for %d %s: some would be idle; reduce %[2]s to at most %[3]d", processes, gang.role, gang.parts, gang.limitName)
+			return gang.role, fmt.Sprintf("%d %s for %d %s: some would be idle; reduce %[2]s to at most %[3]d",
+				processes, gang.role, gang.parts, gang.limitName)
 		}
 		config[gang.role] = gang.parts
 	}
 	if copies, isSet := config["copies"]; isSet && syntax.ToUint64(copies) > syntax.ToUint64(config["servers"]) {
-		return "copies", fmt.Sprintf("%d copies on %d servers: each copy needs a different server; reduce 'copies' or increase 'servers'", syntax.ToUint64(copies), syntax.ToUint64(config["servers"]))
+		return "copies", fmt.Sprintf("%d copies on %d servers: each copy needs a different server; reduce 'copies' or increase 'servers'",
+			syntax.ToUint64(copies), syntax.ToUint64(config["servers"]))
 	}
 	return "", ""
 }

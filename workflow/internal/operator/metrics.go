@@ -12,7 +12,8 @@ import (
 
 var metricsSetting = Setting{
 	Name: "metrics", Since: edition.RankingMetrics, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: 20},
-	Doc: "Further metrics: normalized_entropy, group_auc, ndcg@K, recall@K, mrr or mrr@K, as in ndcg@10. Each becomes an output of the same name. All but the first need groups or a catalog. See docs/guides/ranking.md.",
+	Doc: "Further metrics: normalized_entropy, group_auc, ndcg@K, recall@K, mrr or mrr@K, as in ndcg@10. " +
+		"Each becomes an output of the same name. All but the first need groups or a catalog. See docs/guides/ranking.md.",
 }
 
 // evaluateRule validates the slices and the metrics, except those that come from another step.

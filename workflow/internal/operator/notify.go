@@ -46,5 +46,6 @@ func NotifySetting(doc string, events []string, eventsDoc string) Setting {
 var deployNotifySetting = NotifySetting(
 	"Webhooks to notify of the deployment's events, such as [{to: oncall}]. An empty list removes all. Default: unchanged.",
 	notify.DeploymentEvents,
-	"Events to send: 'drift' if the served records differ from the training data, and 'rollout' if a candidate is promoted or rolled back, or an A/B test reaches a verdict. Default: both.",
+	"Events to send: 'drift' if the served records differ from the training data, "+
+		"and 'rollout' if a candidate is promoted or rolled back, or an A/B test reaches a verdict. Default: both.",
 )

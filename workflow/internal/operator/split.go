@@ -255,7 +255,8 @@ func zoneRule(config map[string]any) (problem string) {
 func missingRule(config map[string]any) (setting, problem string) {
 	missing, _ := config["missing"].(map[string]any)
 	if missing == nil && config["missing_indicator"] == true {
-		return "missing_indicator", "'missing_indicator' requires the 'missing' setting, which specifies how to impute missing values; for example, add 'missing: mean'"
+		return "missing_indicator", "'missing_indicator' requires the 'missing' setting, which specifies how to impute missing values; " +
+			"for example, add 'missing: mean'"
 	}
 	replacements := make(map[string]string)
 	for column, value := range missing {

@@ -73,9 +73,10 @@ var sqlReadType = ObjectOf(slices.Concat(readSetting.Type.Settings, []Setting{
 })...)
 
 var _ = register(Operator{
-	Name:     "sql",
-	Traits:   Traits{ReadsTables: true, Queries: true, Spills: true},
-	Doc:      "Create a table by running a SQL query over other tables, on DuckDB or an embedded SQLite. The query can use window functions and any kind of join, and can read nothing but its inputs. See docs/guides/sql.md.",
+	Name:   "sql",
+	Traits: Traits{ReadsTables: true, Queries: true, Spills: true},
+	Doc: "Create a table by running a SQL query over other tables, on DuckDB or an embedded SQLite. " +
+		"The query can use window functions and any kind of join, and can read nothing but its inputs. See docs/guides/sql.md.",
 	Since:    edition.Third,
 	Computes: true,
 	Settings: withHints(map[string]string{
@@ -113,7 +114,8 @@ func sqlRule(config map[string]any, with *syntax.Node) (setting, problem string)
 	names := slices.Sorted(maps.Keys(tables))
 	for i, name := range names {
 		if !CompiledPattern(`^[A-Za-z_]\w*$`).MatchString(name) || CompiledPattern(`^(?i)(sqlite|pragma|json)_`).MatchString(name) {
-			return "tables." + name, fmt.Sprintf("%q is not a valid table name; use letters, digits and underscores, and do not start with a digit, sqlite_, pragma_ or json_", name)
+			return "tables." + name, fmt.Sprintf(
+				"%q is not a valid table name; use letters, digits and underscores, and do not start with a digit, sqlite_, pragma_ or json_", name)
 		}
 		if slices.ContainsFunc(names[:i], func(other string) bool { return strings.EqualFold(name, other) }) {
 			return "tables." + name, fmt.Sprintf("the table name %q differs from another only in case, which SQL ignores; rename one", name)
@@ -137,7 +139,8 @@ func warnOfSplicedValues(step syntax.Field, p *syntax.Reporter) {
 	found, _ := expression.References(text)
 	for _, r := range found {
 		if strings.Count(text[:r.Start], "'")%2 == 1 {
-			p.Report(query.Subspan(text, r.Start, r.End), "this value is inserted into the query as text, so a quote in it would change the statement; set it under 'parameters' and write :NAME")
+			p.Report(query.Subspan(text, r.Start, r.End),
+				"this value is inserted into the query as text, so a quote in it would change the statement; set it under 'parameters' and write :NAME")
 		}
 	}
 }

@@ -99,13 +99,21 @@ func checkTableColumns(p *syntax.Reporter, config string, with *syntax.Node, col
 }
 
 // tableFiles documents a setting that names the files of a table.
-const tableFiles = "File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, a Delta Lake table, or any other format that the split operator reads. A set of a split step, such as ${steps.split.test}, is read as a table with its original columns."
+const tableFiles = "File, directory or glob to read. All files must have the same format: .csv or .tsv with a header, .jsonl, .parquet, .xlsx, " +
+	"a Delta Lake table, or any other format that the split operator reads. " +
+	"A set of a split step, such as ${steps.split.test}, is read as a table with its original columns."
 
-var headerSetting = Setting{Name: "header", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "Column names, for CSV files without a header row."}
+var headerSetting = Setting{
+	Name: "header", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns},
+	Doc: "Column names, for CSV files without a header row.",
+}
 
 // toSetting returns the setting "to", the name of an output table, with the given default.
 func toSetting(name string) Setting {
-	return Setting{Name: "to", Default: name, Type: Type{Kind: Text}, Doc: "Name of the output file. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst."}
+	return Setting{
+		Name: "to", Default: name, Type: Type{Kind: Text},
+		Doc: "Name of the output file. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst.",
+	}
 }
 
 // toRule rejects an output file whose format cannot be written, unless its name comes from another step.

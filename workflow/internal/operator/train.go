@@ -15,7 +15,8 @@ var _ = register(Operator{
 	Summary:  []string{"{versions} steps", "loss {loss}", "best model at step {best}"},
 	Tunable:  []string{"optimizer.name", "optimizer.rate", "epochs", "batch", "model.trees.learning_rate", "model.trees.leaves", "model.trees.rounds"},
 	Computes: true,
-	Doc:      "Train a model on sharded parameter servers. In the 'sync' and 'local' modes, training is deterministic: the result depends only on the settings, the data and the seed, and is unaffected by failures or by the number of workers and servers.",
+	Doc: "Train a model on sharded parameter servers. In the 'sync' and 'local' modes, training is deterministic: " +
+		"the result depends only on the settings, the data and the seed, and is unaffected by failures or by the number of workers and servers.",
 	Settings: ObjectOf(
 		Setting{Name: "data", Required: true, Type: Type{Kind: Dataset}, Doc: "Training set."},
 		Setting{Name: "validation", Since: edition.ValidationSet, Type: Type{Kind: Dataset}, Doc: "Validation set on which the model is scored during training. The output is then the model with the best score instead of the last one. Requires mode 'sync' or 'local'."},
@@ -124,13 +125,15 @@ func scoreRule(config map[string]any) (setting, problem string) {
 	if config["validation"] == nil {
 		for _, setting := range []string{"validate_every", "patience", "score"} {
 			if config[setting] != nil {
-				return setting, setting + " requires a validation set; for example, set 'validation: 0.1' in the split step and add 'validation: ${steps.split.validation}' here"
+				return setting, setting + " requires a validation set; " +
+					"for example, set 'validation: 0.1' in the split step and add 'validation: ${steps.split.validation}' here"
 			}
 		}
 		return "", ""
 	}
 	if mode := config["mode"]; mode == ModeSSP || mode == ModeAsync {
-		return "validation", fmt.Sprintf("validation is not supported in mode '%s', where the best model would depend on timing; use mode 'sync' or 'local', or add an evaluate step", mode)
+		return "validation", fmt.Sprintf("validation is not supported in mode '%s', where the best model would depend on timing; "+
+			"use mode 'sync' or 'local', or add an evaluate step", mode)
 	}
 	if syntax.ToUint64(config["model_parallel"].(map[string]any)["shards"]) > 1 {
 		return "validation", "validation is not supported with model_parallel, because no worker holds the whole model; add an evaluate step instead"
@@ -149,9 +152,11 @@ func warmStartRule(config map[string]any, with *syntax.Node) (setting, problem s
 	case config["from"] == nil:
 		return "", ""
 	case syntax.ToUint64(config["model_parallel"].(map[string]any)["shards"]) > 1:
-		return "from", "a warm start ('from') is not supported with model_parallel, because the servers would need the whole earlier model; remove model_parallel"
+		return "from", "a warm start ('from') is not supported with model_parallel, because the servers would need the whole earlier model; " +
+			"remove model_parallel"
 	case config["optimizer_state"] == true && config["mode"] != ModeSync:
-		return "optimizer_state", fmt.Sprintf("optimizer_state is not supported in mode '%v', which has no shared step count; use mode 'sync', or remove optimizer_state", config["mode"])
+		return "optimizer_state", fmt.Sprintf(
+			"optimizer_state is not supported in mode '%v', which has no shared step count; use mode 'sync', or remove optimizer_state", config["mode"])
 	}
 	return "", ""
 }
@@ -179,7 +184,8 @@ func modeRule(config, optimizer map[string]any) (setting, problem string) {
 		}
 	}
 	if config["codec"] == "topk" && mode != ModeSSP && mode != ModeAsync {
-		return "codec", "codec 'topk' requires mode 'ssp' or 'async', because it delays part of each gradient and a failure would change the result; change the mode, or use codec 'fp16', 'bf16' or 'int8'"
+		return "codec", "codec 'topk' requires mode 'ssp' or 'async', because it delays part of each gradient and a failure would change the result; " +
+			"change the mode, or use codec 'fp16', 'bf16' or 'int8'"
 	}
 	_, hasClipNorm := config["clip_norm"]
 	switch mode {
@@ -189,7 +195,8 @@ func modeRule(config, optimizer map[string]any) (setting, problem string) {
 		}
 		switch name := optimizer["name"]; name {
 		case "adagrad", "ftrl":
-			return "optimizer.name", name.(string) + " accumulates state over the whole training job, but mode 'local' resets the optimizer after every average; use sgd, momentum or adam"
+			return "optimizer.name", name.(string) +
+				" accumulates state over the whole training job, but mode 'local' resets the optimizer after every average; use sgd, momentum or adam"
 		}
 	case ModeSSP, ModeAsync:
 		_, hasDoubleAfter := config["double_after"]

@@ -15,7 +15,8 @@ const maxCandidates = 1 << 26
 
 var catalogSetting = Setting{
 	Name: "catalog", Since: edition.Catalogs, Optional: true,
-	Doc: "Train a retrieval model, which finds the best items of a catalog for a query. The data has no label: each record is a query and the item that it chose. See docs/guides/retrieval.md.",
+	Doc: "Train a retrieval model, which finds the best items of a catalog for a query. " +
+		"The data has no label: each record is a query and the item that it chose. See docs/guides/retrieval.md.",
 	Type: ObjectOf(
 		Setting{Name: "by", Required: true, Type: Type{Kind: Text}, Doc: "Categorical column that names the item. All other inputs of the data form the query."},
 		Setting{Name: "data", Type: Type{Kind: File, Table: true}, Doc: "Table with one record per item: the column 'by' and the item's features. Default: the items of the training set, and those of the earlier model in a warm start."},
@@ -76,7 +77,8 @@ func catalogRule(config map[string]any, with *syntax.Node) (setting, problem str
 		}
 	}
 	if decoded.Batch*width > maxCandidates {
-		return "batch", fmt.Sprintf("%d records with %d negatives each exceed the limit of %d scores per batch; reduce 'batch', and add replicas", decoded.Batch, width, maxCandidates)
+		return "batch", fmt.Sprintf("%d records with %d negatives each exceed the limit of %d scores per batch; reduce 'batch', and add replicas",
+			decoded.Batch, width, maxCandidates)
 	}
 	return "", ""
 }

@@ -108,9 +108,11 @@ func parallelRule(config map[string]any, with *syntax.Node) (setting, problem st
 	_, hasDoubleAfter := config["double_after"]
 	switch mode, replicas, partitions := config["mode"], syntax.ToUint64(config["replicas"]), syntax.ToUint64(config["partitions"]); {
 	case mode != ModeSync:
-		return "model_parallel.shards", fmt.Sprintf("model_parallel requires mode 'sync', because the shards compute each training step together; got mode '%v'", mode)
+		return "model_parallel.shards", fmt.Sprintf(
+			"model_parallel requires mode 'sync', because the shards compute each training step together; got mode '%v'", mode)
 	case hasDoubleAfter:
-		return "double_after", "speculate_after is not supported with model_parallel, because another worker cannot compute a sharded replica; remove speculate_after"
+		return "double_after", "speculate_after is not supported with model_parallel, because another worker cannot compute a sharded replica; " +
+			"remove speculate_after"
 	case replicas*shards > MaxGang:
 		return "model_parallel.shards", fmt.Sprintf("%d replicas with %d shards each exceed the limit of %d", replicas, shards, MaxGang)
 	case partitions < shards:
@@ -145,5 +147,6 @@ func lossDoc() string {
 		}
 	}
 	phrases[len(phrases)-1] = "or " + phrases[len(phrases)-1]
-	return "Loss function: " + strings.Join(phrases, ", ") + "." + scores + " Trees also accept 'poisson' for counts, 'tweedie' for amounts that are often 0, and 'quantile'. A model with a catalog accepts 'softmax', its default, and 'ranking'. Default: cross_entropy or mse, depending on the label."
+	return "Loss function: " + strings.Join(phrases, ", ") + "." + scores + " Trees also accept 'poisson' for counts, 'tweedie' for amounts that are often " +
+		"0, and 'quantile'. A model with a catalog accepts 'softmax', its default, and 'ranking'. Default: cross_entropy or mse, depending on the label."
 }

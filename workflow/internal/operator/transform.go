@@ -132,8 +132,9 @@ var joinType = ObjectOf(
 
 var _ = register(Operator{
 	Name: "transform", position: 10,
-	Traits:   Traits{ReadsTables: true},
-	Doc:      "Create a table from other tables by joining, computing columns, filtering, deduplicating, grouping and sorting. Unchanged values keep their exact spelling, such as 007, 1.10 and time zone offsets. The settings are applied in the order listed here.",
+	Traits: Traits{ReadsTables: true},
+	Doc: "Create a table from other tables by joining, computing columns, filtering, deduplicating, grouping and sorting. " +
+		"Unchanged values keep their exact spelling, such as 007, 1.10 and time zone offsets. The settings are applied in the order listed here.",
 	Since:    edition.Tables,
 	Computes: true,
 	Settings: ObjectOf(
@@ -162,7 +163,8 @@ var _ = register(Operator{
 			return setting, problem
 		}
 		if config["sort_first"] == true && config["group"] != nil {
-			return "sort_first", "'sort_first' cannot be combined with 'group', because 'sort' then orders the groups; use one step for 'sort' and 'unique', and another for 'group'"
+			return "sort_first", "'sort_first' cannot be combined with 'group', because 'sort' then orders the groups; " +
+				"use one step for 'sort' and 'unique', and another for 'group'"
 		}
 		formulas, _ := config["new"].(map[string]any)
 		for _, name := range slices.Sorted(maps.Keys(formulas)) {

@@ -10,7 +10,8 @@ import (
 
 var mlflowSetting = Setting{
 	Name: "mlflow", Since: edition.StepVariables, Early: true, Type: Type{Kind: Boolean},
-	Doc: "Let the MLflow client log to this run. The command gets MLFLOW_TRACKING_URI, MLFLOW_RUN_ID and a token that is valid only for this run, while the command is running. See docs/guides/mlflow.md.",
+	Doc: "Let the MLflow client log to this run. The command gets MLFLOW_TRACKING_URI, " +
+		"MLFLOW_RUN_ID and a token that is valid only for this run, while the command is running. See docs/guides/mlflow.md.",
 }
 
 // mlflowRule rejects variables that would send the run's token to another server.

@@ -148,7 +148,8 @@ func (k *kubeconfig) open(context string) (*Client, error) {
 func inPod() (*Client, error) {
 	host, port := os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT")
 	if host == "" || port == "" {
-		return nil, errors.New("load the Kubernetes configuration: this pod has a service account, but KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set")
+		return nil, errors.New("load the Kubernetes configuration: this pod has a service account, " +
+			"but KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT are not set")
 	}
 	namespace, err := os.ReadFile(serviceAccountDir + "/namespace")
 	if err != nil {

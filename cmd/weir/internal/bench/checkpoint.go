@@ -66,7 +66,8 @@ func sparseWorkload(mebibytes int) checkpointWorkload {
 	return checkpointWorkload{
 		name: fmt.Sprintf("checkpoint/rows/%dMiB/", mebibytes), bytes: mebibytes << 20,
 		server: serverConfig{
-			partitions: defaultPartitions, spec: model.Spec{Factors: dimension - 1}, schema: model.Schema{Categories: []string{"id"}, Classes: []string{"a", "b"}},
+			partitions: defaultPartitions, spec: model.Spec{Factors: dimension - 1},
+			schema:    model.Schema{Categories: []string{"id"}, Classes: []string{"a", "b"}},
 			optimizer: optim.Spec{Name: "adagrad", Rate: 1e-3},
 		},
 		rows: mebibytes << 20 / (8 * dimension), dimension: dimension,

@@ -216,7 +216,9 @@ func (p *controlPlane) simulateNode(ctx context.Context, client *control.Client,
 
 // followOrders serves a node's stream until it fails. The quick node immediately reports its tasks as ended, and the
 // busy node reports them as running.
-func (p *controlPlane) followOrders(ctx context.Context, stream weirv1.NodeService_ConnectClient, order *weirv1.NodeOrder, name string, known map[string]*weirv1.TaskStatus) (err error) {
+func (p *controlPlane) followOrders(
+	ctx context.Context, stream weirv1.NodeService_ConnectClient, order *weirv1.NodeOrder, name string, known map[string]*weirv1.TaskStatus,
+) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var sendMu sync.Mutex
@@ -262,7 +264,9 @@ func (p *controlPlane) followOrders(ctx context.Context, stream weirv1.NodeServi
 
 // register opens a node's stream and returns it with the first order. It retries, as an agent does, because a new
 // cluster ends the streams when a coordinator joins or the leader changes.
-func register(ctx context.Context, client *control.Client, hello *weirv1.NodeHello) (stream weirv1.NodeService_ConnectClient, order *weirv1.NodeOrder, err error) {
+func register(
+	ctx context.Context, client *control.Client, hello *weirv1.NodeHello,
+) (stream weirv1.NodeService_ConnectClient, order *weirv1.NodeOrder, err error) {
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Millisecond) {
 		if stream, err = client.Node(ctx); err == nil {
 			_ = stream.Send(&weirv1.NodeReport{Report: &weirv1.NodeReport_Hello{Hello: hello}}) // Recv reports any failure
@@ -328,7 +332,8 @@ func (p *controlPlane) runRate(text string, amount float64) func(context.Context
 	}
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
 		rate, err := p.throughput(ctx, 1, inFlight, budget, func(client *control.Client) error {
-			_, err := submitAndWatch(ctx, client.Control(), p.request(text), func(update *weirv1.WatchRunResponse) bool { return update.GetRun().GetEndedAt() != nil })
+			_, err := submitAndWatch(ctx, client.Control(), p.request(text),
+				func(update *weirv1.WatchRunResponse) bool { return update.GetRun().GetEndedAt() != nil })
 			return err
 		})
 		return rate * amount, err

@@ -127,7 +127,9 @@ func Data(ctx context.Context, o Options) ([]Row, error) {
 // describeFlights returns a dataset of almost all flights. It uses the given categories, or the numeric columns if
 // categories is nil.
 func describeFlights(ctx context.Context, path string, categories []string) (dataloader.Dataset, error) {
-	d := dataloader.Description{Edition: edition.Newest, Files: []dataloader.File{{Path: path}}, Label: "late", Holdout: 0.001, HoldOut: "last", Categories: categories}
+	d := dataloader.Description{
+		Edition: edition.Newest, Files: []dataloader.File{{Path: path}}, Label: "late", Holdout: 0.001, HoldOut: "last", Categories: categories,
+	}
 	if categories == nil {
 		d.Ignore = []string{"origin", "destination"}
 	}

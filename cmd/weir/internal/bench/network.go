@@ -199,7 +199,8 @@ func (n *networkBench) measureStep(ctx context.Context, c stepCase) (err error) 
 			return fmt.Errorf("measure TCP goodput: %w", err)
 		}
 	}
-	add("/tcp", fmt.Sprintf("the links' limit at their TCP goodput of %.0f Mbit/s", n.goodput/1e6), stepLimit(hosts, c.job.copies, networkModelBytes, n.goodput))
+	add("/tcp", fmt.Sprintf("the links' limit at their TCP goodput of %.0f Mbit/s", n.goodput/1e6),
+		stepLimit(hosts, c.job.copies, networkModelBytes, n.goodput))
 	if n.isSelected(c.name+"/ddp") && n.ddp[hosts].times == nil {
 		if n.ddp[hosts], err = n.measureDDP(ctx, c); err != nil {
 			return err

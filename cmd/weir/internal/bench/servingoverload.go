@@ -147,7 +147,8 @@ func (l *batchLoad) goodput(ctx context.Context, budget time.Duration) (float64,
 	}
 	rate := float64(count.Load()) / time.Since(start).Seconds()
 	if lag := time.Since(next); lag > max(budget, 100*time.Millisecond) {
-		fmt.Fprintf(os.Stderr, "warning: the clients fell %v behind, so the load was less than %d times the capacity\n", lag.Round(time.Millisecond), overloadFactor)
+		fmt.Fprintf(os.Stderr, "warning: the clients fell %v behind, so the load was less than %d times the capacity\n",
+			lag.Round(time.Millisecond), overloadFactor)
 	}
 	return rate, clients.Wait()
 }

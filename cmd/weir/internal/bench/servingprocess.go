@@ -42,7 +42,9 @@ var servingProcesses = map[string]func(ctx context.Context, listener net.Listene
 		return nil
 	},
 	"empty": func(ctx context.Context, listener net.Listener, _ string) error {
-		server := front.New(front.Config{Handler: constantHandler{bytes.Repeat([]byte("a"), responseBytes)}, Logger: slog.New(slog.DiscardHandler), Frames: true})
+		server := front.New(front.Config{
+			Handler: constantHandler{bytes.Repeat([]byte("a"), responseBytes)}, Logger: slog.New(slog.DiscardHandler), Frames: true,
+		})
 		defer context.AfterFunc(ctx, func() { _ = server.Shutdown(ctx) })()
 		return server.Serve(listener)
 	},

@@ -225,7 +225,9 @@ func runCommand(ctx context.Context, client weirv1.ControlClient) (time.Duration
 }
 
 // submitAndWatch submits a run and watches it until done returns true. The run may still be active on return.
-func submitAndWatch(ctx context.Context, client weirv1.ControlClient, request *weirv1.SubmitRunRequest, done func(*weirv1.WatchRunResponse) bool) (*weirv1.Run, error) {
+func submitAndWatch(
+	ctx context.Context, client weirv1.ControlClient, request *weirv1.SubmitRunRequest, done func(*weirv1.WatchRunResponse) bool,
+) (*weirv1.Run, error) {
 	submitted, err := client.SubmitRun(ctx, request)
 	if err != nil {
 		return nil, err

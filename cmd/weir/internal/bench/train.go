@@ -104,7 +104,9 @@ func (s *suite) train(ctx context.Context, w Workload) error {
 // trainReplicated adds a row for the cost of replication: records per second with two copies of each partition and with
 // one.
 func (s *suite) trainReplicated(ctx context.Context, w Workload) error {
-	b := benchmark{name: "train/" + w.Name + "/copies", unit: "krecords/s", clock: "wall", referenceName: "the same gang with one copy of each partition instead of two"}
+	b := benchmark{
+		name: "train/" + w.Name + "/copies", unit: "krecords/s", clock: "wall", referenceName: "the same gang with one copy of each partition instead of two",
+	}
 	if w.large || w.Config.Servers < 2 || !s.isSelected(b.name) {
 		return nil
 	}

@@ -49,7 +49,8 @@ func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig 
 	}
 	node, err := enroll.Join(ctx, nodeConfig)
 	if errors.Is(err, enroll.ErrNotJoined) {
-		return clientConfig, nil, exitcode.Usagef("this machine has not joined a cluster; run 'weir node token' on a machine in the cluster and run the printed command here, or set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage")
+		return clientConfig, nil, exitcode.Usagef("this machine has not joined a cluster; run 'weir node token' on a machine in the " +
+			"cluster and run the printed command here, or set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage")
 	} else if errors.Is(err, enroll.ErrRemoved) {
 		return clientConfig, nil, exitcode.Wrap(exitcode.Removed, err)
 	} else if err != nil {
@@ -69,7 +70,8 @@ func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig 
 // configureWithSecret configures an agent that has the cluster secret, from which it derives its keys.
 func (a *Agent) configureWithSecret(cfg *agent.Config, secret string) (clientConfig control.Config, renew func(context.Context), err error) {
 	if cfg.Storage == "" {
-		return clientConfig, nil, exitcode.Usagef("--storage is not set; pass the URL of the coordinators' blob store, or use --join, which needs no other flags")
+		return clientConfig, nil, exitcode.Usagef(
+			"--storage is not set; pass the URL of the coordinators' blob store, or use --join, which needs no other flags")
 	}
 	addresses := strings.Split(cmp.Or(a.Coordinators, "127.0.0.1:7070"), ",")
 	if cfg.Host == "" {

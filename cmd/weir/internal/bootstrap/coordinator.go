@@ -91,7 +91,8 @@ func (c Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (ne
 	record, err := ReadRecord(dir)
 	switch {
 	case err == nil:
-		if address, raftAddress := c.addresses(c.Host); c.Host != "" && (address != record.Address || raftAddress != record.RaftAddress) { // The address has changed.
+		// The address has changed.
+		if address, raftAddress := c.addresses(c.Host); c.Host != "" && (address != record.Address || raftAddress != record.RaftAddress) {
 			record.Address, record.RaftAddress = address, raftAddress
 		}
 		record.Storage = cmp.Or(cfg.Storage, record.Storage)
@@ -102,7 +103,8 @@ func (c Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (ne
 	case c.Host != "":
 		record, err = c.createCluster(ctx, cfg)
 	default:
-		return false, exitcode.Usagef("this coordinator does not belong to a cluster yet; pass one of:\n  --host ADDRESS --storage URL   create a cluster; other machines reach this one at ADDRESS\n  --join TOKEN@HOST:PORT         join a cluster; get the token with 'weir node token --coordinator'")
+		return false, exitcode.Usagef("this coordinator does not belong to a cluster yet; pass one of:\n  --host ADDRESS --storage URL   create a cluster; " +
+			"other machines reach this one at ADDRESS\n  --join TOKEN@HOST:PORT         join a cluster; get the token with 'weir node token --coordinator'")
 	}
 	if err != nil {
 		return false, err
@@ -128,7 +130,8 @@ func (c Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (ne
 // backup provides one.
 func (c Coordinator) createCluster(ctx context.Context, cfg *coordinator.Config) (Record, error) {
 	if cfg.Storage == "" {
-		return Record{}, exitcode.Usagef("--storage is not set; pass the URL of a blob store that all machines share for checkpoints and models, such as s3://bucket, or file:///srv/weir on a shared file system")
+		return Record{}, exitcode.Usagef("--storage is not set; " +
+			"pass the URL of a blob store that all machines share for checkpoints and models, such as s3://bucket, or file:///srv/weir on a shared file system")
 	}
 	if host, err := net.Listen("tcp", net.JoinHostPort(c.Host, "0")); err != nil {
 		return Record{}, enroll.ExplainListen(err, c.Host)
@@ -197,7 +200,8 @@ func (c Coordinator) joinCluster(ctx context.Context, dir string) (Record, error
 	}
 	address, raftAddress := c.addresses(response.GetHost())
 	return Record{
-		ID: response.GetName(), Address: address, RaftAddress: raftAddress, Storage: response.GetStorage(), Profile: response.GetProfile(), Join: response.GetCoordinators(),
+		ID: response.GetName(), Address: address, RaftAddress: raftAddress, Storage: response.GetStorage(),
+		Profile: response.GetProfile(), Join: response.GetCoordinators(),
 	}, nil
 }
 

@@ -118,16 +118,20 @@ produces a bit-for-bit identical model even if processes or machines fail.`,
 	}
 	add("Get started", local.NewQuickstartCommand(), local.NewDevCommand(), registry.NewInitCommand(), access.NewConsoleCommand(), admin.NewDoctorCommand())
 	root.AddCommand(registry.NewLeaderboardCommand())
-	add("Run workflows", runs.NewSubmitCommand(), runs.NewValidateCommand(), runs.NewRunCommand(), runs.NewScheduleCommand(), registry.NewOperatorCommand(), access.NewSecretCommand(), access.NewNotifyCommand(), local.NewDrillCommand())
+	add("Run workflows", runs.NewSubmitCommand(), runs.NewValidateCommand(), runs.NewRunCommand(), runs.NewScheduleCommand(),
+		registry.NewOperatorCommand(), access.NewSecretCommand(), access.NewNotifyCommand(), local.NewDrillCommand())
 	add("Data and models", registry.NewDataCommand(), registry.NewModelCommand(runs.NewEvaluationCommands()...), registry.NewCheckpointCommand())
 	add("Serve models", serving.NewDeployCommand(), serving.NewDeploymentCommand(), serving.NewPredictCommand())
 	add("Users and teams", access.NewLoginCommand(), access.NewLogoutCommand(), access.NewWhoamiCommand(), access.NewTokenCommand(), access.NewTeamCommand())
-	add("Operate a cluster", admin.NewTopCommand(), admin.NewNodeCommand(), queue.NewCommand(), admin.NewStoreCommand(), admin.NewAdminCommand(), daemon.NewCoordinatorCommand(), daemon.NewAgentCommand(), daemon.NewGatewayCommand())
+	add("Operate a cluster", admin.NewTopCommand(), admin.NewNodeCommand(), queue.NewCommand(), admin.NewStoreCommand(),
+		admin.NewAdminCommand(), daemon.NewCoordinatorCommand(), daemon.NewAgentCommand(), daemon.NewGatewayCommand())
 	add("Slurm commands", slurm.NewCommands()...)
 	add("Other", access.NewAPICommand(), local.NewBenchCommand(), newConfigCommand(), newManualCommand(), newVersionCommand())
 	root.SetHelpCommandGroupID("Other")
 	root.SetCompletionCommandGroupID("Other")
-	for _, c := range []*cobra.Command{daemon.NewTaskCommand("worker"), daemon.NewTaskCommand("ps"), daemon.NewTaskCommand("serve"), daemon.NewEngineTaskCommand(), local.NewReapCommand()} {
+	for _, c := range []*cobra.Command{
+		daemon.NewTaskCommand("worker"), daemon.NewTaskCommand("ps"), daemon.NewTaskCommand("serve"), daemon.NewEngineTaskCommand(), local.NewReapCommand(),
+	} {
 		c.Hidden = true // Only agents, engines and local clusters start these.
 		root.AddCommand(c)
 	}

@@ -262,7 +262,10 @@ func cleanDirectory(directory string) error {
 
 // openCluster loads the cluster in a data directory, or creates one.
 func openCluster(directory string, options Options) (*cluster, error) {
-	cluster := &cluster{options: options, directory: directory, servePort: options.ServePort, logLevel: cmp.Or(options.LogLevel, "info"), logFormat: cmp.Or(options.LogFormat, "text")}
+	cluster := &cluster{
+		options: options, directory: directory, servePort: options.ServePort,
+		logLevel: cmp.Or(options.LogLevel, "info"), logFormat: cmp.Or(options.LogFormat, "text"),
+	}
 	path := filepath.Join(directory, clusterFile)
 	content, err := os.ReadFile(path)
 	switch {
@@ -271,7 +274,8 @@ func openCluster(directory string, options Options) (*cluster, error) {
 			return nil, fmt.Errorf("%s is corrupt; 'weir dev --clean' creates a new cluster and deletes all existing runs", path)
 		}
 		if options.Storage != "" && options.Storage != cluster.storage() {
-			return nil, exitcode.Usagef("the cluster in %s already uses the blob store %s; omit --storage, or create another cluster with --dir", directory, cluster.storage())
+			return nil, exitcode.Usagef("the cluster in %s already uses the blob store %s; omit --storage, or create another cluster with --dir",
+				directory, cluster.storage())
 		}
 		return cluster, CheckPorts(cluster.Ports, "the cluster in this data directory cannot change its ports; free the port, or start over with --clean")
 	case !errors.Is(err, fs.ErrNotExist):
@@ -394,17 +398,20 @@ func (c *cluster) children() []*child {
 	for i := range NumCoordinators {
 		name := fmt.Sprintf("c%d", i+1)
 		children = append(children, c.child(name,
-			"coordinator", "--id", name, "--peers", c.peers(), "--dir", filepath.Join(c.directory, name), "--storage", c.storage(), "--metrics-listen", metrics[i]))
+			"coordinator", "--id", name, "--peers", c.peers(), "--dir", filepath.Join(c.directory, name),
+			"--storage", c.storage(), "--metrics-listen", metrics[i]))
 	}
 	children = append(children, c.child(AgentName(0),
 		"agent", "--coordinators", strings.Join(c.loginContext().Addresses, ","), "--storage", c.storage(),
-		"--serve-port", strconv.Itoa(c.servePort), "--task-ports", "0", "--dir", filepath.Join(c.directory, "agent"), "--serving", filepath.Join(c.directory, "serving"),
+		"--serve-port", strconv.Itoa(c.servePort), "--task-ports", "0", "--dir", filepath.Join(c.directory,
+			"agent"), "--serving", filepath.Join(c.directory, "serving"),
 		"--cache", filepath.Join(c.directory, "tables"), "--metrics-listen", metrics[NumCoordinators]))
 	for i := 1; i < c.options.Nodes; i++ {
 		name := AgentName(i)
 		children = append(children, c.child(name,
 			"agent", "--coordinators", strings.Join(c.loginContext().Addresses, ","), "--storage", c.storage(), "--serve-port", "0", "--task-ports", "0",
-			"--dir", filepath.Join(c.directory, name), "--serving", filepath.Join(c.directory, name+"-serving"), "--cache", filepath.Join(c.directory, name+"-tables"), "--metrics-listen", ""))
+			"--dir", filepath.Join(c.directory, name), "--serving", filepath.Join(c.directory, name+"-serving"),
+			"--cache", filepath.Join(c.directory, name+"-tables"), "--metrics-listen", ""))
 	}
 	if c.options.Nodes > 0 {
 		for _, agent := range children[NumCoordinators:] {

@@ -101,7 +101,9 @@ func (p *Plan) DrawForCommand(seed uint64, baseline CommandRun, ownsCluster bool
 		faults = append(faults, CommandFault{f, time.Duration(random.Float64() * float64(interval))})
 	}
 	targets := func(role fault.Role, kinds ...fault.Kind) (found []Fault) {
-		points := map[fault.Role][]fault.Point{fault.Command: {fault.Running, fault.Saving}, fault.Agent: {fault.Heartbeat}, fault.Coordinator: {fault.EntryApplied}}
+		points := map[fault.Role][]fault.Point{
+			fault.Command: {fault.Running, fault.Saving}, fault.Agent: {fault.Heartbeat}, fault.Coordinator: {fault.EntryApplied},
+		}
 		if role == fault.Server || role == fault.Worker { // the default roles
 			role = fault.Command
 		}
@@ -164,7 +166,8 @@ func JudgeCommand(run, baseline CommandRun, repeat func() (CommandRun, error)) (
 		return "the command fails even without faults: " + second.Failure, nil
 	case second.differences(baseline) != "":
 		return fmt.Sprintf("the command is nondeterministic without any fault: in a second undisturbed run, %s; seed all random number generators, "+
-			"call torch.use_deterministic_algorithms(True), and list outputs such as timings under 'ignore_outputs' in the plan", second.differences(baseline)), nil
+			"call torch.use_deterministic_algorithms(True), and list outputs such as timings under 'ignore_outputs' in the plan",
+			second.differences(baseline)), nil
 	}
 	advice := "save and restore all state: the optimizer, the scheduler, the position in the data, and the random state of every rank"
 	if run.Processes > 2 { // A sum of two terms has no order.

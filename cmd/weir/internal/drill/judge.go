@@ -146,7 +146,8 @@ func Judge(o Observation, baselineDigest string, expect Expect) Verdict {
 	case o.Failure != "":
 		addViolation("the training job failed: %s", o.Failure)
 	case o.Deterministic && o.Digest != baselineDigest && corrupted:
-		v.Notes = append(v.Notes, "the model changed because a corrupted value was computed by only one worker; set 'speculate_after' so that other workers can cross-check results")
+		v.Notes = append(v.Notes, "the model changed because a corrupted value was computed by only one worker; "+
+			"set 'speculate_after' so that other workers can cross-check results")
 	case o.Deterministic && o.Digest != baselineDigest:
 		addViolation("the model's digest is %s, but %s without faults", o.Digest, baselineDigest)
 	}

@@ -123,9 +123,11 @@ func (r *Result) Write(out io.Writer) error {
 	fmt.Fprintf(out, "\n%s in %s\n", humanize.Amount(report.Faults, "fault"), humanize.Amount(len(r.Observed), "training job"))
 	if len(duration) > 0 {
 		fmt.Fprintf(out, "recovery time  p50 %s, p99 %s; excluding host stalls, p50 %s, p99 %s\n",
-			formatRounded(quantile(duration, 0.5)), formatRounded(quantile(duration, 0.99)), formatRounded(quantile(net, 0.5)), formatRounded(quantile(net, 0.99)))
+			formatRounded(quantile(duration, 0.5)), formatRounded(quantile(duration, 0.99)),
+			formatRounded(quantile(net, 0.5)), formatRounded(quantile(net, 0.99)))
 	}
-	fmt.Fprintf(out, "repeated       at most %s; %s to a checkpoint\n", humanize.Amount(report.MaxStepsRepeated, "step"), humanize.Amount(report.Rollbacks, "rollback"))
+	fmt.Fprintf(out, "repeated       at most %s; %s to a checkpoint\n",
+		humanize.Amount(report.MaxStepsRepeated, "step"), humanize.Amount(report.Rollbacks, "rollback"))
 	applied := uint64(0)
 	for _, o := range r.Observed {
 		applied += o.Count.Counted

@@ -309,7 +309,8 @@ func (l *Leadership) stepDown(stallDuration time.Duration) {
 		l.node.logger.Warn("the successor is not responding; the other coordinators will elect a leader after a timeout", "error", err)
 	}
 	select {
-	case l.node.diskHung <- fmt.Errorf("coordinator: %w: nothing was written to %s for %v", ErrDiskHangs, l.node.cfg.Directory, stallDuration.Round(time.Millisecond)):
+	case l.node.diskHung <- fmt.Errorf("coordinator: %w: nothing was written to %s for %v",
+		ErrDiskHangs, l.node.cfg.Directory, stallDuration.Round(time.Millisecond)):
 	default: // already reported
 	}
 }

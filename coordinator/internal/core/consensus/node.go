@@ -373,7 +373,8 @@ func (n *Node) logEvents(events []state.RunEvent) {
 		if item.Ended != 0 || item.Event.Kind == weirv1.EventKind_EVENT_KIND_TASK_LOST {
 			level = slog.LevelInfo
 		}
-		n.logger.Log(context.Background(), level, "event", "run", item.Run, "step", item.Event.Step, "task", item.Event.TaskId, "message", wording.Display(item.Event.Message))
+		n.logger.Log(context.Background(), level, "event", "run", item.Run, "step", item.Event.Step,
+			"task", item.Event.TaskId, "message", wording.Display(item.Event.Message))
 	}
 }
 

@@ -93,7 +93,9 @@ func OpenStorage(directory string, logger hclog.Logger) (_ *Storage, _ func() er
 		return nil, nil, fmt.Errorf("data directory: %w", err)
 	}
 	closers = append([]func() error{closeCanary}, closers...)
-	return &Storage{Logs: entries, Stable: stableStore, Snapshots: snapshots, Canary: canary, TryRoom: newSpaceProbe(directory), entries: entries}, closeAll, nil
+	return &Storage{
+		Logs: entries, Stable: stableStore, Snapshots: snapshots, Canary: canary, TryRoom: newSpaceProbe(directory), entries: entries,
+	}, closeAll, nil
 }
 
 // verify returns an error if the log and the snapshots lack entries that this coordinator has stored.
@@ -110,7 +112,8 @@ func (s *Storage) verify() error {
 		newest = snapshots[0].Index
 	}
 	if err := s.entries.Verify(newest); err != nil {
-		return fmt.Errorf("%w; if the other coordinators have quorum, remove this one and re-add it with an empty data directory; "+"otherwise run 'weir admin restore'", err)
+		return fmt.Errorf("%w; if the other coordinators have quorum, remove this one and re-add it with an empty data directory; "+
+			"otherwise run 'weir admin restore'", err)
 	}
 	return nil
 }

@@ -145,7 +145,8 @@ func (s *Store) notify(entry *weirv1.Entry, events []state.RunEvent) {
 	for topic, changed := range map[Topic]bool{
 		TopicDeployments: len(changes.Deployments) > 0, TopicSchedules: changes.Schedules, TopicCapacity: changes.Capacity,
 		TopicServing:  changes.Access || len(changes.Deployments)+len(changes.Pools)+len(changes.Models) > 0,
-		TopicChildren: changes.Children, TopicTimeouts: changes.Deadlines, TopicDeploySteps: changes.DeployChecks || len(changes.Models) > 0, TopicMembers: added || removed,
+		TopicChildren: changes.Children, TopicTimeouts: changes.Deadlines,
+		TopicDeploySteps: changes.DeployChecks || len(changes.Models) > 0, TopicMembers: added || removed,
 		TopicAccess: changes.Access, TopicOutboxes: changes.Outboxes,
 	} {
 		if changed {

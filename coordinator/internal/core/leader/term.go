@@ -394,7 +394,8 @@ func (t *Term) assignTeam(entry *weirv1.Entry) error {
 			return status.Error(codes.PermissionDenied, err.Error())
 		}
 		if team != "" && owner.Team != team {
-			return status.Errorf(codes.InvalidArgument, "%s belongs to team %s, but other items in this request belong to team %s; send one request per team", resource.Name, owner.Team, team)
+			return status.Errorf(codes.InvalidArgument, "%s belongs to team %s, but other items in this request belong to team %s; send one request per team",
+				resource.Name, owner.Team, team)
 		}
 		team = owner.Team
 	}
@@ -428,7 +429,8 @@ func (t *Term) MayChange(resource access.Object, owner access.Owner) error {
 			return nil
 		}
 		if t.caller.HasRole(rbac.Submitter, owner.Team) {
-			return fmt.Errorf("%s owns this %s; changing it requires the operator role in team %s", cmp.Or(owner.User, "another user"), resource.Kind, owner.Team)
+			return fmt.Errorf("%s owns this %s; changing it requires the operator role in team %s",
+				cmp.Or(owner.User, "another user"), resource.Kind, owner.Team)
 		}
 	}
 	return t.caller.Require(t.requiredRole, owner.Team)

@@ -111,7 +111,8 @@ func (c *call) examineCoordinator(ctx context.Context, member *weirv1.Coordinato
 	defer client.Close()
 	result, err := client.Examine(ctx, member.Address, request)
 	if err != nil {
-		return withSubject("coordinator", member.Id, &weirv1.Examined{Check: "answer", State: enroll.Error, Text: fmt.Sprintf("no response at %s: %v", member.Address, err)})
+		return withSubject("coordinator", member.Id,
+			&weirv1.Examined{Check: "answer", State: enroll.Error, Text: fmt.Sprintf("no response at %s: %v", member.Address, err)})
 	}
 	for _, f := range result.Findings {
 		if f.Check == "release" && f.Text != c.Config().Version {
@@ -124,14 +125,16 @@ func (c *call) examineCoordinator(ctx context.Context, member *weirv1.Coordinato
 // examineNode runs diagnostics on a node. The target is zero if the node does not respond.
 func (c *call) examineNode(ctx context.Context, node *weirv1.Node) (probeTarget, []*weirv1.Examined) {
 	if !node.Connected {
-		text := "unreachable since " + node.GetAwaySince().AsTime().Format(time.DateTime) + " UTC; start its agent, or remove it with 'weir node rm " + node.Name + "'"
+		text := "unreachable since " + node.GetAwaySince().AsTime().Format(time.DateTime) +
+			" UTC; start its agent, or remove it with 'weir node rm " + node.Name + "'"
 		if node.Stopped {
 			text = strings.Replace(text, "unreachable", "agent stopped; disconnected", 1)
 		}
 		return probeTarget{}, withSubject("node", node.Name, &weirv1.Examined{Check: "answer", State: enroll.Warning, Text: text})
 	}
 	if !slices.Contains(c.diagnostics.Nodes(), node.Name) {
-		return probeTarget{}, withSubject("node", node.Name, &weirv1.Examined{Check: "answer", State: enroll.Unknown, Text: "the agent runs an older release that does not support diagnostics"})
+		return probeTarget{}, withSubject("node", node.Name,
+			&weirv1.Examined{Check: "answer", State: enroll.Unknown, Text: "the agent runs an older release that does not support diagnostics"})
 	}
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
@@ -143,7 +146,8 @@ func (c *call) examineNode(ctx context.Context, node *weirv1.Node) (probeTarget,
 	if node.Version != c.Config().Version {
 		release.State, release.Text = enroll.Warning, fmt.Sprintf("%s, but the leader runs %s; finish the upgrade", node.Version, c.Config().Version)
 	} else if node.Numerics != c.Config().Numerics {
-		release.State, release.Text = enroll.Warning, fmt.Sprintf("has numerics class %s, but new runs require %s; training jobs are not scheduled on this node", node.Numerics, c.Config().Numerics)
+		release.State, release.Text = enroll.Warning, fmt.Sprintf(
+			"has numerics class %s, but new runs require %s; training jobs are not scheduled on this node", node.Numerics, c.Config().Numerics)
 	}
 	return probeTarget{node.Name, result.Door, result.DoorNumber}, withSubject("node", node.Name, append(result.Findings, release)...)
 }
@@ -195,7 +199,10 @@ func connectivityFinding(to []probeTarget, results []*weirv1.Knock) *weirv1.Exam
 		}
 	}
 	if len(unreachable) > 0 {
-		return &weirv1.Examined{Check: "ports", State: enroll.Error, Text: "cannot reach " + strings.Join(unreachable, ", ") + "; open the task ports of these machines to all nodes and coordinators"}
+		return &weirv1.Examined{
+			Check: "ports", State: enroll.Error,
+			Text: "cannot reach " + strings.Join(unreachable, ", ") + "; open the task ports of these machines to all nodes and coordinators",
+		}
 	}
 	if len(to) == 1 {
 		return &weirv1.Examined{Check: "ports", State: enroll.OK, Text: "can reach the task ports of node " + to[0].node}

@@ -83,7 +83,8 @@ const removeTimeout = 3 * time.Second
 // expelNode revokes a node's membership, closes its stream and marks its tasks as lost.
 func (c *call) expelNode(ctx context.Context, node *weirv1.Node, name string, force bool) error {
 	if !force && (node.GetTasks() > 0 || node.GetDrainedAt() == nil) {
-		return status.Errorf(codes.FailedPrecondition, "node %s is in service; drain it first with 'weir node drain %[1]s', or stop all its tasks with --force", name)
+		return status.Errorf(codes.FailedPrecondition,
+			"node %s is in service; drain it first with 'weir node drain %[1]s', or stop all its tasks with --force", name)
 	}
 	if node.GetConnected() || c.member(name) != nil {
 		if _, err := c.changeNode(ctx, "", &weirv1.NodeChange{Node: name, Expelled: true}); err != nil {
@@ -285,7 +286,8 @@ func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest)
 // issues its own.
 func (c *call) enterCoordinator(ctx context.Context, request *weirv1.EnterRequest, machine *weirv1.JoinedMachine) (*weirv1.EnterResponse, error) {
 	if request.GetFormat() < c.Format() {
-		return nil, status.Error(codes.FailedPrecondition, "this machine's release of Weir is too old for the cluster; install the release that the coordinators run")
+		return nil, status.Error(codes.FailedPrecondition,
+			"this machine's release of Weir is too old for the cluster; install the release that the coordinators run")
 	}
 	host, problem := c.reachableHost(ctx, request)
 	if problem != "" {
@@ -372,7 +374,8 @@ func (c *call) reachableHost(ctx context.Context, request *weirv1.EnterRequest) 
 		return host, "" // The other node did not respond, which is not the joining machine's fault.
 	}
 	if failure := firstUnreachable(addresses, result.Knocks, request.GetNumber()); failure != "" {
-		return host, c.withFirewallHint(fmt.Sprintf("coordinator %s can reach this machine, but node %s cannot reach it %s", c.Config().ID, other, failure), request)
+		return host, c.withFirewallHint(fmt.Sprintf("coordinator %s can reach this machine, but node %s cannot reach it %s",
+			c.Config().ID, other, failure), request)
 	}
 	return host, ""
 }
@@ -401,7 +404,8 @@ func firstUnreachable(addresses []string, results []*weirv1.Knock, nonce uint64)
 }
 
 func (c *call) withFirewallHint(problem string, request *weirv1.EnterRequest) string {
-	return fmt.Sprintf("%s; allow the rest of the cluster to connect to ports %s on this machine, or set a reachable address with --host", problem, request.GetPorts())
+	return fmt.Sprintf("%s; allow the rest of the cluster to connect to ports %s on this machine, or set a reachable address with --host",
+		problem, request.GetPorts())
 }
 
 // neighbor selects a node to probe a joining machine, preferably one on a different host than this coordinator. It

@@ -64,7 +64,8 @@ func (h Handler) RotateSecret(ctx context.Context, request *weirv1.RotateSecretR
 		if blockers := append(c.rotator.LaggingCoordinators(ctx, rotation), c.rotator.ResealBlockers()...); len(blockers) > 0 {
 			return nil, status.Error(codes.FailedPrecondition, strings.Join(blockers, "; "))
 		}
-		if err := secrets.CommitRotation(ctx, c.Term, request.GetRequestId(), &weirv1.SecretRotation{From: rotation.From, To: rotation.To, Step: access.ForgetSecret}); err != nil {
+		if err := secrets.CommitRotation(ctx, c.Term, request.GetRequestId(),
+			&weirv1.SecretRotation{From: rotation.From, To: rotation.To, Step: access.ForgetSecret}); err != nil {
 			return nil, err
 		}
 	}
@@ -87,7 +88,8 @@ func (h Handler) SetSecret(ctx context.Context, request *weirv1.SetSecretRequest
 	case len(value) > maxSecretBytes:
 		return nil, status.Errorf(codes.InvalidArgument, "a secret must have at most %d bytes, got %d", maxSecretBytes, len(value))
 	case strings.ContainsRune(string(value), 0):
-		return nil, status.Error(codes.InvalidArgument, "a secret becomes an environment variable and cannot contain a NUL byte; encode it, for example in base64")
+		return nil, status.Error(codes.InvalidArgument,
+			"a secret becomes an environment variable and cannot contain a NUL byte; encode it, for example in base64")
 	}
 	if err := c.RequireRule(ctx, rules.Secrets); err != nil {
 		return nil, err

@@ -42,7 +42,8 @@ func (h Handler) BackUp(request *weirv1.BackUpRequest, stream weirv1.Control_Bac
 	}
 	parts := bufio.NewWriterSize(partWriter{stream}, partBytes)
 	about := backup.About{
-		Made: time.Now().UTC(), Version: c.Config().Version, Cluster: string(authority.Digest()), Storage: c.Config().Storage, Term: c.node.Raft().CurrentTerm(),
+		Made: time.Now().UTC(), Version: c.Config().Version, Cluster: string(authority.Digest()),
+		Storage: c.Config().Storage, Term: c.node.Raft().CurrentTerm(),
 	}
 	if err := backup.Write(parts, about, secret, frozen); err != nil {
 		return err

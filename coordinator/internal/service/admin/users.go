@@ -30,7 +30,8 @@ const defaultTokenTTL = 90 * 24 * time.Hour
 func (h Handler) GetCaller(ctx context.Context, _ *weirv1.GetCallerRequest) (*weirv1.GetCallerResponse, error) {
 	identity := auth.CallOf(ctx)
 	response := &weirv1.GetCallerResponse{
-		User: identity.User, Team: identity.Caller.Team, Rights: make(map[string]weirv1.Right), Everywhere: weirv1.Right(identity.Caller.ClusterRole), Token: identity.Token,
+		User: identity.User, Team: identity.Caller.Team, Rights: make(map[string]weirv1.Right),
+		Everywhere: weirv1.Right(identity.Caller.ClusterRole), Token: identity.Token,
 	}
 	for _, team := range identity.Caller.Teams() {
 		response.Rights[team] = weirv1.Right(identity.Caller.Roles[team])
@@ -88,7 +89,8 @@ func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenReq
 	}
 	secret := pki.NewToken(c.certs.Pins()[0])
 	grant.Token = &weirv1.PersonToken{
-		Id: secret.ID, Hash: secret.Hash(), Person: user, Note: request.GetNote(), AtMost: weirv1.Right(scope.MaxRole), Team: scope.Team, CreatedBy: identity.User,
+		Id: secret.ID, Hash: secret.Hash(), Person: user, Note: request.GetNote(),
+		AtMost: weirv1.Right(scope.MaxRole), Team: scope.Team, CreatedBy: identity.User,
 	}
 	if lifetime > 0 {
 		grant.Token.ExpiresAt = timestamppb.New(time.Now().Add(lifetime))
@@ -125,7 +127,8 @@ func (h Handler) RemoveToken(ctx context.Context, request *weirv1.RemoveTokenReq
 	if !allowed {
 		return nil, status.Errorf(codes.NotFound, "token %q not found; list tokens with 'weir token ls'", request.GetId())
 	}
-	return &weirv1.RemoveTokenResponse{}, auth.ChangeAccess(ctx, c.Term, &weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: request.GetId()}})
+	return &weirv1.RemoveTokenResponse{}, auth.ChangeAccess(ctx, c.Term,
+		&weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: request.GetId()}})
 }
 
 func (h Handler) ListTeams(ctx context.Context, _ *weirv1.ListTeamsRequest) (*weirv1.ListTeamsResponse, error) {
@@ -393,7 +396,8 @@ func (h Handler) AdmitTerminal(ctx context.Context, request *weirv1.AdmitTermina
 		return nil, status.Error(codes.NotFound, noTerminal)
 	}
 	if identity.Caller.Name == "" {
-		return nil, status.Error(codes.FailedPrecondition, "this browser logged in with the cluster secret, which does not identify a user; create a user token with 'weir token create --user NAME'")
+		return nil, status.Error(codes.FailedPrecondition,
+			"this browser logged in with the cluster secret, which does not identify a user; create a user token with 'weir token create --user NAME'")
 	}
 	if request.GetAsk() {
 		return &weirv1.AdmitTerminalResponse{Host: host}, nil

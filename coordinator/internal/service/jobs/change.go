@@ -138,7 +138,8 @@ func (c *jobChanges) resolve(ctx context.Context, id *weirv1.JobID) error {
 			c.refuse(id, weirv1.JobRefusal_CAUSE_UNKNOWN_JOB)
 			return
 		}
-		if array == nil || len(id.Indices) == 0 && !c.isRequeue() || !c.Caller().CanModify(run.Team, run.User) || batchjob.CheckChange(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
+		if array == nil || len(id.Indices) == 0 && !c.isRequeue() || !c.Caller().CanModify(run.Team, run.User) ||
+			batchjob.CheckChange(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
 			c.addTarget(m, id, run)
 			return
 		}
@@ -181,7 +182,8 @@ func (c *jobChanges) resolveTasks(ctx context.Context, number uint64, arrayID, t
 		switch {
 		case !waiting.Has(index) && verb != weirv1.JobChange_VERB_REQUEUE:
 			c.refuse(id, weirv1.JobRefusal_CAUSE_ENDED)
-		case waiting.Has(index) && (c.isRequeue() || verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND || verb == weirv1.JobChange_VERB_RESUME):
+		case waiting.Has(index) &&
+			(c.isRequeue() || verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND || verb == weirv1.JobChange_VERB_RESUME):
 			c.refuse(id, weirv1.JobRefusal_CAUSE_PENDING)
 		default:
 			withoutRun = append(withoutRun, index)
@@ -218,7 +220,8 @@ func delaysOthers(run *weirv1.Run, change *weirv1.JobChange) bool {
 	oldLimit, newLimit := batchjob.TimeLimit(run), batchjob.LimitAfter(run, change)
 	isExtended := oldLimit > 0 && (newLimit == 0 || newLimit > oldLimit)
 	disablesRequeue := change.Requeue != nil && !*change.Requeue && slices.ContainsFunc(run.Steps, (*weirv1.Step).GetPreemptible)
-	return change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME || batchjob.HasStarted(run) && (isExtended || disablesRequeue)
+	return change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME ||
+		batchjob.HasStarted(run) && (isExtended || disablesRequeue)
 }
 
 // commitJobs commits a change. For a requeue, it restores archived jobs and their arrays to the state.
@@ -258,9 +261,11 @@ func (h Handler) RetryJob(ctx context.Context, run *weirv1.Run, request *weirv1.
 	case err != nil:
 		return nil, err
 	case len(refusals) > 0 && refusals[0].Cause == weirv1.JobRefusal_CAUSE_DENIED:
-		return nil, status.Errorf(codes.PermissionDenied, "this run belongs to %s; changing it requires the operator role in its team", cmp.Or(run.User, "another user"))
+		return nil, status.Errorf(codes.PermissionDenied, "this run belongs to %s; changing it requires the operator role in its team",
+			cmp.Or(run.User, "another user"))
 	case len(refusals) > 0:
-		return nil, status.Errorf(codes.FailedPrecondition, "run %d cannot be requeued: it was started by srun or salloc, or submitted with --no-requeue", run.Number)
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"run %d cannot be requeued: it was started by srun or salloc, or submitted with --no-requeue", run.Number)
 	}
 	run, err = c.runs().Reload(run.Id)
 	return &weirv1.RetryRunResponse{Run: run}, err

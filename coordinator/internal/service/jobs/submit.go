@@ -145,7 +145,9 @@ func checkJob(spec *weirv1.JobSpec, environment [][]byte) error {
 	case proto.Size(spec)-len(spec.Script) > maxJobSpecBytes:
 		return batch.Rejection{Reason: batch.TooLong, Detail: fmt.Sprintf("the job's options and arguments exceed %d bytes", maxJobSpecBytes)}
 	case bytes > maxEnvironmentBytes:
-		return batch.Rejection{Reason: batch.TooLong, Detail: fmt.Sprintf("the environment exceeds %d bytes; pass fewer variables with --export", maxEnvironmentBytes)}
+		return batch.Rejection{
+			Reason: batch.TooLong, Detail: fmt.Sprintf("the environment exceeds %d bytes; pass fewer variables with --export", maxEnvironmentBytes),
+		}
 	case max(spec.TimeLimitMs, spec.WarningMs) > uint64(maxJobTime.Milliseconds()):
 		return errors.New("the time limit must be at most 100 years")
 	case spec.Directory != "" && !path.IsAbs(spec.Directory):

@@ -119,7 +119,8 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 			m.KeepSettings(&check.Config)
 			name := cmp.Or(check.Config.Name, check.Config.Model.Name)
 			if other, duplicate := known[name]; duplicate {
-				problems = append(problems, fmt.Sprintf("%sdeployment %d has the same name; rename one of them", messagePrefix(i, len(settings), name), other+1))
+				problems = append(problems, fmt.Sprintf("%sdeployment %d has the same name; rename one of them",
+					messagePrefix(i, len(settings), name), other+1))
 				continue
 			}
 			known[name] = i
@@ -190,14 +191,19 @@ func changeEntry(request *weirv1.ChangeDeploymentRequest, user string) (*weirv1.
 	entry := &weirv1.Entry{RequestId: request.GetRequestId()}
 	if request.GetAction() != weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE {
 		request.RequestId = ""
-		entry.Command = &weirv1.Entry_ChangeDeployments{ChangeDeployments: &weirv1.DeploymentChanges{Changes: []*weirv1.ChangeDeploymentRequest{request}, User: user}}
+		entry.Command = &weirv1.Entry_ChangeDeployments{
+			ChangeDeployments: &weirv1.DeploymentChanges{Changes: []*weirv1.ChangeDeploymentRequest{request}, User: user},
+		}
 		return entry, nil
 	}
 	replicas, err := workflow.ParseReplicas(strings.Trim(request.GetReplicas(), `"`)) // It may be a JSON number or string.
 	if err != nil {
 		return nil, fmt.Errorf("replicas must be %w, got %q", err, request.GetReplicas())
 	}
-	scale := &weirv1.DeploymentScale{Deployment: request.GetName(), Replicas: uint32(replicas.Least), Range: &weirv1.ReplicaRange{Least: uint32(replicas.Least), Most: uint32(replicas.Most)}}
+	scale := &weirv1.DeploymentScale{
+		Deployment: request.GetName(), Replicas: uint32(replicas.Least),
+		Range: &weirv1.ReplicaRange{Least: uint32(replicas.Least), Most: uint32(replicas.Most)},
+	}
 	entry.Command = &weirv1.Entry_ScaleDeployments{ScaleDeployments: &weirv1.DeploymentScales{Scales: []*weirv1.DeploymentScale{scale}}}
 	return entry, nil
 }
@@ -280,7 +286,8 @@ func (c *call) followedTraining(ctx context.Context, text string) (settings stri
 func latestCheckpoint(m *state.Machine, training, name string) (value string, err error) {
 	found, ok := stateview.LatestCheckpoint(m, training, name)
 	if !ok {
-		return "", errors.New("cannot follow the run's checkpoints, because the run finished too long ago; deploy its exported model, or specify a checkpoint by name in each prediction request")
+		return "", errors.New("cannot follow the run's checkpoints, because the run finished too long ago; " +
+			"deploy its exported model, or specify a checkpoint by name in each prediction request")
 	}
 	content, err := json.Marshal(found)
 	return string(content), err

@@ -189,7 +189,9 @@ var errEnoughRecords = errors.New("enough records")
 
 // exampleRecord returns a labeled record from the data of a model's run, and a sentence about its origin. The record is
 // nil if none can be read, and the caller then shows typical values.
-func (c *call) exampleRecord(ctx context.Context, runID string, signature *model.Signature, schema *model.Schema, wanted int) (record map[string]string, from string) {
+func (c *call) exampleRecord(
+	ctx context.Context, runID string, signature *model.Signature, schema *model.Schema, wanted int,
+) (record map[string]string, from string) {
 	if schema == nil {
 		return nil, "Synthetic values: an imported model has no information about its training data."
 	}
@@ -342,7 +344,8 @@ type gatewayResponse struct {
 }
 
 // errTooLong reports a response over maxResponseBytes.
-var errTooLong = status.Errorf(codes.OutOfRange, "the response exceeds %d bytes; send fewer records, or send the request directly to a gateway", maxResponseBytes)
+var errTooLong = status.Errorf(codes.OutOfRange,
+	"the response exceeds %d bytes; send fewer records, or send the request directly to a gateway", maxResponseBytes)
 
 // callGateway sends a request to a gateway, and fails over to the next on a connection error, which is safe because
 // predictions are idempotent. An Unavailable error always names this coordinator as the leader, or clients would look
@@ -516,7 +519,9 @@ func statsToProto(v *weirv1.ServedVersion, stats *gatewayStats) *weirv1.RecordFi
 			return cmp.Or(cmp.Compare(values[b].Records, values[a].Records), cmp.Compare(a, b))
 		}) {
 			s := values[value]
-			slice := &weirv1.RecordSlice{Column: column, Value: value, Records: s.Records, Prediction: meanOf(s.Score), Metrics: make(map[string]*weirv1.RecordMean)}
+			slice := &weirv1.RecordSlice{
+				Column: column, Value: value, Records: s.Records, Prediction: meanOf(s.Score), Metrics: make(map[string]*weirv1.RecordMean),
+			}
 			for name, m := range s.Metrics {
 				slice.Metrics[name] = meanOf(m)
 			}

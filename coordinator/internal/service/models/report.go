@@ -53,12 +53,14 @@ func (c *call) reportOfStep(ctx context.Context, runName, stepName string) (*wei
 		}
 	}
 	if len(available) > 0 {
-		return nil, status.Errorf(codes.NotFound, "run %d has no report of a step %q; steps with a report: %s", run.Number, stepName, strings.Join(available, ", "))
+		return nil, status.Errorf(codes.NotFound, "run %d has no report of a step %q; steps with a report: %s",
+			run.Number, stepName, strings.Join(available, ", "))
 	}
 	if children := runview.ChildrenHint(run); children != "" {
 		return nil, status.Errorf(codes.NotFound, "run %d has no evaluation report; %s", run.Number, children)
 	}
-	return nil, status.Errorf(codes.NotFound, "run %d has no evaluation report; an evaluate step writes one when it succeeds, in runs of edition 3 or later", run.Number)
+	return nil, status.Errorf(codes.NotFound,
+		"run %d has no evaluation report; an evaluate step writes one when it succeeds, in runs of edition 3 or later", run.Number)
 }
 
 // searchedRuns is how many of the newest runs that evaluated a model are searched for the evaluation that ended last.
@@ -93,7 +95,8 @@ func (c *call) reportOfVersion(ctx context.Context, ref string) (*weirv1.GetRepo
 	case latest == nil && warning != "":
 		return nil, status.Errorf(codes.FailedPrecondition, "find the evaluations of %s: %s", ref, warning)
 	case latest == nil:
-		return nil, status.Errorf(codes.NotFound, "%[1]s@%[2]d has no evaluation report; create one with 'weir model evaluate %[1]s@%[2]d --data TABLE'", version.Name, version.Version)
+		return nil, status.Errorf(codes.NotFound, "%[1]s@%[2]d has no evaluation report; create one with 'weir model evaluate %[1]s@%[2]d --data TABLE'",
+			version.Name, version.Version)
 	}
 	latest.Model, latest.Version = version.Name, version.Version
 	return latest, nil

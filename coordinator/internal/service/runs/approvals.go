@@ -106,7 +106,8 @@ func selectApproval(run *weirv1.Run, step string, pending []*weirv1.StepApproval
 		for _, a := range pending[:min(len(pending), 3)] {
 			choices = append(choices, fmt.Sprintf("%d --step %s", a.Run, a.Step))
 		}
-		return nil, status.Errorf(codes.FailedPrecondition, "run %d: several approvals are pending; specify one, such as %s, or list them with 'weir run approvals %[1]d'",
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"run %d: several approvals are pending; specify one, such as %s, or list them with 'weir run approvals %[1]d'",
 			run.Number, strings.Join(choices, " or "))
 	}
 	for _, s := range slices.Backward(run.Steps) {

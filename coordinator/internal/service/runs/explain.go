@@ -159,7 +159,9 @@ func (c *call) registeredModels(run *weirv1.Run) (models []*weirv1.MadeModel) {
 		c.View(func(m *state.Machine) {
 			for _, version := range m.Models(model.Name) {
 				if version.Version == model.Version {
-					models = append(models, &weirv1.MadeModel{Model: model.Name, Version: model.Version, Aliases: version.Aliases, Deployments: version.Deployments})
+					models = append(models, &weirv1.MadeModel{
+						Model: model.Name, Version: model.Version, Aliases: version.Aliases, Deployments: version.Deployments,
+					})
 				}
 			}
 		})

@@ -249,7 +249,8 @@ func (h Handler) ListPoints(ctx context.Context, request *weirv1.ListPointsReque
 	case response.Step == "" && run.GetLogged().GetAlone():
 		response.Step = lookup.LoggedStep
 	case response.Step == "" && len(response.Steps) > 1:
-		return nil, status.Errorf(codes.InvalidArgument, "run %d has several steps with metrics; choose one of %s", run.Number, strings.Join(response.Steps, ", "))
+		return nil, status.Errorf(codes.InvalidArgument, "run %d has several steps with metrics; choose one of %s",
+			run.Number, strings.Join(response.Steps, ", "))
 	case response.Step == "" && len(response.Steps) == 1:
 		response.Step = response.Steps[0]
 	}
@@ -320,7 +321,8 @@ func (h Handler) ReadEvents(ctx context.Context, request *weirv1.ReadEventsReque
 	add := func(step string, content []byte) {
 		pos := cursor.Files[step]
 		if len(content) > 0 {
-			response.Files = append(response.Files, &weirv1.EventFile{Path: eventPath(run, step, start), Offset: pos.Offset, Content: base64.StdEncoding.EncodeToString(content)})
+			response.Files = append(response.Files,
+				&weirv1.EventFile{Path: eventPath(run, step, start), Offset: pos.Offset, Content: base64.StdEncoding.EncodeToString(content)})
 			pos.Offset += uint64(len(content))
 			cursor.Files[step] = pos
 		}

@@ -40,7 +40,9 @@ func (h Handler) GetOverview(ctx context.Context, request *weirv1.GetOverviewReq
 	limit := int(cmp.Or(min(request.GetLimit(), maxOverviewLimit), defaultOverviewLimit))
 	response := new(weirv1.GetOverviewResponse)
 	list := func(conditions []filter.Condition, order string, newestFirst bool) ([]*weirv1.RunNews, uint64, error) {
-		runFilter := filter.Filter{Conditions: conditions, Order: []filter.Order{{Field: filter.Field{Kind: filter.Attribute, Name: order}, Descending: newestFirst}}}
+		runFilter := filter.Filter{
+			Conditions: conditions, Order: []filter.Order{{Field: filter.Field{Kind: filter.Attribute, Name: order}, Descending: newestFirst}},
+		}
 		if request.GetUser() != "" {
 			runFilter.Conditions = append(runFilter.Conditions, filter.Is(filter.User, request.User))
 		}

@@ -57,11 +57,13 @@ func profiledStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 	case found != nil && name != "":
 		return nil, status.Errorf(codes.FailedPrecondition, "run %d has no training job %q; specify the step %s", run.Number, name, humanize.List(names, "or"))
 	case found == nil:
-		return nil, status.Errorf(codes.FailedPrecondition, "run %d has no 'train' or 'replicate' step; for a loop or a nested workflow, specify a child run", run.Number)
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"run %d has no 'train' or 'replicate' step; for a loop or a nested workflow, specify a child run", run.Number)
 	case len(names) > 1:
 		return nil, status.Errorf(codes.FailedPrecondition, "run %d has several training jobs; specify the step %s", run.Number, humanize.List(names, "or"))
 	case found.ReusedFrom != "":
-		return nil, status.Errorf(codes.FailedPrecondition, "step %s did not train, because it reused the result of %s; profile that run, or submit with --fresh",
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"step %s did not train, because it reused the result of %s; profile that run, or submit with --fresh",
 			found.Name, found.ReusedFrom)
 	}
 	return found, nil

@@ -143,7 +143,8 @@ func appendNumbers(numbers []uint64, removed []*weirv1.RemovedRun) []uint64 {
 func (c *call) checkUnused(ctx context.Context, root *weirv1.Run, tree []*weirv1.RemovedRun) error {
 	var blockers map[string]string
 	c.View(func(m *state.Machine) { blockers = m.RemovalBlockers(tree) })
-	models, err := c.retention.ModelsBySource(ctx, c.Term, root) // Read second, so that a run that exports and finishes concurrently is caught by one of the two checks.
+	// Read second, so that a run that exports and finishes concurrently is caught by one of the two checks.
+	models, err := c.retention.ModelsBySource(ctx, c.Term, root)
 	if err != nil {
 		return err
 	}
@@ -154,7 +155,8 @@ func (c *call) checkUnused(ctx context.Context, root *weirv1.Run, tree []*weirv1
 	for _, run := range tree {
 		blocker := blockers[run.Id]
 		if versions := models[run.Id]; blocker == "" && len(versions) > 0 {
-			blocker = fmt.Sprintf("run %d cannot be removed: the model %s@%d was exported from its checkpoint; remove the model first with 'weir model rm %[2]s@%[3]d'",
+			blocker = fmt.Sprintf("run %d cannot be removed: the model %s@%d was exported from its checkpoint; "+
+				"remove the model first with 'weir model rm %[2]s@%[3]d'",
 				run.Number, versions[0].Model, versions[0].Version)
 		}
 		if reason := users[run.Id]; blocker == "" && reason != "" {

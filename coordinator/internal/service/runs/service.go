@@ -202,7 +202,8 @@ func (h Handler) ScaleRun(ctx context.Context, request *weirv1.ScaleRunRequest) 
 	}
 	scale := &weirv1.RunScale{RunId: run.Id, Step: request.GetStep(), Workers: request.GetWorkers(), Servers: request.GetServers()}
 	if scale.MostWorkers = request.GetMostWorkers(); scale.MostWorkers > 0 && !c.Has(rules.Preempt) {
-		return nil, status.Error(codes.FailedPrecondition, "a range of worker counts requires a newer release on all coordinators; specify a fixed number of workers until the coordinators are upgraded")
+		return nil, status.Error(codes.FailedPrecondition,
+			"a range of worker counts requires a newer release on all coordinators; specify a fixed number of workers until the coordinators are upgraded")
 	}
 	if _, err := c.runs().Change(ctx, run.Id, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Scale{Scale: scale}}); err != nil {
 		return nil, err
@@ -381,7 +382,8 @@ func targetTask(run *weirv1.Run, f *weirv1.Fault) string {
 func (h Handler) Track(ctx context.Context, request *weirv1.TrackRequest) (*weirv1.TrackResponse, error) {
 	c := h.newCall(ctx)
 	if !c.AwaitRule(ctx, rules.Logged) {
-		return nil, status.Error(codes.FailedPrecondition, "logging runs from an external script requires the newest release on all coordinators; see 'weir coordinator ls'")
+		return nil, status.Error(codes.FailedPrecondition,
+			"logging runs from an external script requires the newest release on all coordinators; see 'weir coordinator ls'")
 	}
 	return c.tracker.Serve(ctx, request)
 }

@@ -56,7 +56,8 @@ func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfil
 	}
 	c.View(func(m *state.Machine) {
 		for _, name := range stateview.StoppedDownstream(m, s.Name) {
-			warnings = append(warnings, fmt.Sprintf("schedule %s is paused or suspended, so it drops the triggers of this backfill; resume it now, or backfill it later", name))
+			warnings = append(warnings, fmt.Sprintf(
+				"schedule %s is paused or suspended, so it drops the triggers of this backfill; resume it now, or backfill it later", name))
 		}
 	})
 	b := &weirv1.Backfill{
@@ -108,7 +109,8 @@ func (h Handler) CancelBackfill(ctx context.Context, request *weirv1.CancelBackf
 	if _, _, err := c.readSchedule(ctx, request.GetName()); err != nil {
 		return nil, err
 	}
-	b, err := c.changeBackfill(ctx, request.GetRequestId(), &weirv1.BackfillChange{Schedule: request.GetName(), Change: &weirv1.BackfillChange_Cancel{Cancel: true}})
+	b, err := c.changeBackfill(ctx, request.GetRequestId(),
+		&weirv1.BackfillChange{Schedule: request.GetName(), Change: &weirv1.BackfillChange_Cancel{Cancel: true}})
 	return &weirv1.CancelBackfillResponse{Backfill: b}, err
 }
 
@@ -120,10 +122,13 @@ func (c *call) changeBackfill(ctx context.Context, requestID string, change *wei
 }
 
 // backfillTimes validates a request and returns its scheduled times, of which there is at least one.
-func backfillTimes(s *weirv1.Schedule, table timetable.Timetable, request *weirv1.StartBackfillRequest, now time.Time) (times []time.Time, warnings []string, err error) {
+func backfillTimes(
+	s *weirv1.Schedule, table timetable.Timetable, request *weirv1.StartBackfillRequest, now time.Time,
+) (times []time.Time, warnings []string, err error) {
 	switch {
 	case !table.HasCron() && len(s.Drops) == 0:
-		return nil, nil, fmt.Errorf("schedule %s: it has no cron trigger and has dropped no trigger; backfill the schedule that triggers it, or run single times with 'weir schedule trigger %[1]s --time DATE'", s.Name)
+		return nil, nil, fmt.Errorf("schedule %s: it has no cron trigger and has dropped no trigger; "+
+			"backfill the schedule that triggers it, or run single times with 'weir schedule trigger %[1]s --time DATE'", s.Name)
 	case request.From == "":
 		return nil, nil, fmt.Errorf("from: missing; specify the first date of the backfill, such as %s", now.AddDate(0, 0, -7).Format(time.DateOnly))
 	case request.Concurrency > intervals.MaxBackfillConcurrency:
@@ -149,9 +154,11 @@ func backfillTimes(s *weirv1.Schedule, table timetable.Timetable, request *weirv
 	}
 	switch times = intervals.Backfillable(s, table, first.Add(-time.Second), last, maxBackfillIntervals+1); {
 	case len(times) == 0:
-		return nil, nil, fmt.Errorf("schedule %s: it has no past scheduled time or dropped trigger from %s to %s; widen the range", s.Name, request.From, cmp.Or(request.To, "now"))
+		return nil, nil, fmt.Errorf("schedule %s: it has no past scheduled time or dropped trigger from %s to %s; widen the range",
+			s.Name, request.From, cmp.Or(request.To, "now"))
 	case len(times) > maxBackfillIntervals:
-		return nil, nil, fmt.Errorf("schedule %s: the range has more than %d intervals; backfill up to %s first", s.Name, maxBackfillIntervals, table.Format(times[maxBackfillIntervals-1]))
+		return nil, nil, fmt.Errorf("schedule %s: the range has more than %d intervals; backfill up to %s first",
+			s.Name, maxBackfillIntervals, table.Format(times[maxBackfillIntervals-1]))
 	}
 	return times, warnings, nil
 }
@@ -267,7 +274,9 @@ func (c *call) advanceBackfill(ctx context.Context, s *weirv1.Schedule) error {
 		}
 		firing := &weirv1.Firing{Time: timestamppb.New(t), Chain: []string{s.Name}, LogicalTime: timeToBackfill(s, table, t)}
 		firing.LogicalTime.Backfill = true
-		due := stateview.Due{Schedule: s.Name, Team: s.Team, User: s.User, Firing: firing, Request: s.Request, Names: s.Names, Starts: s.Starts, Earlier: s.Earlier, Backfill: b}
+		due := stateview.Due{
+			Schedule: s.Name, Team: s.Team, User: s.User, Firing: firing, Request: s.Request, Names: s.Names, Starts: s.Starts, Earlier: s.Earlier, Backfill: b,
+		}
 		if err := c.submitFiring(ctx, due); err != nil {
 			return err
 		}

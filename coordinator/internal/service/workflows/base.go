@@ -177,7 +177,8 @@ func (c *call) applyFromRun(ctx context.Context, request *weirv1.SubmitRunReques
 		return fromRun, c.inheritInputs(ctx, request, fromRun)
 	}
 	if fromRun.GetLogged().GetAlone() {
-		return nil, status.Errorf(codes.InvalidArgument, "run %d has no workflow to submit, because it was logged by an external script; rerun that script instead", fromRun.Number)
+		return nil, status.Errorf(codes.InvalidArgument,
+			"run %d has no workflow to submit, because it was logged by an external script; rerun that script instead", fromRun.Number)
 	}
 	request.Spec, request.SpecName, request.Workflows = fromRun.Spec, fmt.Sprintf("spec of run %d", fromRun.Number), fromRun.Workflows
 	request.OwnFolders, request.Code = fromRun.OwnFolders, fromRun.Code

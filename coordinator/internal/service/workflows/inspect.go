@@ -123,7 +123,9 @@ func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWor
 }
 
 // propose returns a proposal and notes for a stored table or, if the request has a module, a directory of files.
-func (c *call) propose(ctx context.Context, request *weirv1.ProposeWorkflowRequest, name string, file cas.File) (p *proposal.Proposal, notes []string, err error) {
+func (c *call) propose(
+	ctx context.Context, request *weirv1.ProposeWorkflowRequest, name string, file cas.File,
+) (p *proposal.Proposal, notes []string, err error) {
 	options := proposal.Options{
 		Label: request.GetLabel(), Categorical: request.GetCategorical(), Edition: c.Edition(), Class: request.GetClass(), Settings: request.GetSettings(),
 	}

@@ -197,7 +197,8 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 	}
 	if len(compiled.Starts) == 0 {
 		return nil, status.Errorf(codes.InvalidArgument,
-			"%s has no start trigger; add one such as 'start: [{cron: \"0 3 * * *\"}]' in YAML or "+"'@weir.workflow(start=[{\"cron\": \"0 3 * * *\"}])' in Python", run.GetSpecName())
+			"%s has no start trigger; add one such as 'start: [{cron: \"0 3 * * *\"}]' in YAML or "+
+				"'@weir.workflow(start=[{\"cron\": \"0 3 * * *\"}])' in Python", run.GetSpecName())
 	}
 	if run.Time != "" {
 		return nil, status.Error(codes.InvalidArgument, "time: each run of a schedule has its own; remove the field")

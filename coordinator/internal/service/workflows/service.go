@@ -90,7 +90,8 @@ func NewRunner(t *leader.Term, s *Service) Runner { return Runner{&call{t, s}} }
 
 // Run starts child runs and scheduled runs, enforces timeouts and inspects datasets until ctx is canceled.
 func (r Runner) Run(ctx context.Context) {
-	wait.All(ctx, r.c.startChildren, r.c.advanceLoops, r.c.driveSearches, r.c.enforceTimeouts, r.c.runSchedules, r.c.runBackfills, r.c.migrateSchedules, func(ctx context.Context) { r.c.inspector.run(ctx, r.c.inspect) })
+	wait.All(ctx, r.c.startChildren, r.c.advanceLoops, r.c.driveSearches, r.c.enforceTimeouts, r.c.runSchedules,
+		r.c.runBackfills, r.c.migrateSchedules, func(ctx context.Context) { r.c.inspector.run(ctx, r.c.inspect) })
 }
 
 // FindNeeds lists the local files that a workflow reads, so that a client in any language can upload them.

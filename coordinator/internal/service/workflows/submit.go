@@ -149,7 +149,8 @@ func stepAction(step workflow.DraftStep) string {
 // errRequestIDReused rejects a different request under a used request id, whose caller would otherwise get the wrong
 // run.
 func errRequestIDReused(created *weirv1.Run) error {
-	return status.Errorf(codes.AlreadyExists, "the request id was already used for run %d, which has a different workflow or inputs; use a new request id", created.Number)
+	return status.Errorf(codes.AlreadyExists,
+		"the request id was already used for run %d, which has a different workflow or inputs; use a new request id", created.Number)
 }
 
 // checkSize rejects a spec over maxSpecBytes.
@@ -159,7 +160,8 @@ func checkSize(request interface {
 },
 ) error {
 	if bytes := len(request.GetSpec()); bytes > maxSpecBytes {
-		return status.Errorf(codes.InvalidArgument, "%s has %d bytes, but the limit for a workflow is %d", cmp.Or(request.GetSpecName(), "the workflow"), bytes, maxSpecBytes)
+		return status.Errorf(codes.InvalidArgument, "%s has %d bytes, but the limit for a workflow is %d",
+			cmp.Or(request.GetSpecName(), "the workflow"), bytes, maxSpecBytes)
 	}
 	return nil
 }
@@ -171,7 +173,8 @@ var ruleOfEdition = map[edition.Edition]rules.Rule{2: rules.NewValues, 3: rules.
 func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, known ...*weirv1.NameUse) (*weirv1.Run, error) {
 	names := &nameResolver{call: c.forTeam(c.Team()), known: known}
 	compiled, err := workflow.Compile(request.GetSpecName(), request.GetSpec(), workflow.Options{
-		Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Names: names.find, Secrets: c.secretChecker(ctx), Destinations: c.destinationChecker(ctx),
+		Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Names: names.find,
+		Secrets: c.secretChecker(ctx), Destinations: c.destinationChecker(ctx),
 	})
 	if err != nil {
 		return nil, err
@@ -273,7 +276,8 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 	var settings *weirv1.QueueSettings
 	c.View(func(m *state.Machine) { nodes, settings = m.SchedulableNodes(), m.QueueSettings() })
 	if granted := scheduler.GrantedPriority(c.Term, run); granted < run.Priority {
-		warnings = append(warnings, fmt.Sprintf("the run's priority is limited to %s, the maximum that the queue settings allow for its owner", workflow.PriorityName(granted)))
+		warnings = append(warnings, fmt.Sprintf("the run's priority is limited to %s, the maximum that the queue settings allow for its owner",
+			workflow.PriorityName(granted)))
 	}
 	if len(nodes) == 0 {
 		return warnings, nil
@@ -290,7 +294,8 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 			gang.Where = append(slices.Clip(gang.Where), schedule.RunsImages)
 		}
 		if !slices.ContainsFunc(nodes, func(node schedule.Node) bool { return schedule.Matches(node.Record, step.Where) }) {
-			warnings = append(warnings, fmt.Sprintf("step %s will wait: no ready node has the labels %s; see 'weir node ls'", step.Name, schedule.DescribeWhere(step.Where)))
+			warnings = append(warnings, fmt.Sprintf("step %s will wait: no ready node has the labels %s; see 'weir node ls'",
+				step.Name, schedule.DescribeWhere(step.Where)))
 			continue
 		}
 		for _, group := range step.Groups {

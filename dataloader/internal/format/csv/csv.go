@@ -91,7 +91,8 @@ func (c *Reader) readStored(width int) ([]string, error) {
 		if surplus < 0 {
 			return fields[:width], nil
 		}
-		err = c.Errorf(0, "the record has %d columns, but the header has %d: unexpected %s in column %d%s", len(fields), width, tabular.Excerpt(fields[width+surplus]), width+surplus+1, c.surplusAdvice(fields))
+		err = c.Errorf(0, "the record has %d columns, but the header has %d: unexpected %s in column %d%s",
+			len(fields), width, tabular.Excerpt(fields[width+surplus]), width+surplus+1, c.surplusAdvice(fields))
 	}
 	c.scanner.rewind()
 	return nil, err

@@ -29,7 +29,8 @@ func detectSeparator(name string, s *scanner, lenient bool) (byte, error) {
 	}
 	switch {
 	case len(found) == 0 && second > 1:
-		return 0, fmt.Errorf("%s: the first line has one field, but a later line has %d; delete the lines above the header, or set read: {skip_rows: N}; for a single column with decimal commas, set read: {separator: \";\"}", name, second)
+		return 0, fmt.Errorf("%s: the first line has one field, but a later line has %d; delete the lines above the header, or set read: {skip_rows: N}; "+
+			"for a single column with decimal commas, set read: {separator: \";\"}", name, second)
 	case len(found) == 0 && s.isSpaceSeparated():
 		return 0, fmt.Errorf("%s: the columns are separated by spaces; use commas, as in a,b,c", name)
 	case len(found) == 0:
@@ -82,7 +83,8 @@ func separatorFor(name string, s *scanner, columns []string, candidates string) 
 		return 0, fmt.Errorf("%s: the columns are separated by spaces; use commas, as in 1,2,3", name)
 	}
 	const maxListed = 8
-	return 0, fmt.Errorf("%s: the first record has %d values, but there are %d columns: %s", name, found, len(columns), strings.Join(columns[:min(len(columns), maxListed)], ", "))
+	return 0, fmt.Errorf("%s: the first record has %d values, but there are %d columns: %s",
+		name, found, len(columns), strings.Join(columns[:min(len(columns), maxListed)], ", "))
 }
 
 // firstLineHasAny reports whether the first line contains one of the names, with any separator. It ignores case: such a
@@ -108,7 +110,8 @@ func (s *scanner) isSpaceSeparated() bool {
 }
 
 func errAmbiguousSeparator(name string, a, b byte) error {
-	return fmt.Errorf("%s: the separator is ambiguous, because the header contains both %q and %q; quote the names that contain one of them, or set read: {separator: %q}", name, a, b, strings.Replace(string(b), "\t", "tab", 1))
+	return fmt.Errorf("%s: the separator is ambiguous, because the header contains both %q and %q; "+
+		"quote the names that contain one of them, or set read: {separator: %q}", name, a, b, strings.Replace(string(b), "\t", "tab", 1))
 }
 
 // peekedRecords is the number of records after the first that peek examines. Titles rarely have more lines.

@@ -79,7 +79,8 @@ func NewReader(images, labels *Array) (*tabular.RowReader, error) {
 		return nil, fmt.Errorf("%s has %d values per record; a label file must have 1", labels.Name, labels.size)
 	}
 	if images.Records != labels.Records {
-		return nil, fmt.Errorf("%s has %d records, but %s has %d; check that the files belong together", images.Name, images.Records, labels.Name, labels.Records)
+		return nil, fmt.Errorf("%s has %d records, but %s has %d; check that the files belong together",
+			images.Name, images.Records, labels.Name, labels.Records)
 	}
 	columns := make([]string, images.size, images.size+1)
 	for i := range columns {

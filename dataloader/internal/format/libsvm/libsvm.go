@@ -125,7 +125,8 @@ func (s *source) addIndex(text, value string) error {
 	case number == 0:
 		return nil
 	case number != 1:
-		return fmt.Errorf("feature %d has the value %s, but each(features) only records whether a feature is present; write %d:1, or remove each(features) so that every index up to %d becomes a numeric column",
+		return fmt.Errorf("feature %d has the value %s, but each(features) only records whether a feature is present; "+
+			"write %d:1, or remove each(features) so that every index up to %d becomes a numeric column",
 			index, tabular.Excerpt(value), index, tabular.MaxColumns-1)
 	}
 	if len(s.indexes) > 0 {
@@ -151,7 +152,8 @@ func (s *source) findColumn(r *tabular.RowReader, text string) (int, error) {
 	}
 	if index >= tabular.MaxColumns { // No column can have such a high index.
 		if r.Collect {
-			return 0, fmt.Errorf("feature %d exceeds the limit of %d columns (every index becomes a column); for binary indicator features, set categories: [each(features)]", index, tabular.MaxColumns-1)
+			return 0, fmt.Errorf("feature %d exceeds the limit of %d columns (every index becomes a column); "+
+				"for binary indicator features, set categories: [each(features)]", index, tabular.MaxColumns-1)
 		}
 		return -1, nil
 	}

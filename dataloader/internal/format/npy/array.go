@@ -68,7 +68,8 @@ func newArray(name, prefix string, content io.Reader) (*array, error) {
 		return a, nil
 	}
 	if a.size > 0 && a.Records > tabular.MaxLoadedBytes/a.size {
-		return nil, fmt.Errorf("%s is stored in column-major order and needs more than %d MiB of memory to read; convert it with numpy.ascontiguousarray before saving",
+		return nil, fmt.Errorf("%s is stored in column-major order and needs more than %d MiB of memory to read; "+
+			"convert it with numpy.ascontiguousarray before saving",
 			name, tabular.MaxLoadedBytes>>20)
 	}
 	a.buffer, err = io.ReadAll(io.LimitReader(a.Content, int64(a.Records)*int64(a.size)))
@@ -144,7 +145,8 @@ func parseHeader(header, prefix string) (items []item, records int, columnMajor 
 		return nil, 0, false, errScalar
 	}
 	if columnMajor = fortranPattern.MatchString(header) && dimensions > 1; columnMajor && dimensions > 2 {
-		return nil, 0, false, errors.New("arrays in Fortran order are supported only up to two dimensions; convert the array with numpy.ascontiguousarray before saving")
+		return nil, 0, false, errors.New("arrays in Fortran order are supported only up to two dimensions; " +
+			"convert the array with numpy.ascontiguousarray before saving")
 	}
 	if descr[2] != "" {
 		if dimensions > 1 {

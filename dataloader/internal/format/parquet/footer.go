@@ -124,14 +124,16 @@ func (c *chunk) checkPages(entryBytes int64) (values, decodedBytes int64, err er
 		}
 		rest = rest[n:]
 		if header.CompressedPageSize < 0 || int(header.CompressedPageSize) > len(rest) || header.UncompressedPageSize < 0 {
-			return 0, 0, fmt.Errorf("corrupt Parquet file: a page of %d bytes exceeds the remaining %d bytes of its column chunk", header.CompressedPageSize, len(rest))
+			return 0, 0, fmt.Errorf("corrupt Parquet file: a page of %d bytes exceeds the remaining %d bytes of its column chunk",
+				header.CompressedPageSize, len(rest))
 		}
 		rest = rest[header.CompressedPageSize:]
 		count := int64(0)
 		switch {
 		case header.DictionaryPageHeader.Valid:
 			if header.DictionaryPageHeader.V.NumValues > header.UncompressedPageSize { // Each value takes at least one byte.
-				return 0, 0, fmt.Errorf("corrupt Parquet file: a dictionary page of %d bytes is too small for its %d declared values", header.UncompressedPageSize, header.DictionaryPageHeader.V.NumValues)
+				return 0, 0, fmt.Errorf("corrupt Parquet file: a dictionary page of %d bytes is too small for its %d declared values",
+					header.UncompressedPageSize, header.DictionaryPageHeader.V.NumValues)
 			}
 			dictionaryBytes += int64(header.UncompressedPageSize) + (valueBytes+entryBytes)*int64(header.DictionaryPageHeader.V.NumValues)
 			continue

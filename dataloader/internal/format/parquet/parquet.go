@@ -205,7 +205,8 @@ func (r *Reader) groupError(c *columnReader, err error) error {
 
 func (r *Reader) checkMemory(neededBytes int64) error {
 	if neededBytes > r.maxBytes {
-		return fmt.Errorf("%s: row group %d needs %d MiB of memory, the limit is %d MiB; write the file with smaller row groups, or raise this step's resources.memory",
+		return fmt.Errorf("%s: row group %d needs %d MiB of memory, the limit is %d MiB; "+
+			"write the file with smaller row groups, or raise this step's resources.memory",
 			r.Name, r.group, neededBytes>>20, r.maxBytes>>20)
 	}
 	return nil

@@ -51,7 +51,8 @@ func Summarize(findings []*weirv1.Finding, nodes []*weirv1.Node, runs, waiting i
 			used, capacity = used+uint64(n.GetUsed().GetCpuMillis()), capacity+uint64(n.GetCapacity().GetCpuMillis())
 		}
 	}
-	text := humanize.Plural(ready, "node is", "nodes are") + fmt.Sprintf(" connected, with %.0f%% of %s in use. ", 100*float64(used)/float64(max(capacity, 1)), formatCPUs(capacity))
+	text := humanize.Plural(ready, "node is", "nodes are") +
+		fmt.Sprintf(" connected, with %.0f%% of %s in use. ", 100*float64(used)/float64(max(capacity, 1)), formatCPUs(capacity))
 	switch {
 	case runs == 0 && waiting == 0:
 		text += "No runs are active"
@@ -143,7 +144,8 @@ func Describe(n *weirv1.Node, now time.Time) string {
 	}
 	text := n.GetName() + " " + strings.NewReplacer("silent ", "has been unreachable for ", "silent", "is unreachable", "stopped", "is stopped").Replace(state)
 	if n.GetTasks() > 0 {
-		text += fmt.Sprintf(" and has %s, which will resume when the node returns or another node has capacity", humanize.Plural(int(n.GetTasks()), "task", "tasks"))
+		text += fmt.Sprintf(" and has %s, which will resume when the node returns or another node has capacity",
+			humanize.Plural(int(n.GetTasks()), "task", "tasks"))
 	}
 	return text
 }

@@ -80,7 +80,8 @@ func PutAs(ctx context.Context, store blob.Store, p Location, file string, as ca
 		return nil, err
 	}
 	c := &weirv1.Checkpoint{
-		Training: p.Step, Version: p.Version, Manifest: p.prefix() + manifestFile, File: stored.Name, ModelDigest: stored.Digest, RawBytes: uint64(stored.Bytes),
+		Training: p.Step, Version: p.Version, Manifest: p.prefix() + manifestFile,
+		File: stored.Name, ModelDigest: stored.Digest, RawBytes: uint64(stored.Bytes),
 	}
 	for _, o := range objects {
 		c.StoredBytes += uint64(o.Bytes)
@@ -183,7 +184,8 @@ func Sweep(ctx context.Context, store blob.Store, step string, retained []*weirv
 		version, _, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "/")
 		versionStr, _, _ := strings.Cut(version, "-")
 		n, err := strconv.ParseUint(versionStr, 10, 64)
-		if err != nil || n > newest.GetVersion() || slices.ContainsFunc(retained, func(c *weirv1.Checkpoint) bool { return strings.HasPrefix(c.GetManifest(), prefix+version+"/") }) {
+		if err != nil || n > newest.GetVersion() ||
+			slices.ContainsFunc(retained, func(c *weirv1.Checkpoint) bool { return strings.HasPrefix(c.GetManifest(), prefix+version+"/") }) {
 			if path.Base(o.Key) == manifestFile {
 				remaining = append(remaining, o.Key)
 			}

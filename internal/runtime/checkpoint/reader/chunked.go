@@ -136,7 +136,9 @@ const indexBytesPerRow = 8 + 64
 // the chunks that earlier, the same part of another checkpoint or nil, does not have. It calls reserve before that.
 //
 // Every chunk is verified against the manifest. The model digest can be verified only if the part is the whole table.
-func (c Checkpoint) ReadChunked(ctx context.Context, store blob.Store, part rowserver.Part, earlier *Chunked, reserve func(ChunkedSize) error) (*Chunked, error) {
+func (c Checkpoint) ReadChunked(
+	ctx context.Context, store blob.Store, part rowserver.Part, earlier *Chunked, reserve func(ChunkedSize) error,
+) (*Chunked, error) {
 	if earlier == nil {
 		earlier = new(Chunked)
 	}
@@ -152,7 +154,8 @@ func (c Checkpoint) ReadChunked(ctx context.Context, store blob.Store, part rows
 			return nil, err
 		}
 		if table.Rows > 0 && table.Width < d {
-			return nil, fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w", c.Manifest.Key(), d, table.Width, checkpoint.ErrDamaged)
+			return nil, fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w",
+				c.Manifest.Key(), d, table.Width, checkpoint.ErrDamaged)
 		}
 		missing := checkpoint.TablePart{Width: table.Width}
 		for _, chunk := range table.Chunks {
@@ -179,7 +182,8 @@ func (c Checkpoint) ReadChunked(ctx context.Context, store blob.Store, part rows
 				return nil, err
 			}
 			if slices.ContainsFunc(rows.Keys, func(key uint64) bool { return !partition.Has(key) }) { // Another shard would miss it.
-				return nil, fmt.Errorf("checkpoint %s: partition %d has a key of another partition: %w", c.Manifest.Key(), partition.Index, checkpoint.ErrDamaged)
+				return nil, fmt.Errorf("checkpoint %s: partition %d has a key of another partition: %w",
+					c.Manifest.Key(), partition.Index, checkpoint.ErrDamaged)
 			}
 			b := newBlock(rows, part, d)
 			t.blocks[table.Chunks[next].SHA256], blocks = b, append(blocks, b)

@@ -46,7 +46,8 @@ func ReadLarge(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 	parameters, want, dimension := division.Join(values), b.ParametersDigest(), m.Tables()[0].Dimension
 	verify := func(table sparse.Digest) error {
 		if digest := m.Digest(parameters, table); digest != want {
-			return fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w", manifest.Key(), want, digest, checkpoint.ErrDamaged)
+			return fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w",
+				manifest.Key(), want, digest, checkpoint.ErrDamaged)
 		}
 		return nil
 	}
@@ -65,7 +66,8 @@ func streamChunks(ctx context.Context, store blob.Store, manifest *checkpoint.Ma
 		for partition := range manifest.Parts {
 			for rows, err := range manifest.Rows(ctx, store, 0, partition) {
 				if err == nil && rows.Width < dimension {
-					err = fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w", manifest.Key(), dimension, rows.Width, checkpoint.ErrDamaged)
+					err = fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w",
+						manifest.Key(), dimension, rows.Width, checkpoint.ErrDamaged)
 				}
 				if err != nil {
 					yield(nil, err)

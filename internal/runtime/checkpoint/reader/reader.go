@@ -95,7 +95,9 @@ func Read(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, 
 
 // ReadAfter is like Read, but reuses unchanged rows from earlier, the table of another checkpoint of the same job,
 // which may be nil. It returns the new table, or nil if the model has none.
-func ReadAfter(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model, earlier *Table) (table *Table, err error) {
+func ReadAfter(
+	ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model, earlier *Table,
+) (table *Table, err error) {
 	if b.Spec.Trees != nil {
 		return nil, readTrees(ctx, store, manifest, b, m)
 	}
@@ -118,7 +120,8 @@ func ReadAfter(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 		b.Rows = table.rows
 	}
 	if digest := m.Digest(b.Parameters, b.Rows.Digest()...); digest != b.ParametersDigest() {
-		return nil, fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w", manifest.Key(), b.ParametersDigest(), digest, checkpoint.ErrDamaged)
+		return nil, fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w",
+			manifest.Key(), b.ParametersDigest(), digest, checkpoint.ErrDamaged)
 	}
 	return table, nil
 }

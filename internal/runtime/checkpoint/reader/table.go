@@ -38,7 +38,8 @@ func readTable(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 			return nil, err
 		}
 		if parts[i].Rows > 0 && parts[i].Width < d {
-			return nil, fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w", manifest.Key(), d, parts[i].Width, checkpoint.ErrDamaged)
+			return nil, fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w",
+				manifest.Key(), d, parts[i].Width, checkpoint.ErrDamaged)
 		}
 		total += parts[i].Rows
 	}

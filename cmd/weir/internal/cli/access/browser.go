@@ -166,7 +166,8 @@ func confirmClusterKey(cmd *cobra.Command, address string, authority pki.Digest)
 	if !output.IsTerminal(cmd.InOrStdin()) {
 		return exitcode.Usagef("cannot verify the cluster at %s; if its key is %s, run 'weir login %[2]s@%[1]s'", address, authority)
 	}
-	fmt.Fprintf(cmd.ErrOrStderr(), "The identity of the cluster at %s is not verified. Its key is\n\n  %s\n\nAny logged-in user can confirm the key with 'weir whoami'. Trust this cluster? [y/N] ", address, authority)
+	fmt.Fprintf(cmd.ErrOrStderr(), "The identity of the cluster at %s is not verified. Its key is\n\n  %s\n\n"+
+		"Any logged-in user can confirm the key with 'weir whoami'. Trust this cluster? [y/N] ", address, authority)
 	answer, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 	if err != nil || !strings.HasPrefix(strings.ToLower(strings.TrimSpace(answer)), "y") {
 		return exitcode.Usagef("login canceled; no credentials were sent to the cluster")

@@ -63,7 +63,8 @@ settings, and its pending notifications go to the new URL.`,
   weir notify add pager --file url.txt --sign --teams vision,ranking`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if strings.Contains(strings.Join(args, " "), "://") {
-				return exitcode.Usagef("the URL must not be an argument, which other users of this machine can see; type it at the prompt, pass --file, or pipe it to standard input")
+				return exitcode.Usagef("the URL must not be an argument, which other users of this machine can see; " +
+					"type it at the prompt, pass --file, or pipe it to standard input")
 			}
 			return cobra.ExactArgs(1)(cmd, args)
 		},
@@ -86,7 +87,8 @@ func (opts *addDestinationOptions) run(cmd *cobra.Command, args []string) error 
 		return err
 	}
 	request := &weirv1.PutDestinationRequest{
-		RequestId: cmdline.NewRequestID(), Name: args[0], Url: strings.TrimSpace(string(url)), Format: opts.format, Teams: opts.teams, ConsoleUrl: opts.consoleURL,
+		RequestId: cmdline.NewRequestID(), Name: args[0], Url: strings.TrimSpace(string(url)),
+		Format: opts.format, Teams: opts.teams, ConsoleUrl: opts.consoleURL,
 	}
 	if opts.sign {
 		key := make([]byte, 32)
@@ -165,7 +167,8 @@ func listNotifications(notifications []*weirv1.Notification, now time.Time) outp
 	}
 	for _, n := range notifications {
 		l.Rows = append(l.Rows, []string{
-			output.Age(n.GetTime(), now), n.GetDestination(), n.GetState(), strconv.Itoa(int(n.GetAttempts())), n.GetTitle(), cmp.Or(n.GetError(), "-"), n.GetEvent(), n.GetId(),
+			output.Age(n.GetTime(), now), n.GetDestination(), n.GetState(), strconv.Itoa(int(n.GetAttempts())),
+			n.GetTitle(), cmp.Or(n.GetError(), "-"), n.GetEvent(), n.GetId(),
 		})
 	}
 	return l
@@ -187,7 +190,8 @@ func newRemoveDestinationCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rm NAME", Short: "Remove a destination", Example: "  weir notify rm oncall", Args: cobra.ExactArgs(1),
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-			if _, err := client.RemoveDestination(ctx, &weirv1.RemoveDestinationRequest{RequestId: cmdline.NewRequestID(), Name: args[0], Force: force}); err != nil {
+			if _, err := client.RemoveDestination(ctx,
+				&weirv1.RemoveDestinationRequest{RequestId: cmdline.NewRequestID(), Name: args[0], Force: force}); err != nil {
 				return err
 			}
 			return output.Printf(cmd.OutOrStdout(), "removed destination %s\n", args[0])

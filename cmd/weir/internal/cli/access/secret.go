@@ -22,10 +22,11 @@ import (
 func NewSecretCommand() *cobra.Command {
 	return cmdline.NewGroup("secret", "Manage your team's secrets, such as API keys and passwords",
 		newSetSecretCommand(),
-		cmdline.WithExamples(cmdline.NewList("ls", "List the names of your team's secrets", cobra.NoArgs, func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
-			response, err := client.ListSecrets(ctx, &weirv1.ListSecretsRequest{})
-			return listSecrets(response.GetSecrets()), err
-		}), "weir secret ls"),
+		cmdline.WithExamples(cmdline.NewList("ls", "List the names of your team's secrets", cobra.NoArgs,
+			func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
+				response, err := client.ListSecrets(ctx, &weirv1.ListSecretsRequest{})
+				return listSecrets(response.GetSecrets()), err
+			}), "weir secret ls"),
 		&cobra.Command{
 			Use:     "rm NAME",
 			Short:   "Remove a secret; steps that reference it will fail",
@@ -42,7 +43,8 @@ func NewSecretCommand() *cobra.Command {
 
 func listSecrets(secrets []*weirv1.Secret) output.List {
 	l := output.List{
-		Value: output.Messages(secrets), EmptyMessage: "no secrets; create one with 'weir secret set NAME'", Header: []string{"SECRET", "CHANGED", "BY", "STATE"},
+		Value: output.Messages(secrets), EmptyMessage: "no secrets; create one with 'weir secret set NAME'",
+		Header: []string{"SECRET", "CHANGED", "BY", "STATE"},
 	}
 	for _, s := range secrets {
 		state := "stored"

@@ -20,10 +20,11 @@ import (
 // NewTeamCommand returns the command 'weir team'.
 func NewTeamCommand() *cobra.Command {
 	cmd := cmdline.NewGroup("team", "Manage teams, their members and roles (RBAC)",
-		cmdline.WithExamples(cmdline.NewList("ls", "List teams and their members", cobra.NoArgs, func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
-			response, err := client.ListTeams(ctx, &weirv1.ListTeamsRequest{})
-			return listTeams(response), err
-		}), "weir team ls"),
+		cmdline.WithExamples(cmdline.NewList("ls", "List teams and their members", cobra.NoArgs,
+			func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
+				response, err := client.ListTeams(ctx, &weirv1.ListTeamsRequest{})
+				return listTeams(response), err
+			}), "weir team ls"),
 		newTeamAddCommand(), newTeamSetCommand(), newTeamRemoveCommand())
 	cmd.Long = `Manage teams and role-based access control (RBAC).
 
@@ -118,7 +119,8 @@ func (opts *teamAddOptions) run(cmd *cobra.Command, args []string) error {
 		if _, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: args[0]}); err != nil {
 			return err
 		}
-		return output.Printf(cmd.OutOrStdout(), "team %s is ready\n  add an existing user   weir team add %[1]s NAME\n  add a new user         weir token create --user NAME --team %[1]s\n", args[0])
+		return output.Printf(cmd.OutOrStdout(), "team %s is ready\n  add an existing user   weir team add %[1]s NAME\n"+
+			"  add a new user         weir token create --user NAME --team %[1]s\n", args[0])
 	})
 }
 

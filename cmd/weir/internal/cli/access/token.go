@@ -64,7 +64,8 @@ and user management.`,
 	flags := cmd.Flags()
 	flags.StringVar(&opts.request.Person, "user", "", "user or service account that owns the token (default: you)")
 	cmdline.AliasFlag(flags, "user", "for")
-	flags.StringVar(&opts.role, "role", "", "viewer, submitter, operator or admin: the role of a new user (default: submitter), or the highest role that an existing user's token can use")
+	flags.StringVar(&opts.role, "role", "",
+		"viewer, submitter, operator or admin: the role of a new user (default: submitter), or the highest role that an existing user's token can use")
 	cmdline.AliasFlag(flags, "role", "right")
 	flags.StringVar(&opts.request.Team, "team", "", "team in which the role applies")
 	flags.StringVar(&opts.request.Note, "note", "", "description of the token's purpose")
@@ -142,7 +143,10 @@ func listTokens(tokens []*weirv1.PersonToken, now time.Time) output.List {
 		if token.GetTeam() != "" {
 			scope += " in " + token.GetTeam()
 		}
-		l.Rows = append(l.Rows, []string{token.GetId(), token.GetPerson(), expiresIn, scope, output.OrDash(token.GetNote()), output.Age(token.GetCreatedAt(), now), output.OrDash(token.GetCreatedBy())})
+		l.Rows = append(l.Rows, []string{
+			token.GetId(), token.GetPerson(), expiresIn, scope, output.OrDash(token.GetNote()),
+			output.Age(token.GetCreatedAt(), now), output.OrDash(token.GetCreatedBy()),
+		})
 	}
 	return l
 }

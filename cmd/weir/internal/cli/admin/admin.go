@@ -96,7 +96,8 @@ a token.`,
 
 func writeRotation(out io.Writer, rotation *weirv1.RotateSecretResponse) error {
 	if rotation.GetStep() == access.ForgetSecret {
-		return output.Printf(out, "the cluster has a new secret, and the old one is no longer valid. New tokens begin with %s\nSave the new secret now, because a restore needs it: it is the value of \"new\" in secrets.json in each coordinator's directory\n",
+		return output.Printf(out, "the cluster has a new secret, and the old one is no longer valid. New tokens begin with %s\n"+
+			"Save the new secret now, because a restore needs it: it is the value of \"new\" in secrets.json in each coordinator's directory\n",
 			rotation.GetAuthority())
 	}
 	fmt.Fprintf(out, "step %d of %d; the old secret is still valid\n", rotation.GetStep(), access.ForgetSecret)
@@ -168,15 +169,17 @@ func listAudit(records []*weirv1.AuditRecord) output.List {
 	for _, r := range records {
 		l.Rows = append(l.Rows, []string{
 			strconv.FormatUint(r.GetNumber(), 10), r.GetTime().AsTime().Local().Format("2006-01-02 15:04:05"), output.OrDash(r.GetPerson()), r.GetAction(),
-			output.OrDash(humanize.Truncate(r.GetSubject(), 60)), output.OrDash(humanize.Truncate(r.GetProblem(), 60)), output.OrDash(r.GetTeam()), output.OrDash(r.GetAddress()), output.OrDash(r.GetToken()),
+			output.OrDash(humanize.Truncate(r.GetSubject(), 60)), output.OrDash(humanize.Truncate(r.GetProblem(), 60)),
+			output.OrDash(r.GetTeam()), output.OrDash(r.GetAddress()), output.OrDash(r.GetToken()),
 		})
 	}
 	return l
 }
 
 var bucketModes = map[weirv1.BucketMode]string{
-	weirv1.BucketMode_BUCKET_MODE_RESTRICTED:   "restricted: steps use the cluster's credentials only for allowed buckets",
-	weirv1.BucketMode_BUCKET_MODE_OPEN:         "open: steps use the cluster's credentials for all buckets at the default endpoint or the blob store's endpoint",
+	weirv1.BucketMode_BUCKET_MODE_RESTRICTED: "restricted: steps use the cluster's credentials only for allowed buckets",
+	weirv1.BucketMode_BUCKET_MODE_OPEN: "open: steps use the cluster's " +
+		"credentials for all buckets at the default endpoint or the blob store's endpoint",
 	weirv1.BucketMode_BUCKET_MODE_ANY_ENDPOINT: "development: steps use your credentials for all buckets at any endpoint",
 }
 
@@ -290,6 +293,7 @@ func checkBuckets(ctx context.Context, client weirv1.ControlClient) []*weirv1.Ex
 	}
 	return []*weirv1.Examined{{
 		About: "cluster", Check: "buckets", State: "warning",
-		Text: "every team can read every bucket that the cluster's credentials can access; allow the buckets that you need with 'weir admin buckets allow URL', then run 'weir admin buckets restrict' (or 'weir admin buckets open' to keep the current behavior)",
+		Text: "every team can read every bucket that the cluster's credentials can access; allow the buckets that you need with " +
+			"'weir admin buckets allow URL', then run 'weir admin buckets restrict' (or 'weir admin buckets open' to keep the current behavior)",
 	}}
 }

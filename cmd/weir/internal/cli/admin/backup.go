@@ -161,7 +161,8 @@ join again, users need new tokens, and stored secrets must be set again.`,
 	cmd.Flags().StringVar(&flags.directory, "dir", "weir-coordinator", "data directory of the coordinator")
 	cmd.Flags().StringVar(&flags.id, "id", "", "coordinator ID (default: the surviving coordinator's ID, otherwise c1)")
 	cmd.Flags().StringVar(&flags.storage, "storage", "", "URL of the blob store (default: the one recorded in the backup, or a directory in --dir)")
-	cmd.Flags().StringVar(&flags.secretFile, "secret-file", "", "file with the cluster secret, for a restore from the store (default: the file \"secret\" in --dir, or $WEIR_TOKEN)")
+	cmd.Flags().StringVar(&flags.secretFile, "secret-file", "",
+		"file with the cluster secret, for a restore from the store (default: the file \"secret\" in --dir, or $WEIR_TOKEN)")
 	cmd.Flags().StringVar(&flags.cluster, "cluster", "", "cluster ID, needed if several clusters in the store have the same secret")
 	return cmd
 }
@@ -207,7 +208,8 @@ func restore(cmd *cobra.Command, from string, flags restoreFlags) error {
 		r.ID = cmp.Or(r.ID, "c1")
 		storage = cmp.Or(storage, r.Backup.About.Storage)
 	} else if storage == "" && !bootstrap.FileExists(directory) {
-		return exitcode.Usagef("%s: not a coordinator data directory; pass --storage and --secret-file to restore from the store, a backup file, or the --dir of a surviving coordinator", directory)
+		return exitcode.Usagef("%s: not a coordinator data directory; "+
+			"pass --storage and --secret-file to restore from the store, a backup file, or the --dir of a surviving coordinator", directory)
 	} else if r.Secret, err = restoreSecret(flags.secretFile, directory); err != nil {
 		return err
 	}
@@ -266,14 +268,16 @@ func printRestoreReport(out io.Writer, r coordinator.Restoring, storage string, 
 	}
 	text.WriteString(describeLosses(restored))
 	if r.Backup == nil && !restored.FromStore || restored.ID != "c1" {
-		printf("Start coordinator %s with --dir %s as usual. It is the only coordinator; join the others with empty directories.", restored.ID, shell.Quote(r.Directory))
+		printf("Start coordinator %s with --dir %s as usual. It is the only coordinator; join the others with empty directories.",
+			restored.ID, shell.Quote(r.Directory))
 	} else {
 		printf("Start the coordinator with the address at which other machines reach it:\n  weir coordinator --host ADDRESS --storage %s --dir %s",
 			shell.Quote(storage), shell.Quote(r.Directory))
 		printf("It is the only coordinator; join the others with empty directories.")
 	}
 	if r.Backup != nil && r.Backup.Secret == "" {
-		printf("The backup does not contain the cluster secret. Write the previous secret to %s so that nodes and users keep their access.", filepath.Join(r.Directory, bootstrap.SecretFile))
+		printf("The backup does not contain the cluster secret. Write the previous secret to %s so that nodes and users keep their access.",
+			filepath.Join(r.Directory, bootstrap.SecretFile))
 		printf("Otherwise the coordinator generates a new secret and prints how to rejoin nodes and create tokens.")
 		if len(restored.Secrets) > 0 {
 			printf("In that case, set these secrets again: %s", strings.Join(restored.Secrets, ", "))

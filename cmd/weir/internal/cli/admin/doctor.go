@@ -49,7 +49,8 @@ func NewDoctorCommand() *cobra.Command {
 		RunE: opts.run,
 	}
 	cmd.Flags().StringVar(&opts.directory, "dir", "", "data directory to check (default: the one that 'weir dev' uses)")
-	cmd.Flags().BoolVar(&opts.cluster, "cluster", false, "check every machine in the cluster: blob store access, clock, disk, connectivity, Weir version and certificate")
+	cmd.Flags().BoolVar(&opts.cluster, "cluster", false,
+		"check every machine in the cluster: blob store access, clock, disk, connectivity, Weir version and certificate")
 	output.AddFlag(cmd, &opts.format)
 	return cmd
 }
@@ -154,7 +155,10 @@ func checkFsync(directory string) finding {
 		times[i] = time.Since(start)
 	}
 	slices.Sort(times)
-	f := finding{"fsync", "ok", fmt.Sprintf("median %s, maximum %s over %d writes", times[numWrites/2].Round(time.Microsecond), times[numWrites-1].Round(time.Microsecond), numWrites)}
+	f := finding{
+		"fsync", "ok", fmt.Sprintf("median %s, maximum %s over %d writes",
+			times[numWrites/2].Round(time.Microsecond), times[numWrites-1].Round(time.Microsecond), numWrites),
+	}
 	if times[numWrites/2] > slowThreshold {
 		f.State, f.Detail = "warning", f.Detail+"; this latency is added to every coordinator write"
 	}

@@ -30,10 +30,12 @@ import (
 // NewNodeCommand returns the command 'weir node'.
 func NewNodeCommand() *cobra.Command {
 	return cmdline.NewGroup("node", "List, add, label, drain and remove nodes",
-		cmdline.WithExamples(cmdline.NewList("ls", "List nodes with their capacity and usage", cobra.NoArgs, func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
-			response, err := client.ListNodes(ctx, &weirv1.ListNodesRequest{})
-			return listNodes(response.GetNodes()), err
-		}), "weir node ls", "weir node ls -o wide"), newDrainCommand(), newUndrainCommand(), newLabelNodeCommand(), newRemoveNodeCommand(), newNodeTokenCommand())
+		cmdline.WithExamples(cmdline.NewList("ls", "List nodes with their capacity and usage", cobra.NoArgs,
+			func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
+				response, err := client.ListNodes(ctx, &weirv1.ListNodesRequest{})
+				return listNodes(response.GetNodes()), err
+			}), "weir node ls", "weir node ls -o wide"), newDrainCommand(), newUndrainCommand(),
+		newLabelNodeCommand(), newRemoveNodeCommand(), newNodeTokenCommand())
 }
 
 func listNodes(nodes []*weirv1.Node) output.List {
@@ -298,6 +300,7 @@ func explainToken(w io.Writer, role string, token *weirv1.CreateJoinTokenRespons
 	}
 	fmt.Fprintln(w, "Weir hides the token from the process list, but sudo does not: use a root shell, or pass it in WEIR_JOIN.")
 	if host, _, err := net.SplitHostPort(token.GetCoordinators()[0]); err == nil && net.ParseIP(host).IsLoopback() {
-		fmt.Fprintln(w, "Only this machine can join, because the coordinators listen on loopback. To create a multi-machine cluster, use 'weir coordinator --host ADDRESS'.")
+		fmt.Fprintln(w, "Only this machine can join, because the coordinators listen on loopback. "+
+			"To create a multi-machine cluster, use 'weir coordinator --host ADDRESS'.")
 	}
 }

@@ -68,7 +68,9 @@ func printStore(ctx context.Context, w io.Writer, client weirv1.ControlClient, r
 	}
 	rows := [][]string{{"KIND", "OWNER", "OBJECTS", "SIZE"}}
 	for _, share := range shown {
-		rows = append(rows, []string{share.GetKind(), ownerName(ctx, client, share), strconv.FormatUint(share.GetObjects(), 10), humanize.Bytes(share.GetBytes())})
+		rows = append(rows, []string{
+			share.GetKind(), ownerName(ctx, client, share), strconv.FormatUint(share.GetObjects(), 10), humanize.Bytes(share.GetBytes()),
+		})
 	}
 	if err := output.Table(w, rows); err != nil {
 		return err

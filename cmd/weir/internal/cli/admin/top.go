@@ -87,7 +87,8 @@ func printTop(ctx context.Context, client weirv1.ControlClient, out io.Writer) e
 	}
 	for _, c := range cluster.GetCoordinators() {
 		if c.GetLeader() {
-			fmt.Fprintf(out, "%s  leader %s, %s, term %d\n\n", time.Now().Format(time.TimeOnly), c.GetId(), humanize.Amount(len(cluster.GetCoordinators()), "coordinator"), cluster.GetTerm())
+			fmt.Fprintf(out, "%s  leader %s, %s, term %d\n\n",
+				time.Now().Format(time.TimeOnly), c.GetId(), humanize.Amount(len(cluster.GetCoordinators()), "coordinator"), cluster.GetTerm())
 		}
 	}
 	if err := listNodes(nodes.GetNodes()).Write(out, "text"); err != nil {

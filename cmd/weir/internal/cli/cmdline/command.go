@@ -27,7 +27,9 @@ import (
 
 // NewList returns a command that connects to the cluster, calls list, and prints the result in the format that -o
 // selects.
-func NewList(use, short string, args cobra.PositionalArgs, list func(ctx context.Context, client weirv1.ControlClient, args []string) (output.List, error)) *cobra.Command {
+func NewList(
+	use, short string, args cobra.PositionalArgs, list func(ctx context.Context, client weirv1.ControlClient, args []string) (output.List, error),
+) *cobra.Command {
 	var format output.Format
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: args,

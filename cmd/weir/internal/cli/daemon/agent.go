@@ -63,21 +63,29 @@ running while the agent is down, and the agent reattaches to them when it restar
 	flags := cmd.Flags()
 	flags.StringVar(&opts.identity.Join, "join", os.Getenv("WEIR_JOIN"), "cluster to join, as the TOKEN@HOST:PORT that 'weir node token' prints")
 	flags.StringVar(&opts.identity.Dir, "identity", "", "directory for the node's identity and certificate (default: in the user's state directory)")
-	flags.StringVar(&opts.identity.Coordinators, "coordinators", os.Getenv("WEIR_ADDR"), "comma-separated coordinator addresses, for use with WEIR_TOKEN (default 127.0.0.1:7070)")
+	flags.StringVar(&opts.identity.Coordinators, "coordinators", os.Getenv("WEIR_ADDR"),
+		"comma-separated coordinator addresses, for use with WEIR_TOKEN (default 127.0.0.1:7070)")
 	flags.StringVar(&opts.cfg.Node, "name", "", "node name (default: the host name)")
-	flags.StringVar(&opts.cfg.Host, "host", "", "address at which other machines reach this node's tasks (default: the local address used to reach the coordinators)")
+	flags.StringVar(&opts.cfg.Host, "host", "",
+		"address at which other machines reach this node's tasks (default: the local address used to reach the coordinators)")
 	flags.StringVar(&opts.cfg.Directory, "dir", "", "work directory for running tasks, emptied at startup (default: a temporary directory)")
-	flags.StringVar(&opts.cfg.Cache, "cache", "", "directory for the cache of decoded datasets, which tasks share and reuse (default: in the user's cache directory)")
+	flags.StringVar(&opts.cfg.Cache, "cache", "",
+		"directory for the cache of decoded datasets, which tasks share and reuse (default: in the user's cache directory)")
 	flags.Uint64Var(&opts.cacheSize, "cache-size", 0, "maximum size of the dataset cache in GiB (default: half of the free disk space)")
-	flags.StringVar(&opts.cfg.Serving, "serving", "", "state directory of the gateway and the serving processes, which keep running if the agent stops (default: in the user's state directory)")
-	flags.BoolVar(&opts.startGateway, "start-gateway", true, "start this node's gateway; set to false if you run 'weir gateway' separately, with its --dir set to the --serving directory")
+	flags.StringVar(&opts.cfg.Serving, "serving", "",
+		"state directory of the gateway and the serving processes, which keep running if the agent stops (default: in the user's state directory)")
+	flags.BoolVar(&opts.startGateway, "start-gateway", true,
+		"start this node's gateway; set to false if you run 'weir gateway' separately, with its --dir set to the --serving directory")
 	flags.StringVar(&opts.cfg.Storage, "storage", "", "URL of the blob store, such as file:///srv/weir (default: provided by the cluster on joining)")
 	flags.StringVar(&opts.taskPorts, "task-ports", defaultTaskPorts, "port range for connections between tasks on different machines; 0 uses any free port")
 	flags.IntVar(&opts.servePort, "serve-port", 8000, "port for prediction requests; serving processes use the next 99 ports; 0 uses any free port")
-	flags.StringVar(&opts.ids, "user-ids", "", "range of user IDs (UIDs) for isolating runs from each other and from Weir's files, one UID per run; \"none\" runs commands as the agent's user (default: "+uid.DefaultRange.String()+" if the agent is root and has joined with a token)")
-	flags.BoolVar(&opts.sandboxed, "sandbox", true, "isolate each run with private mount and PID namespaces and a private /tmp, /var/tmp and /dev/shm; requires per-run user IDs (see --user-ids) and kernel support")
+	flags.StringVar(&opts.ids, "user-ids", "", "range of user IDs (UIDs) for isolating runs from each other and from Weir's files, one UID per run; "+
+		"\"none\" runs commands as the agent's user (default: "+uid.DefaultRange.String()+" if the agent is root and has joined with a token)")
+	flags.BoolVar(&opts.sandboxed, "sandbox", true, "isolate each run with private mount and PID namespaces and a private /tmp, /var/tmp and /dev/shm; "+
+		"requires per-run user IDs (see --user-ids) and kernel support")
 	flags.BoolVar(&opts.enforceQuota, "cpu-quota", false, "limit each task to the CPU it requested, even when CPUs are idle")
-	flags.StringVar(&opts.metricsAddress, "metrics-listen", "127.0.0.1:7079", "listen address for /metrics (this node and its tasks), /livez and /readyz; \"\" disables it")
+	flags.StringVar(&opts.metricsAddress, "metrics-listen", "127.0.0.1:7079",
+		"listen address for /metrics (this node and its tasks), /livez and /readyz; \"\" disables it")
 	registerLimitFlags(flags, &opts.cfg)
 	opts.engines.register(flags)
 	opts.devices.register(flags)
@@ -187,7 +195,8 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	stop, err := serveMetrics(ctx, opts.metricsAddress, prometheus.Gatherers{registry, a}, a.Checks(), newAgentGuard(client, cfg.Keys, cfg.Certificate), cfg.Logger)
+	stop, err := serveMetrics(ctx, opts.metricsAddress, prometheus.Gatherers{registry, a},
+		a.Checks(), newAgentGuard(client, cfg.Keys, cfg.Certificate), cfg.Logger)
 	if err != nil {
 		return err
 	}
@@ -306,7 +315,8 @@ func (s *storeCheck) check(ctx context.Context) error {
 	if s.missingSince.IsZero() {
 		s.missingSince = time.Now()
 	}
-	err = fmt.Errorf("--storage %s: not the coordinators' blob store, because the leader's marker object is missing; all machines need the same store, either a shared directory (such as NFS) mounted at this path or a bucket (s3://…)", s.url)
+	err = fmt.Errorf("--storage %s: not the coordinators' blob store, because the leader's marker object is missing; "+
+		"all machines need the same store, either a shared directory (such as NFS) mounted at this path or a bucket (s3://…)", s.url)
 	if time.Since(s.missingSince) > markGracePeriod {
 		s.abort(err)
 	}

@@ -28,7 +28,8 @@ import (
 
 func registerLimitFlags(flags *pflag.FlagSet, cfg *agent.Config) {
 	cfg.LogLimitBytes = agent.DefaultLogLimitBytes
-	flags.Var((*logLimitFlag)(&cfg.LogLimitBytes), "log-limit", "maximum stored size of a task's log; longer logs keep only their head and tail; 0 for no limit")
+	flags.Var((*logLimitFlag)(&cfg.LogLimitBytes), "log-limit",
+		"maximum stored size of a task's log; longer logs keep only their head and tail; 0 for no limit")
 	flags.DurationVar(&cfg.EvictAfter, "evict-after", agent.DefaultEvictAfter,
 		"if the --dir disk stays full for this long, evict the task that uses the most scratch space; 0 disables eviction")
 }
@@ -63,12 +64,14 @@ type deviceFlags struct {
 func (f *deviceFlags) register(flags *pflag.FlagSet) {
 	flags.Uint16Var(&f.cpus, "cpus", 0, "number of CPUs available to tasks (default: all CPUs available to the agent)")
 	flags.StringVar(&f.memory, "memory", "", "memory available to tasks, such as 60GiB (default: all memory available to the agent)")
-	flags.IntVar(&f.gpus, "gpus", -1, "number of GPUs available to tasks; -1 detects them and honors CUDA_VISIBLE_DEVICES; 0 disables GPU scheduling and isolation, so every task sees all GPUs")
+	flags.IntVar(&f.gpus, "gpus", -1, "number of GPUs available to tasks; -1 detects them and honors CUDA_VISIBLE_DEVICES; "+
+		"0 disables GPU scheduling and isolation, so every task sees all GPUs")
 	flags.BoolVar(&f.indexes, "gpu-indexes", false, "name GPUs in CUDA_VISIBLE_DEVICES by index instead of by UUID, for programs that parse it as integers")
 	flags.StringSliceVar(&f.passed, "pass-env", nil,
 		"variables of the agent that commands and training programs inherit, such as LD_LIBRARY_PATH,NCCL_* (every run can read them)")
 	flags.StringArrayVar(&f.devices, "device", nil, "custom device available to tasks, such as an FPGA, as NAME=COUNT (repeatable)")
-	flags.StringArrayVar(&f.labels, "label", nil, "node label as NAME=VALUE, for use in a step's 'where' setting (repeatable); the label 'only=serving' reserves the node for serving")
+	flags.StringArrayVar(&f.labels, "label", nil,
+		"node label as NAME=VALUE, for use in a step's 'where' setting (repeatable); the label 'only=serving' reserves the node for serving")
 }
 
 // apply overrides the detected resources in cfg, and sets its devices and labels.
@@ -143,9 +146,12 @@ type engineFlags struct {
 }
 
 func (f *engineFlags) register(flags *pflag.FlagSet) {
-	flags.StringVar(&f.name, "engine", "", "execution backend (executor): \"slurm\" runs tasks as Slurm jobs, and \"kubernetes\" runs them as pods (default: run tasks on this machine)")
-	flags.StringVar(&f.limit, "engine-limit", "", "with --engine, total resource limit for all Slurm jobs or Kubernetes pods, such as cpu=64,memory=256GB (default: all available)")
-	flags.StringVar(&f.program, "engine-binary", "", "with --engine, path to the weir binary on the Slurm or Kubernetes nodes (default: the path on this machine)")
+	flags.StringVar(&f.name, "engine", "",
+		"execution backend (executor): \"slurm\" runs tasks as Slurm jobs, and \"kubernetes\" runs them as pods (default: run tasks on this machine)")
+	flags.StringVar(&f.limit, "engine-limit", "",
+		"with --engine, total resource limit for all Slurm jobs or Kubernetes pods, such as cpu=64,memory=256GB (default: all available)")
+	flags.StringVar(&f.program, "engine-binary", "",
+		"with --engine, path to the weir binary on the Slurm or Kubernetes nodes (default: the path on this machine)")
 	cmdline.AliasFlag(flags, "engine-binary", "engine-program")
 	flags.StringVar(&f.slurm.Partition, "partition", "", "Slurm: partition for all jobs")
 	flags.StringVar(&f.slurm.Account, "account", "", "Slurm: account for all jobs")
@@ -153,8 +159,10 @@ func (f *engineFlags) register(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&f.slurm.Options, "sbatch-option", nil, "Slurm: additional sbatch option for all jobs, such as --time=2-0 (repeatable)")
 	flags.StringVar(&f.kubernetes.Namespace, "namespace", "", "Kubernetes: namespace for all pods (default: from the kubeconfig, or this pod's namespace)")
 	flags.StringVar(&f.kubernetes.Image, "image", "", "Kubernetes: container image that supplies the weir binary to task pods (default: this pod's image)")
-	flags.StringVar(&f.template, "pod-template", "", "Kubernetes: Pod template (YAML) with node selectors, tolerations and volumes for task pods; command steps run in its image")
-	flags.StringVar(&f.kubeconfig, "kubeconfig", "", "Kubernetes: path of the kubeconfig file (default: the file that kubectl uses, or this pod's service account)")
+	flags.StringVar(&f.template, "pod-template", "",
+		"Kubernetes: Pod template (YAML) with node selectors, tolerations and volumes for task pods; command steps run in its image")
+	flags.StringVar(&f.kubeconfig, "kubeconfig", "",
+		"Kubernetes: path of the kubeconfig file (default: the file that kubectl uses, or this pod's service account)")
 	flags.StringVar(&f.kubeContext, "kube-context", "", "Kubernetes: kubeconfig context (default: the current context)")
 }
 

@@ -57,17 +57,21 @@ is needed.`,
 	flags := cmd.Flags()
 	flags.StringVar(&opts.cfg.ID, "id", "c1", "ID of this coordinator in --peers")
 	flags.StringVar(&opts.peers, "peers", "c1=127.0.0.1:7070/127.0.0.1:7073", "comma-separated list of all coordinators, each as ID=API_ADDRESS/RAFT_ADDRESS")
-	flags.StringVar(&opts.endpoint.Host, "host", "", "address at which other machines reach this coordinator; creates a new cluster if --dir does not contain one")
+	flags.StringVar(&opts.endpoint.Host, "host", "",
+		"address at which other machines reach this coordinator; creates a new cluster if --dir does not contain one")
 	flags.IntVar(&opts.endpoint.Port, "port", 7070, "API port for clients and nodes, used with --host or a join token; Raft uses this port plus 3")
-	flags.StringVar(&opts.endpoint.Join, "join", os.Getenv("WEIR_JOIN"), "cluster to join, as TOKEN@HOST:PORT; if you use --peers, omit the token and list the addresses of the existing coordinators")
+	flags.StringVar(&opts.endpoint.Join, "join", os.Getenv("WEIR_JOIN"),
+		"cluster to join, as TOKEN@HOST:PORT; if you use --peers, omit the token and list the addresses of the existing coordinators")
 	flags.StringVar(&opts.cfg.Listen, "listen", "", "bind address for all traffic except Raft, such as 0.0.0.0 (default: the advertised host)")
 	flags.StringSliceVar(&opts.cfg.Hostnames, "hostnames", nil, "comma-separated additional host names that clients use, such as the name of a proxy")
 	flags.StringVar(&opts.cfg.Certificate, "certificate", "", "file with a TLS certificate chain that browsers trust; reloaded when it changes")
 	flags.StringVar(&opts.cfg.Key, "key", "", "file with the private key for --certificate")
 	flags.StringVar(&opts.cfg.Directory, "dir", "weir-coordinator", "data directory for the Raft log and snapshots")
 	flags.StringVar(&opts.cfg.Storage, "storage", "", "URL of the blob store, such as file:///srv/weir (default: a directory in --dir)")
-	flags.StringVar(&opts.cfg.Profile, "profile", "", "Raft election timeout profile: \"local\" (1s, the default; tolerates busy machines) or \"lan\" (200ms, for dedicated machines)")
-	flags.DurationVar(&opts.cfg.Keep, "keep-files", coordinator.Keep, "retention period for logs and checkpoints of finished runs; -1s keeps them forever; run records and exported models are always kept")
+	flags.StringVar(&opts.cfg.Profile, "profile", "",
+		"Raft election timeout profile: \"local\" (1s, the default; tolerates busy machines) or \"lan\" (200ms, for dedicated machines)")
+	flags.DurationVar(&opts.cfg.Keep, "keep-files", coordinator.Keep,
+		"retention period for logs and checkpoints of finished runs; -1s keeps them forever; run records and exported models are always kept")
 	flags.StringVar(&opts.metricsAddress, "metrics-listen", "127.0.0.1:7076", "listen address for /metrics, /livez and /readyz; \"\" disables it")
 	opts.oidc.register(flags)
 	cmd.AddCommand(newCoordinatorListCommand(), newCoordinatorRemoveCommand())
@@ -92,7 +96,8 @@ func (opts *coordinatorOptions) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	created := false
-	if cmd.Flags().Changed("peers") || os.Getenv("WEIR_TOKEN") != "" && opts.endpoint.Host == "" && !strings.Contains(opts.endpoint.Join, "@") && !bootstrap.HasRecord(cfg.Directory) {
+	if cmd.Flags().Changed("peers") || os.Getenv("WEIR_TOKEN") != "" && opts.endpoint.Host == "" &&
+		!strings.Contains(opts.endpoint.Join, "@") && !bootstrap.HasRecord(cfg.Directory) {
 		err = configurePeers(&cfg, opts.peers, opts.endpoint.Join)
 	} else {
 		created, err = opts.endpoint.Configure(ctx, &cfg)
@@ -216,10 +221,11 @@ func (f *oidcFlags) provider() (*oidc.Provider, error) {
 }
 
 func newCoordinatorListCommand() *cobra.Command {
-	return cmdline.WithExamples(cmdline.NewList("ls", "List the coordinators and their Raft roles", cobra.NoArgs, func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
-		response, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{})
-		return listCoordinators(response.GetCoordinators()), err
-	}), "weir coordinator ls")
+	return cmdline.WithExamples(cmdline.NewList("ls", "List the coordinators and their Raft roles", cobra.NoArgs,
+		func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
+			response, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{})
+			return listCoordinators(response.GetCoordinators()), err
+		}), "weir coordinator ls")
 }
 
 func listCoordinators(coordinators []*weirv1.Coordinator) output.List {

@@ -260,7 +260,8 @@ func (t *benchTable) printRow(row bench.Row) {
 		t.headerPrinted = true
 		fmt.Fprintf(t.out, layout, "NAME", "VALUE", "REFERENCE", "RATIO", "UNIT", "COMPARED WITH")
 	}
-	fmt.Fprintf(t.out, layout, row.Name, formatSignificant(row.Value), formatSignificant(row.Reference), formatSignificant(row.Ratio), row.Unit, row.Conditions.Reference)
+	fmt.Fprintf(t.out, layout, row.Name, formatSignificant(row.Value), formatSignificant(row.Reference),
+		formatSignificant(row.Ratio), row.Unit, row.Conditions.Reference)
 	if c := row.Comparison; c != nil {
 		const side = "  %s: %s s, test log loss %.4f, accuracy %.4f%s\n"
 		fmt.Fprintf(t.out, "  data: %s\n", c.Data)

@@ -49,7 +49,9 @@ type drillPointsOptions struct {
 }
 
 func (opts *drillPointsOptions) run(cmd *cobra.Command, _ []string) error {
-	list := output.List{Header: []string{"POINT", "ROLE", "WHEN THE PROCESS …", "APPLIES TO"}, EmptyMessage: "no fault points for this role; use ps, worker, command, agent or coordinator"}
+	list := output.List{
+		Header: []string{"POINT", "ROLE", "WHEN THE PROCESS …", "APPLIES TO"}, EmptyMessage: "no fault points for this role; use ps, worker, command, agent or coordinator",
+	}
 	var points []fault.PointInfo
 	for _, point := range fault.AllPoints() {
 		if opts.role != "" && !point.HasRole(fault.Role(opts.role)) {
@@ -92,15 +94,17 @@ faults occurred.
 
 The drill fails with code 1 at its deadline, which is the sum of --time, the plan's timeout
 (default 24h), and the duration, interval and expected recovery time of each fault.`,
-		Example: "  weir drill run examples/drills/kills.yaml --seed 7\n  weir drill run examples/drills/kills.yaml --local --time 10m\n  weir drill run examples/drills/ddp.yaml --local",
-		Args:    cobra.ExactArgs(1),
-		RunE:    opts.run,
+		Example: "  weir drill run examples/drills/kills.yaml --seed 7\n" +
+			"  weir drill run examples/drills/kills.yaml --local --time 10m\n  weir drill run examples/drills/ddp.yaml --local",
+		Args: cobra.ExactArgs(1),
+		RunE: opts.run,
 	}
 	flags := cmd.Flags()
 	flags.Uint64Var(&opts.config.Seed, "seed", 1, "seed for random faults; the same seed produces the same faults")
 	flags.BoolVar(&opts.config.Local, "local", false, "run on a temporary local cluster, even if a cluster is configured")
 	flags.DurationVar(&opts.config.Duration, "time", 0, "repeat the drill with new random faults for this long")
-	flags.IntVar(&opts.config.MaxShrinkAttempts, "shrink", 8, "maximum number of reruns used to find the smallest set of faults that reproduces a violation in a training job")
+	flags.IntVar(&opts.config.MaxShrinkAttempts, "shrink", 8,
+		"maximum number of reruns used to find the smallest set of faults that reproduces a violation in a training job")
 	output.AddFlag(cmd, &opts.format)
 	return cmd
 }
@@ -143,5 +147,6 @@ func (opts *drillRunOptions) run(cmd *cobra.Command, args []string) error {
 	if result.Command {
 		return fmt.Errorf("%s\nto reproduce:  %s", strings.Join(violations, "\n"), opts.config.CommandLine())
 	}
-	return fmt.Errorf("%s violated:\n  %s\nto reproduce:  %s", humanize.Plural(len(violations), "guarantee was", "guarantees were"), strings.Join(violations, "\n  "), opts.config.CommandLine())
+	return fmt.Errorf("%s violated:\n  %s\nto reproduce:  %s",
+		humanize.Plural(len(violations), "guarantee was", "guarantees were"), strings.Join(violations, "\n  "), opts.config.CommandLine())
 }

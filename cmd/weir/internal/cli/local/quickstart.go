@@ -359,6 +359,7 @@ func (d *demo) compare(clean *weirv1.Run) error {
 	if !d.result.Match {
 		verdict = "The models are DIFFERENT."
 	}
-	fmt.Fprintf(d.out, "\n[5/5] Comparing the SHA-256 digests of the two models\n\n  with fault  %s\n  no fault    %s\n\n  %s\n", d.result.ModelDigest, d.result.CleanDigest, verdict)
+	fmt.Fprintf(d.out, "\n[5/5] Comparing the SHA-256 digests of the two models\n\n  with fault  %s\n  no fault    %s\n\n  %s\n",
+		d.result.ModelDigest, d.result.CleanDigest, verdict)
 	return nil
 }

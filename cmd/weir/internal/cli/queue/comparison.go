@@ -55,14 +55,17 @@ func newComparison(source string, t *trace.Trace, policies []trace.Policy, metri
 		c.Results = append(c.Results, policyResult{"recorded", trace.Measure(t, t.Recorded)})
 	}
 	if n := metrics[0].NeverRan; n > 0 { // The first policy has no limits.
-		c.Warnings = append(c.Warnings, fmt.Sprintf("the nodes are too small for %s, which the simulation skips; specify other nodes with --nodes", humanize.Amount(n, "job")))
+		c.Warnings = append(c.Warnings, fmt.Sprintf("the nodes are too small for %s, which the simulation skips; specify other nodes with --nodes",
+			humanize.Amount(n, "job")))
 	}
 	for i, policy := range policies {
 		c.Results = append(c.Results, policyResult{policy.Name, metrics[i]})
 		warnings := slices.Concat(schedule.Overcommitted(policy.Settings, t.Nodes),
-			unusedAllowanceWarnings(metrics[i].Teams, policy.Settings.GetTeams(), "teams"), unusedAllowanceWarnings(metrics[i].People, policy.Settings.GetPeople(), "users"))
+			unusedAllowanceWarnings(metrics[i].Teams, policy.Settings.GetTeams(), "teams"),
+			unusedAllowanceWarnings(metrics[i].People, policy.Settings.GetPeople(), "users"))
 		if n := metrics[i].NeverRan - metrics[0].NeverRan; n > 0 {
-			warnings = append(warnings, fmt.Sprintf("its quotas and limits prevent %s from ever starting, so its results cover less work", humanize.Amount(n, "job")))
+			warnings = append(warnings, fmt.Sprintf("its quotas and limits prevent %s from ever starting, so its results cover less work",
+				humanize.Amount(n, "job")))
 		}
 		for _, warning := range warnings {
 			c.Warnings = append(c.Warnings, policy.Name+": "+warning)
@@ -127,7 +130,8 @@ func (c *comparison) writeHeader(w io.Writer) {
 		fmt.Fprintf(w, "Cut off at the time limit, although they ran longer in the trace: %s\n", humanize.Amount(c.Overran, "job"))
 	}
 	if c.Preemptible > 0 {
-		fmt.Fprintf(w, "Preemptible: %s; a preemption costs %gs to checkpoint and %gs to restart\n", humanize.Amount(c.Preemptible, "job"), c.Handover, c.Restart)
+		fmt.Fprintf(w, "Preemptible: %s; a preemption costs %gs to checkpoint and %gs to restart\n",
+			humanize.Amount(c.Preemptible, "job"), c.Handover, c.Restart)
 	}
 	fmt.Fprintln(w)
 }
@@ -180,7 +184,8 @@ func (c *comparison) ownerRows(by string) [][]string {
 	rows := [][]string{c.row(policyName, strings.ToUpper(by), "JOBS", "WORK")}
 	for i, owner := range owners(c.Results[0]) {
 		wait := func(r policyResult) string { return formatWait(owners(r)[i].Waits, owners(r)[i].Waits.Mean) }
-		rows = append(rows, c.row(wait, humanize.Truncate(output.OneLine(owner.Name), output.MaxTitle), humanize.Count(owner.Jobs), fmt.Sprintf("%.1f %%", 100*owner.Demand)))
+		rows = append(rows, c.row(wait, humanize.Truncate(output.OneLine(owner.Name), output.MaxTitle),
+			humanize.Count(owner.Jobs), fmt.Sprintf("%.1f %%", 100*owner.Demand)))
 	}
 	return rows
 }

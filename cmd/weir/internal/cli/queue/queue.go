@@ -52,7 +52,8 @@ the step is waiting behind a job whose end time cannot be estimated.`,
 				return err
 			}
 			if shown := len(response.Gangs); shown < int(response.Matching) {
-				fmt.Fprintf(cmd.ErrOrStderr(), "showing %s of %s; use --limit or --user to see others\n", humanize.Count(shown), humanize.Count(int(response.Matching)))
+				fmt.Fprintf(cmd.ErrOrStderr(), "showing %s of %s; use --limit or --user to see others\n",
+					humanize.Count(shown), humanize.Count(int(response.Matching)))
 			}
 			return nil
 		}),
@@ -61,7 +62,8 @@ the step is waiting behind a job whose end time cannot be estimated.`,
 	cmdline.AliasFlag(cmd.Flags(), "user", "person")
 	cmd.Flags().Uint32Var(&request.Limit, "limit", 50, "maximum number of steps to list, up to 5,000")
 	output.AddListFlag(cmd, &format)
-	cmd.AddCommand(newQueueWhyCommand(), newQueuePriorityCommand(), newQueueSharesCommand(), newQueueSettingsCommand(), newQueueSetCommand(), newQueueSimulateCommand())
+	cmd.AddCommand(newQueueWhyCommand(), newQueuePriorityCommand(), newQueueSharesCommand(),
+		newQueueSettingsCommand(), newQueueSetCommand(), newQueueSimulateCommand())
 	return cmd
 }
 
@@ -95,7 +97,8 @@ func listQueue(response *weirv1.ListQueueResponse, wide bool, now time.Time) out
 			reason = g.Reason
 		}
 		l.Rows = append(l.Rows, []string{
-			run, step, strconv.Itoa(int(g.Position)), cmp.Or(output.OneLine(g.Workflow), "-"), cmp.Or(output.OneLine(g.Person), "-"), cmp.Or(g.Team, "-"), workflow.PriorityName(g.Priority),
+			run, step, strconv.Itoa(int(g.Position)), cmp.Or(output.OneLine(g.Workflow), "-"),
+			cmp.Or(output.OneLine(g.Person), "-"), cmp.Or(g.Team, "-"), workflow.PriorityName(g.Priority),
 			describeNeeds(g), output.Duration(now.Sub(g.Since.AsTime())), describeStart(g, now), output.OneLine(reason),
 		})
 	}
@@ -229,7 +232,8 @@ func setPriority(cmd *cobra.Command, args []string) error {
 		if response.Granted != priority {
 			capped = ", the highest that the queue settings allow for its owner"
 		}
-		return output.Printf(cmd.OutOrStdout(), "run %d now has priority %s%s\n", response.GetRun().GetNumber(), workflow.PriorityName(response.Granted), capped)
+		return output.Printf(cmd.OutOrStdout(), "run %d now has priority %s%s\n",
+			response.GetRun().GetNumber(), workflow.PriorityName(response.Granted), capped)
 	})
 }
 
@@ -263,7 +267,8 @@ func listShares(shares []*weirv1.Share) output.List {
 		}
 		describe := func(a *weirv1.Amount) string { return cmp.Or(schedule.DescribeAmount(a), "-") }
 		l.Rows = append(l.Rows, []string{
-			s.Team, cmp.Or(output.OneLine(s.Person), "(all)"), humanize.ThreeDigits(s.Allowance.GetWeight()), fmt.Sprintf("%.0f %%", 100*s.Now), fmt.Sprintf("%.2f %%", 100*s.Lately),
+			s.Team, cmp.Or(output.OneLine(s.Person), "(all)"), humanize.ThreeDigits(s.Allowance.GetWeight()),
+			fmt.Sprintf("%.0f %%", 100*s.Now), fmt.Sprintf("%.2f %%", 100*s.Lately),
 			fmt.Sprintf("%.4f", s.Score), strconv.Itoa(int(s.Waiting)), describe(used), describe(s.Allowance.GetQuota()), describe(s.Allowance.GetLimit()),
 		})
 	}

@@ -209,7 +209,8 @@ func formatQueueSettings(s *weirv1.QueueSettings) string {
 	}
 	var text strings.Builder
 	fmt.Fprintf(&text, "order: %s\nbackfill: %t\nhalf_life: %s\npatience: %s\n", order, !s.GetNoBackfill(),
-		exactDuration(cmp.Or(s.GetHalfLife().AsDuration(), schedule.DefaultHalfLife)), exactDuration(cmp.Or(s.GetPatience().AsDuration(), schedule.DefaultMaxWait)))
+		exactDuration(cmp.Or(s.GetHalfLife().AsDuration(), schedule.DefaultHalfLife)),
+		exactDuration(cmp.Or(s.GetPatience().AsDuration(), schedule.DefaultMaxWait)))
 	if value := s.GetCrossTeamPreemption(); value != 0 {
 		fmt.Fprintf(&text, "cross_team_preemption: %s\n", output.Enum(value))
 	}

@@ -88,12 +88,14 @@ of time that their jobs spend running rather than waiting.`,
 	}
 	flags := cmd.Flags()
 	flags.StringArrayVar(&s.settings, "settings", nil, "`FILE` with queue settings to simulate (repeatable)")
-	flags.StringArrayVar(&s.nodes, "nodes", nil, "simulate these `NODES` instead of the trace's, such as 128x32cpu,256GiB,8gpu (repeatable), or \"cluster\" for this cluster's nodes")
+	flags.StringArrayVar(&s.nodes, "nodes", nil,
+		"simulate these `NODES` instead of the trace's, such as 128x32cpu,256GiB,8gpu (repeatable), or \"cluster\" for this cluster's nodes")
 	flags.Var(&s.since, "since", "if TRACE is \"history\", replay only runs newer than this, such as 7d or 12h")
 	flags.Lookup("since").DefValue = "30d"
 	flags.StringVar(&s.preemptible, "preemptible", "", "treat this `FRACTION` of the jobs as preemptible training jobs that checkpoint")
 	flags.Lookup("preemptible").NoOptDefVal = "100%"
-	flags.DurationVar(&s.costs.Handover, "grace-period", 0, "time that a preempted job is given to write a checkpoint (default 30s, or 1s if TRACE is \"history\")")
+	flags.DurationVar(&s.costs.Handover, "grace-period", 0,
+		"time that a preempted job is given to write a checkpoint (default 30s, or 1s if TRACE is \"history\")")
 	cmdline.AliasFlag(flags, "grace-period", "handover")
 	flags.DurationVar(&s.costs.Restart, "restart", 0, "time that a preempted job needs to restart (default 30s, or 1s if TRACE is \"history\")")
 	flags.BoolVar(&s.noLimits, "no-limits", false, "ignore the jobs' time limits")
@@ -203,7 +205,8 @@ func (s *simulation) checkTrace(t *trace.Trace, nodes []schedule.Node) error {
 	case len(nodes) > 0:
 		return nil
 	case t.Format == "sacct":
-		return exitcode.Usagef("Slurm's accounting data does not include node sizes; add --nodes, such as 128x32cpu,256GiB,8gpu (list them with: sinfo -e -o '%%D %%c %%m %%G')")
+		return exitcode.Usagef("Slurm's accounting data does not include node sizes; " +
+			"add --nodes, such as 128x32cpu,256GiB,8gpu (list them with: sinfo -e -o '%%D %%c %%m %%G')")
 	}
 	return exitcode.Usagef("%s: header has neither MaxNodes nor MaxProcs; add --nodes, such as 128x32cpu", s.source)
 }

@@ -61,8 +61,9 @@ func NewCheckpointCommand() *cobra.Command {
 func listCheckpoints(ctx context.Context, client weirv1.ControlClient, args []string) (output.List, error) {
 	response, err := client.ListCheckpoints(ctx, &weirv1.ListCheckpointsRequest{Run: cmdline.OptionalArg(args)})
 	l := output.List{
-		Value: output.Messages(response.GetCheckpoints()), EmptyMessage: "no checkpoints yet; they are written by training jobs and by commands that call weir.checkpoint()",
-		Header: []string{"CHECKPOINT", "STEP", "DIGEST", "SIZE", "STORED", "COMMITTED"},
+		Value:        output.Messages(response.GetCheckpoints()),
+		EmptyMessage: "no checkpoints yet; they are written by training jobs and by commands that call weir.checkpoint()",
+		Header:       []string{"CHECKPOINT", "STEP", "DIGEST", "SIZE", "STORED", "COMMITTED"},
 	}
 	for _, c := range response.GetCheckpoints() {
 		l.Rows = append(l.Rows, []string{
@@ -97,7 +98,8 @@ credentials with access to the data of all teams. 'weir checkpoint ls' and 'weir
 go through the coordinators and do not need these credentials.`
 
 // errAdminsOnly replaces the advice to set credentials, which users must not have for the store.
-var errAdminsOnly = errors.New("blob store: no access; this command reads the store directly and needs credentials for the whole store; use 'weir checkpoint ls' for steps, digests and sizes, or 'weir model pull' for an exported model")
+var errAdminsOnly = errors.New("blob store: no access; this command reads the store directly and needs credentials for the whole store; " +
+	"use 'weir checkpoint ls' for steps, digests and sizes, or 'weir model pull' for an exported model")
 
 // explainStoreAccess returns errAdminsOnly for a lack of access to the store, and other errors unchanged.
 func explainStoreAccess(err error) error {
@@ -192,14 +194,16 @@ func withCheckpoint(ctx context.Context, client weirv1.ControlClient, name strin
 
 func printManifest(w io.Writer, m *checkpoint.Manifest) error {
 	raw, stored := m.Sizes()
-	fmt.Fprintf(w, "job           %s\nstep          %d (lineage %d)\nmodel digest  %s\nnumerics      %s\nparameters    %d in %s\nsize          %s, %s stored\ncommitted     %s\n\n",
+	fmt.Fprintf(w, "job           %s\nstep          %d (lineage %d)\nmodel digest  %s\n"+
+		"numerics      %s\nparameters    %d in %s\nsize          %s, %s stored\ncommitted     %s\n\n",
 		m.Training, m.Version, m.Lineage, m.ModelDigest, m.Numerics, m.NumParameters(), humanize.Amount(len(m.Parts), "partition"),
 		humanize.Bytes(uint64(raw)), humanize.Bytes(uint64(stored)), m.Created.Local().Format(time.DateTime))
 	rows := [][]string{{"PARTITION", "FIRST", "VALUES", "CHUNKS", "STORED"}}
 	for _, part := range m.Parts {
 		_, stored := part.Sizes()
 		rows = append(rows, []string{
-			strconv.Itoa(int(part.Partition)), strconv.Itoa(part.First), strconv.Itoa(part.Values), strconv.Itoa(part.NumChunks()), humanize.Bytes(uint64(stored)),
+			strconv.Itoa(int(part.Partition)), strconv.Itoa(part.First), strconv.Itoa(part.Values),
+			strconv.Itoa(part.NumChunks()), humanize.Bytes(uint64(stored)),
 		})
 	}
 	return output.Table(w, rows)

@@ -26,7 +26,8 @@ import (
 // NewDataCommand returns the command 'weir data'.
 func NewDataCommand() *cobra.Command {
 	cmd := cmdline.NewGroup("data", "Inspect, register and generate datasets", newInspectCommand(), newSynthCommand(),
-		newDataAddCommand(), Datasets.versionsCommand("no datasets yet; register one with 'weir data add NAME FILE'"), Datasets.aliasCommand(), Datasets.shareCommand(), Datasets.removeCommand())
+		newDataAddCommand(), Datasets.versionsCommand("no datasets yet; register one with 'weir data add NAME FILE'"),
+		Datasets.aliasCommand(), Datasets.shareCommand(), Datasets.removeCommand())
 	cmd.Long = `Inspect data files, register datasets for use in workflows, and generate synthetic data.
 
 The file name suffix determines the format:

@@ -53,7 +53,8 @@ you may then have to adjust the workflow for values that appear only later in th
 	}
 	cmd.Flags().StringVar(&opts.data, "data", "", "data file, directory or glob; see 'weir data --help' for formats")
 	cmd.Flags().StringVar(&opts.class, "class", "", "PyTorch module to train, such as net:Net for the class Net in DIR/net.py")
-	cmd.Flags().StringVar(&opts.label, "label", "", "column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
+	cmd.Flags().StringVar(&opts.label, "label", "",
+		"column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
 	cmd.Flags().StringVar(&opts.model, "model", "", "kind of model to try: linear, trees or network (default: all, keeping the best)")
 	cmd.Flags().BoolVar(&opts.noComparison, "no-trial", false, "skip the model comparison, and choose a linear model or a network from the shape of the data")
 	opts.addFlags(cmd)
@@ -92,7 +93,9 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 	}
 	_, profile, err := inspectFiles(ctx, []string{data}, opts.readOptions, progress)
 	if bucket.IsAccessError(err) {
-		return exitcode.Usagef("%s: this machine has no access to the bucket, and 'weir init' reads the data locally; set AWS_REGION and your AWS keys, or run 'weir init' on a local sample and then 'weir submit %s -p data=URL', which reads the bucket with the team's or the cluster's credentials", data, target)
+		return exitcode.Usagef("%s: this machine has no access to the bucket, and 'weir init' reads the data locally; "+
+			"set AWS_REGION and your AWS keys, or run 'weir init' on a local sample and then 'weir submit %s -p data=URL', "+
+			"which reads the bucket with the team's or the cluster's credentials", data, target)
 	}
 	if err != nil {
 		return err
@@ -161,7 +164,8 @@ func printProposal(p *proposal.Proposal, out io.Writer, target string, profile *
 	if text := proposal.HeaderWarning(profile); text != "" {
 		fmt.Fprintln(out, text)
 	}
-	return output.Printf(out, "\nNext:\n  weir dev    # in another terminal, unless a cluster is already running\n  weir submit %s --watch\n", shell.Quote(target))
+	return output.Printf(out, "\nNext:\n  weir dev    # in another terminal, unless a cluster is already running\n  weir submit %s --watch\n",
+		shell.Quote(target))
 }
 
 func relativePath(directory, file string) (string, error) {

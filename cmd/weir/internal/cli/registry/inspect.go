@@ -45,7 +45,8 @@ the data size. For very large data, use --records to read only the first records
 		Args: cobra.MinimumNArgs(1),
 		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&opts.label, "label", "", "column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
+	cmd.Flags().StringVar(&opts.label, "label", "",
+		"column to predict (default: the column named label, target, class, y or click, or else the last non-timestamp column)")
 	opts.read.addFlags(cmd)
 	output.AddFlag(cmd, &opts.format)
 	return cmd
@@ -316,7 +317,8 @@ func printStored(w io.Writer, r *weirv1.InspectDataResponse) error {
 	if r.GetProblem() != "" {
 		return output.Printf(w, "\nCannot suggest a workflow: %s\n", r.GetProblem())
 	}
-	return output.Printf(w, "\nTo save a starter workflow that predicts %s:\n  weir data inspect %s -o json | jq -r .workflow > workflow.yaml\n", r.GetLabel(), shell.Quote(r.GetData()))
+	return output.Printf(w, "\nTo save a starter workflow that predicts %s:\n  weir data inspect %s -o json | jq -r .workflow > workflow.yaml\n",
+		r.GetLabel(), shell.Quote(r.GetData()))
 }
 
 // columnOf converts a column of the API's response for columnRow.

@@ -56,7 +56,8 @@ in the output.`,
 		}),
 	}
 	output.AddListFlag(show, &format)
-	group := cmdline.NewGroup("model", "Manage the model registry", cmdline.WithExamples(cmdline.NewList("ls", "List all model versions", cobra.NoArgs, list), "weir model ls", "weir model ls -o wide"), show,
+	group := cmdline.NewGroup("model", "Manage the model registry",
+		cmdline.WithExamples(cmdline.NewList("ls", "List all model versions", cobra.NoArgs, list), "weir model ls", "weir model ls -o wide"), show,
 		newModelPushCommand(), newModelPullCommand(), Models.aliasCommand(), Models.shareCommand(), Models.removeCommand())
 	group.AddCommand(more...)
 	return group
@@ -70,7 +71,8 @@ func listModels(versions []*weirv1.ModelVersion, digest func(string) string) out
 	for _, v := range versions {
 		l.Rows = append(l.Rows, []string{
 			v.GetModel(), strconv.FormatUint(v.GetVersion(), 10), output.Join(v.GetAliases()), output.JoinFirst(v.GetDeployments()),
-			digest(v.GetDigest()), output.Age(v.GetCreatedAt(), time.Now()), formatSources(v.GetLineage()), formatUses(v.GetLineage()), v.GetRunId(), v.GetStep(), v.GetPrefix(),
+			digest(v.GetDigest()), output.Age(v.GetCreatedAt(), time.Now()), formatSources(v.GetLineage()),
+			formatUses(v.GetLineage()), v.GetRunId(), v.GetStep(), v.GetPrefix(),
 		})
 	}
 	return l
@@ -165,7 +167,9 @@ func servingName(ctx context.Context, client weirv1.ControlClient, version *weir
 func signatureOf(d *weirv1.DescribeModelResponse) *model.Signature {
 	s := &model.Signature{Numbers: int(d.GetNumbers()), Classes: d.GetClasses()}
 	for _, in := range d.GetTakes() {
-		s.Inputs = append(s.Inputs, model.Port{Name: in.GetName(), Datatype: in.GetDatatype(), Shape: in.GetShape(), Kind: model.Kind(in.GetKind()), Optional: in.GetOptional()})
+		s.Inputs = append(s.Inputs, model.Port{
+			Name: in.GetName(), Datatype: in.GetDatatype(), Shape: in.GetShape(), Kind: model.Kind(in.GetKind()), Optional: in.GetOptional(),
+		})
 	}
 	for _, out := range d.GetGives() {
 		s.Outputs = append(s.Outputs, model.Port{Name: out.GetName(), Datatype: out.GetDatatype(), Shape: out.GetShape()})
@@ -265,13 +269,17 @@ named columns and returns label and probabilities, or prediction, like a model t
 		Args: cobra.ExactArgs(2),
 		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&opts.runtime, "runtime", "", "runtime that serves the model: "+strings.Join(foreign.Runtimes, ", ")+" (default: detected from the model)")
-	cmd.Flags().StringSliceVar(&opts.names.Columns, "columns", nil, "names of the columns of the model's matrix input, or of its inputs, in the order of training")
+	cmd.Flags().StringVar(&opts.runtime, "runtime", "",
+		"runtime that serves the model: "+strings.Join(foreign.Runtimes, ", ")+" (default: detected from the model)")
+	cmd.Flags().StringSliceVar(&opts.names.Columns, "columns", nil,
+		"names of the columns of the model's matrix input, or of its inputs, in the order of training")
 	cmd.Flags().StringVar(&opts.names.Label, "label", "", "column that the model predicts")
 	cmd.Flags().StringSliceVar(&opts.names.Classes, "classes", nil, "values of the label, in the order of the model's probabilities")
-	cmd.Flags().StringVar(&opts.reference, "reference", "", "`table` like the training data, against which deployments measure drift; only a summary of it is stored")
+	cmd.Flags().StringVar(&opts.reference, "reference", "",
+		"`table` like the training data, against which deployments measure drift; only a summary of it is stored")
 	cmd.Flags().BoolVar(&opts.zeroAsMissing, "zero-as-missing", false, "treat zero as missing, for an XGBoost model that was trained on a sparse matrix")
-	cmd.Flags().StringVar(&opts.python.File, "requirements", "", "requirements file or lock file with the Python packages of the runtime (default: the node's own)")
+	cmd.Flags().StringVar(&opts.python.File, "requirements", "",
+		"requirements file or lock file with the Python packages of the runtime (default: the node's own)")
 	cmd.Flags().StringVar(&opts.python.Version, "python-version", "", "Python version for --requirements, such as 3.12 (default: this machine's)")
 	cmd.Flags().StringSliceVar(&opts.python.Preinstalled, "preinstalled", nil, "packages that --requirements takes from the node's interpreter, such as torch")
 	return cmd
@@ -338,7 +346,8 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note: the built-in runtime serves this model without Python, so --requirements has no effect")
 	}
 	if found.Fallback != nil && !isLocked {
-		fmt.Fprintf(cmd.ErrOrStderr(), "note: %v; this model will run on onnxruntime, so serving nodes need Python with numpy and onnxruntime\n", found.Fallback)
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: %v; this model will run on onnxruntime, so serving nodes need Python with numpy and onnxruntime\n",
+			found.Fallback)
 	}
 	for _, note := range found.Notes {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
@@ -440,7 +449,8 @@ func writeONNX(warnings io.Writer, dir string) error {
 	description, err := os.ReadFile(filepath.Join(dir, model.DescriptionFile))
 	if _, statErr := os.Stat(file); statErr == nil { // The model was imported as ONNX.
 		if d, err := foreign.Parse(description); err == nil && d.Signature.Decision != nil {
-			return fmt.Errorf("downloaded the model to %s, but its %s is the imported file, whose label ignores the decision threshold; predict %q if its probability is at least %g",
+			return fmt.Errorf("downloaded the model to %s, but its %s is the imported file, whose label ignores the decision threshold; "+
+				"predict %q if its probability is at least %g",
 				dir, foreign.ONNXFile, d.Signature.Classes[d.Signature.Decision.Class], d.Signature.Decision.Threshold)
 		}
 		return nil

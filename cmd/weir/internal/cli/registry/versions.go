@@ -220,7 +220,8 @@ the admin role in the owning team.`,
 		Example: "  weir " + k.Name + " share digits speech\n  weir " + k.Name + " share digits speech --revoke",
 		Args:    cobra.ExactArgs(2),
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-			response, err := client.ShareName(ctx, &weirv1.ShareNameRequest{RequestId: cmdline.NewRequestID(), Kind: k.Name, Name: args[0], Team: args[1], Ended: revoked})
+			response, err := client.ShareName(ctx,
+				&weirv1.ShareNameRequest{RequestId: cmdline.NewRequestID(), Kind: k.Name, Name: args[0], Team: args[1], Ended: revoked})
 			if err != nil {
 				return err
 			}
@@ -285,7 +286,10 @@ func (k Kind) versionsCommand(emptyMessage string) *cobra.Command {
 	cmd := cmdline.NewList("ls [NAME]", "List "+k.Noun+" versions and the runs that use them", cobra.MaximumNArgs(1),
 		func(ctx context.Context, control weirv1.ControlClient, args []string) (output.List, error) {
 			response, err := control.ListVersions(ctx, &weirv1.ListVersionsRequest{Kind: k.Name, Name: cmdline.OptionalArg(args)})
-			l := output.List{Value: output.Messages(response.GetVersions()), EmptyMessage: emptyMessage, Header: []string{"NAME", "ALIASES", "SIZE", "ADDED", "USED BY RUNS", "DIGEST"}, DefaultColumns: 5}
+			l := output.List{
+				Value: output.Messages(response.GetVersions()), EmptyMessage: emptyMessage,
+				Header: []string{"NAME", "ALIASES", "SIZE", "ADDED", "USED BY RUNS", "DIGEST"}, DefaultColumns: 5,
+			}
 			for _, v := range response.GetVersions() {
 				l.Rows = append(l.Rows, []string{
 					fmt.Sprintf("%s@%d", v.GetName(), v.GetVersion()), output.Join(v.GetAliases()), humanize.Bytes(v.GetBytes()),

@@ -205,7 +205,9 @@ func (p *page) curves(r *evaluation.Report) {
 		c, reached := r.Curves[0], 0
 		for _, point := range c.Points { // the first point in each tenth of recall
 			if tenths := int(point.Recall * curveRows); tenths > reached {
-				rows, reached = append(rows, []string{number(point.Threshold), number(point.Recall), number(point.Precision), number(point.FalsePositiveRate)}), tenths
+				rows, reached = append(rows, []string{
+					number(point.Threshold), number(point.Recall), number(point.Precision), number(point.FalsePositiveRate),
+				}), tenths
 			}
 		}
 		p.table("ROC and precision-recall curves of "+cell(c.Class), []string{"THRESHOLD", "RECALL", "PRECISION", "FALSE POSITIVE RATE"}, rows)
@@ -245,7 +247,8 @@ func (p *page) importance(importance *evaluation.Importance, limit int) {
 	for _, c := range importance.Columns[:min(len(importance.Columns), limit)] {
 		rows = append(rows, []string{cell(c.Column), number(c.Mean), number(c.Deviation)})
 	}
-	p.table(fmt.Sprintf("permutation importance: how much worse %s gets when a column is shuffled", importance.Metric), []string{"COLUMN", "MEAN", "DEVIATION"}, rows)
+	p.table(fmt.Sprintf("permutation importance: how much worse %s gets when a column is shuffled", importance.Metric),
+		[]string{"COLUMN", "MEAN", "DEVIATION"}, rows)
 }
 
 func (p *page) worst(worst []evaluation.Error, limit int) {

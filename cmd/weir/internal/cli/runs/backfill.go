@@ -96,7 +96,8 @@ func (opts *backfillOptions) run(ctx context.Context, cmd *cobra.Command, client
 		return opts.format.Write(out, response, func(w io.Writer) error { return printBackfillPlan(w, response) })
 	}
 	if opts.format == "text" {
-		fmt.Fprintf(out, "backfilling %s of %s (%s), %d at a time\n  runs    weir schedule runs %[2]s\n  watch   weir schedule backfill %[2]s\n  cancel  weir schedule backfill %[2]s --cancel\n",
+		fmt.Fprintf(out, "backfilling %s of %s (%s), %d at a time\n  runs    weir schedule runs %[2]s\n"+
+			"  watch   weir schedule backfill %[2]s\n  cancel  weir schedule backfill %[2]s --cancel\n",
 			humanize.Amount(int(response.Backfill.GetTotal()), "interval"), name, response.Zone, opts.concurrency)
 	}
 	return opts.follow(ctx, out, client, name, response.Backfill.GetId())
@@ -116,7 +117,8 @@ func printBackfillPlan(w io.Writer, plan *weirv1.StartBackfillResponse) error {
 	if more := int(b.Total-b.Skipped) - len(plan.Planned); more > 0 {
 		fmt.Fprintf(w, "and %d more\n", more)
 	}
-	return output.Printf(w, "would run %d of %s, and skip %d that succeeded or are active\n", b.Total-b.Skipped, humanize.Amount(int(b.Total), "interval"), b.Skipped)
+	return output.Printf(w, "would run %d of %s, and skip %d that succeeded or are active\n",
+		b.Total-b.Skipped, humanize.Amount(int(b.Total), "interval"), b.Skipped)
 }
 
 // backfillPollInterval is the time between two progress reports.
@@ -161,7 +163,9 @@ func describeBackfill(b *weirv1.Backfill) string {
 	for _, count := range []struct {
 		n    uint32
 		verb string
-	}{{b.GetSucceeded(), "succeeded"}, {b.GetFailed(), "failed"}, {b.GetCancelled(), "cancelled"}, {b.GetSkipped(), "skipped"}, {uint32(len(b.GetActive())), "running"}} {
+	}{
+		{b.GetSucceeded(), "succeeded"}, {b.GetFailed(), "failed"}, {b.GetCancelled(), "cancelled"}, {b.GetSkipped(), "skipped"}, {uint32(len(b.GetActive())), "running"},
+	} {
 		if count.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", count.n, count.verb))
 		}
@@ -182,7 +186,8 @@ func backfillExit(name string, b *weirv1.Backfill) error {
 	case b.Stopped == state.BackfillCancelled:
 		return exitcode.Wrap(exitcode.Canceled, fmt.Errorf("the backfill of %s was cancelled", name))
 	case b.Stopped != "":
-		return exitcode.Wrap(exitcode.Failed, fmt.Errorf("the backfill of %s stopped: %s; start it again to run the remaining intervals", name, output.OneLine(b.Stopped)))
+		return exitcode.Wrap(exitcode.Failed, fmt.Errorf("the backfill of %s stopped: %s; start it again to run the remaining intervals",
+			name, output.OneLine(b.Stopped)))
 	case b.Failed+b.Cancelled > 0:
 		return exitcode.Wrap(exitcode.Failed, fmt.Errorf("%s did not succeed; see 'weir schedule runs %s', and start the backfill again to repeat only those",
 			humanize.Amount(int(b.Failed+b.Cancelled), "interval"), name))
@@ -242,7 +247,8 @@ func listIntervals(response *weirv1.ListIntervalsResponse) output.List {
 				row = append(row, "-")
 			}
 		}
-		l.Rows = append(l.Rows, append(row, t.GetIntervalStart(), t.GetIntervalEnd(), strconv.Itoa(int(interval.Runs)), output.OrDash(output.Excerpt(interval.Failure))))
+		l.Rows = append(l.Rows, append(row, t.GetIntervalStart(), t.GetIntervalEnd(),
+			strconv.Itoa(int(interval.Runs)), output.OrDash(output.Excerpt(interval.Failure))))
 	}
 	return l
 }

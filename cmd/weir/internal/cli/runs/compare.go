@@ -42,7 +42,8 @@ eight runs, the output shows hyperparameter importance and the best runs.`,
 		}),
 	}
 	cmd.Flags().BoolVar(&request.All, "all", false, "also show parameters and data that are the same in all runs")
-	cmd.Flags().StringVar(&request.Metric, "metric", "", "metric to rank by, such as evaluate.auc (default: the sweep's objective, or else a metric selected automatically, preferring validation metrics)")
+	cmd.Flags().StringVar(&request.Metric, "metric", "",
+		"metric to rank by, such as evaluate.auc (default: the sweep's objective, or else a metric selected automatically, preferring validation metrics)")
 	cmd.Flags().StringVar(&request.Best, "best", "", "which value is best: \"highest\" or \"lowest\" (default: inferred from the metric name)")
 	output.AddFlag(cmd, &format)
 	return cmd

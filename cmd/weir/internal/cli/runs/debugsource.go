@@ -47,7 +47,8 @@ func downloadStep(ctx context.Context, client weirv1.ControlClient, run, step, d
 		if err != nil {
 			return err
 		}
-		if err := transfer.Save(&weirv1.ReadFileResponse{Name: f.Name, Bytes: uint64(f.Bytes), Folder: f.Folder, Executable: f.Executable}, content, path); err != nil {
+		if err := transfer.Save(&weirv1.ReadFileResponse{Name: f.Name, Bytes: uint64(f.Bytes), Folder: f.Folder, Executable: f.Executable},
+			content, path); err != nil {
 			return fmt.Errorf("download %s: %w", f.Name, err)
 		}
 		return nil

@@ -47,7 +47,9 @@ func prepareFromRun(ctx context.Context, path string, parameters []string, fromR
 }
 
 // parseInputOverrides parses -p values against the inputs that an existing run declares.
-func parseInputOverrides(ctx context.Context, control weirv1.ControlClient, run string, parameters []string, stderr io.Writer) (map[string]string, []*weirv1.InputFile, error) {
+func parseInputOverrides(
+	ctx context.Context, control weirv1.ControlClient, run string, parameters []string, stderr io.Writer,
+) (map[string]string, []*weirv1.InputFile, error) {
 	if len(parameters) == 0 {
 		return nil, nil, nil
 	}
@@ -55,7 +57,8 @@ func parseInputOverrides(ctx context.Context, control weirv1.ControlClient, run 
 	if err != nil {
 		return nil, nil, err
 	}
-	values, files, warnings, err := client.InputsWithWarnings(ctx, fmt.Sprintf("spec of run %d", response.GetRun().GetNumber()), response.GetRun().GetSpec(), parameters)
+	values, files, warnings, err := client.InputsWithWarnings(ctx,
+		fmt.Sprintf("spec of run %d", response.GetRun().GetNumber()), response.GetRun().GetSpec(), parameters)
 	if err != nil {
 		return nil, nil, exitcode.Wrap(exitcode.Usage, err)
 	}

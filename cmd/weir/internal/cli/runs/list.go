@@ -193,7 +193,8 @@ func listRuns(list runList, fields []filter.Field, now time.Time) output.List {
 			}
 			row = append(row, value)
 		}
-		l.Rows = append(l.Rows, append(row, run.GetId(), output.ShortDigest(run.GetSpecSha256()), output.OneLine(run.GetUser()), formatTags(run.GetTags()), output.OneLine(run.GetNote())))
+		l.Rows = append(l.Rows, append(row, run.GetId(), output.ShortDigest(run.GetSpecSha256()),
+			output.OneLine(run.GetUser()), formatTags(run.GetTags()), output.OneLine(run.GetNote())))
 	}
 	return l
 }

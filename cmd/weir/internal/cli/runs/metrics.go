@@ -203,7 +203,8 @@ func (opts *metricsOptions) printAll(out io.Writer, step string, all []*weirv1.P
 		steps, values := curve(all, name)
 		low, high := steps[slices.Index(values, slices.Min(values))], steps[slices.Index(values, slices.Max(values))]
 		rows = append(rows, []string{
-			name, humanize.ThreeDigits(values[0]), humanize.ThreeDigits(values[len(values)-1]), fmt.Sprintf("%s at %d", humanize.ThreeDigits(slices.Min(values)), low),
+			name, humanize.ThreeDigits(values[0]), humanize.ThreeDigits(values[len(values)-1]),
+			fmt.Sprintf("%s at %d", humanize.ThreeDigits(slices.Min(values)), low),
 			fmt.Sprintf("%s at %d", humanize.ThreeDigits(slices.Max(values)), high), sparkline(values, max(width-nameWidth-50, 10)),
 		})
 	}
@@ -336,7 +337,10 @@ func drawCurve(all []*weirv1.Point, name string, width int) []string {
 		}
 		previous = line
 	}
-	lines := []string{fmt.Sprintf("%s%s: %s, minimum %s at step %d", name, note, humanize.ThreeDigits(raw[len(raw)-1]), humanize.ThreeDigits(lowest), steps[slices.Index(raw, lowest)])}
+	lines := []string{
+		fmt.Sprintf("%s%s: %s, minimum %s at step %d",
+			name, note, humanize.ThreeDigits(raw[len(raw)-1]), humanize.ThreeDigits(lowest), steps[slices.Index(raw, lowest)]),
+	}
 	for i, row := range dots {
 		label := ""
 		switch i {

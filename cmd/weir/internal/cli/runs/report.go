@@ -79,7 +79,8 @@ func printReportSummaries(ctx context.Context, control weirv1.ControlClient, w i
 			fmt.Fprintf(w, "\ncannot read the report of %s: %v\n", step.GetName(), exitcode.FromRPC(err))
 			continue
 		}
-		fmt.Fprintf(w, "\n%s\nFor the full report: weir run report %d --step %s\n", reporttext.Summary(step.GetName(), &r.Report), run.GetNumber(), step.GetName())
+		fmt.Fprintf(w, "\n%s\nFor the full report: weir run report %d --step %s\n",
+			reporttext.Summary(step.GetName(), &r.Report), run.GetNumber(), step.GetName())
 	}
 }
 
@@ -229,7 +230,8 @@ func (opts *evaluateOptions) prepare(cmd *cobra.Command, version string) (*clien
 	}
 	defer func() { _ = os.RemoveAll(dir) }() // best effort
 	const file = "evaluate.yaml"
-	spec := fmt.Appendf(nil, "apiVersion: weir/v1\nkind: Workflow\nname: evaluate\ninputs:\n  data: {type: file}\nsteps:\n  evaluate:\n    operator: evaluate\n    with: %s\n", with)
+	spec := fmt.Appendf(nil, "apiVersion: weir/v1\nkind: Workflow\nname: evaluate\ninputs:\n"+
+		"  data: {type: file}\nsteps:\n  evaluate:\n    operator: evaluate\n    with: %s\n", with)
 	if err := os.WriteFile(filepath.Join(dir, file), spec, 0o600); err != nil {
 		return nil, err
 	}

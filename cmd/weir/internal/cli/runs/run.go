@@ -35,7 +35,9 @@ import (
 // NewRunCommand returns the command 'weir run'.
 func NewRunCommand() *cobra.Command {
 	return cmdline.NewGroup("run", "Inspect and manage runs: status, logs, metrics, cancel, retry",
-		newRunListCommand(), newRunCompareCommand(), newRunShowCommand(), newRunReportCommand(), newRunWatchCommand(), newRunLogsCommand(), newRunMetricsCommand(), newRunTensorBoardCommand(), newRunFetchCommand(), newRunDebugCommand(), newRunTagCommand(), newRunNoteCommand(), newRunRemoveCommand(),
+		newRunListCommand(), newRunCompareCommand(), newRunShowCommand(), newRunReportCommand(), newRunWatchCommand(), newRunLogsCommand(),
+		newRunMetricsCommand(), newRunTensorBoardCommand(), newRunFetchCommand(),
+		newRunDebugCommand(), newRunTagCommand(), newRunNoteCommand(), newRunRemoveCommand(),
 		newRunApprovalsCommand(), newRunApproveCommand(), newRunRejectCommand(),
 		newRunCancelCommand(), newRunRetryCommand(), newRunReproduceCommand(), newRunScaleCommand(),
 		newRunItemsCommand(), newRunProfileCommand(), newRunSegmentsCommand(), newRunEndCommand())
@@ -117,11 +119,13 @@ workflow that were submitted with the run. After editing either, use
 		Args: cobra.MaximumNArgs(1),
 		RunE: cmdline.Connected(opts.run),
 	}
-	cmd.Flags().StringArrayVar(&opts.without, "without", nil, "remove a `SEGMENT` of a stream from the model, by number, file name or glob; the run may be active (repeatable)")
+	cmd.Flags().StringArrayVar(&opts.without, "without", nil,
+		"remove a `SEGMENT` of a stream from the model, by number, file name or glob; the run may be active (repeatable)")
 	cmd.Flags().StringVar(&opts.step, "step", "", "rerun this step even if it succeeded, and all steps that depend on it")
 	cmd.Flags().BoolVarP(&opts.watch, "watch", "w", false, "show progress until the run finishes, and exit with its status")
 	cmdline.AddParameterFlag(cmd, &opts.parameters)
-	cmd.Flags().StringArrayVar(&opts.settings, "set", nil, "override a setting, as `STEP.SETTING=VALUE`, or PARENT/STEP.SETTING=VALUE for a nested step (repeatable)")
+	cmd.Flags().StringArrayVar(&opts.settings, "set", nil,
+		"override a setting, as `STEP.SETTING=VALUE`, or PARENT/STEP.SETTING=VALUE for a nested step (repeatable)")
 	return cmd
 }
 
@@ -196,8 +200,10 @@ A single number turns autoscaling off.
 		Args: cobra.MaximumNArgs(1),
 		RunE: opts.run,
 	}
-	cmd.Flags().StringVar(&opts.workers, "workers", "", "`number` of workers, or a range such as 2..8; cannot exceed the job's 'replicas' setting (the fixed number of logical data-parallel ranks)")
-	cmd.Flags().Uint32Var(&opts.request.Servers, "servers", 0, "number of parameter servers; cannot exceed the job's 'partitions' setting (the number of parameter shards)")
+	cmd.Flags().StringVar(&opts.workers, "workers", "",
+		"`number` of workers, or a range such as 2..8; cannot exceed the job's 'replicas' setting (the fixed number of logical data-parallel ranks)")
+	cmd.Flags().Uint32Var(&opts.request.Servers, "servers", 0,
+		"number of parameter servers; cannot exceed the job's 'partitions' setting (the number of parameter shards)")
 	cmd.Flags().StringVar(&opts.request.Step, "step", "", "workflow step to scale; required if the run has several training jobs")
 	return cmd
 }

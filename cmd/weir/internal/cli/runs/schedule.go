@@ -32,10 +32,12 @@ func NewScheduleCommand() *cobra.Command {
 		cmdline.WithExamples(cmdline.NewList("ls [NAME]", "List schedules with their next and last run times", cobra.MaximumNArgs(1), list),
 			"weir schedule ls", "weir schedule ls nightly -o wide"),
 		newScheduleRunsCommand(), newBackfillCommand(),
-		newScheduleChangeCommand("pause", "Pause a schedule; its triggers are skipped, unless it catches up", "is paused", weirv1.ScheduleAction_SCHEDULE_ACTION_PAUSE),
+		newScheduleChangeCommand("pause", "Pause a schedule; its triggers are skipped, unless it catches up",
+			"is paused", weirv1.ScheduleAction_SCHEDULE_ACTION_PAUSE),
 		newScheduleChangeCommand("resume", "Resume a paused schedule", "is active again", weirv1.ScheduleAction_SCHEDULE_ACTION_RESUME),
 		newScheduleChangeCommand("trigger", "Start a scheduled workflow now", "was triggered", weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER),
-		newScheduleChangeCommand("take-over", "Take ownership of a schedule, and reactivate it if it is suspended", "now runs as you", weirv1.ScheduleAction_SCHEDULE_ACTION_TAKE_OVER),
+		newScheduleChangeCommand("take-over", "Take ownership of a schedule, and reactivate it if it is suspended",
+			"now runs as you", weirv1.ScheduleAction_SCHEDULE_ACTION_TAKE_OVER),
 		newScheduleChangeCommand("rm", "Remove a schedule, keeping its runs", "was removed", weirv1.ScheduleAction_SCHEDULE_ACTION_REMOVE))
 	cmd.Long = `Run workflows automatically. A workflow's 'start' field lists its triggers: a cron
 expression, a new dataset or model version, or a successful run of another workflow.
@@ -170,7 +172,9 @@ func newScheduleChangeCommand(verb, short, done string, action weirv1.ScheduleAc
 			if isTrigger {
 				before = findSchedule(ctx, client, args[0])
 			}
-			_, err := client.ChangeSchedule(ctx, &weirv1.ChangeScheduleRequest{RequestId: cmdline.NewRequestID(), Name: args[0], Action: action, Time: logicalTime})
+			_, err := client.ChangeSchedule(ctx, &weirv1.ChangeScheduleRequest{
+				RequestId: cmdline.NewRequestID(), Name: args[0], Action: action, Time: logicalTime,
+			})
 			if err != nil {
 				return err
 			}
@@ -221,7 +225,8 @@ func listSchedules(schedules []*weirv1.Schedule, now time.Time) output.List {
 		}
 		problem, _, _ := strings.Cut(s.GetProblem(), "\n")
 		l.Rows = append(l.Rows, []string{
-			s.GetName(), strings.Join(workflow.DescribeStarts(s.GetStarts()), "; "), formatNext(s, now), last, strconv.Itoa(len(s.GetWaiting())), output.OrDash(problem),
+			s.GetName(), strings.Join(workflow.DescribeStarts(s.GetStarts()), "; "),
+			formatNext(s, now), last, strconv.Itoa(len(s.GetWaiting())), output.OrDash(problem),
 			strconv.FormatUint(s.GetDropped(), 10), s.GetOverlap(), output.Age(s.GetCreatedAt(), now), output.OrDash(s.GetUser()), backfill,
 		})
 	}

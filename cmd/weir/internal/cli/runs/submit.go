@@ -44,7 +44,8 @@ This command does not need a cluster.`,
 				return exitcode.Wrap(exitcode.Usage, problems)
 			}
 			cmdline.PrintWarnings(cmd.ErrOrStderr(), submission)
-			return output.Printf(cmd.OutOrStdout(), "%s is valid: workflow %s, %s\n", args[0], submission.Workflow.Name, humanize.Amount(len(submission.Workflow.Steps()), "step"))
+			return output.Printf(cmd.OutOrStdout(), "%s is valid: workflow %s, %s\n",
+				args[0], submission.Workflow.Name, humanize.Amount(len(submission.Workflow.Steps()), "step"))
 		},
 	}
 	cmdline.AddParameterFlag(cmd, &parameters)
@@ -215,7 +216,8 @@ func printPlan(w io.Writer, plan *workflow.Workflow, request *weirv1.SubmitRunRe
 		fmt.Fprintln(w)
 		for _, group := range step.GetGroups() {
 			r := group.GetResources()
-			fmt.Fprintf(w, "  %v × %s with %.2g CPUs and %s\n", workflow.CountOf(group), output.Enum(group.GetRole()), float64(r.GetCpuMillis())/1000, humanize.Bytes(r.GetMemoryBytes()))
+			fmt.Fprintf(w, "  %v × %s with %.2g CPUs and %s\n",
+				workflow.CountOf(group), output.Enum(group.GetRole()), float64(r.GetCpuMillis())/1000, humanize.Bytes(r.GetMemoryBytes()))
 		}
 		settings, err := yaml.JSONToYAML([]byte(step.GetConfig()))
 		if err != nil {
@@ -255,7 +257,8 @@ func parseSettings(values []string) (map[string]string, error) {
 
 // parseFault parses a --fault value, such as "train/ps/0@200" or "train/ps/0@held:200".
 func parseFault(text string) (*weirv1.Fault, error) {
-	formatErr := exitcode.Usagef("--fault %s: invalid format; use step/role/index@N, such as train/ps/0@200, or add an injection point, such as train/ps/0@held:200", text)
+	formatErr := exitcode.Usagef("--fault %s: invalid format; "+
+		"use step/role/index@N, such as train/ps/0@200, or add an injection point, such as train/ps/0@held:200", text)
 	target, version, ok := strings.Cut(text, "@")
 	point, atPoint, hasPoint := strings.Cut(version, ":")
 	if hasPoint {
@@ -271,7 +274,8 @@ func parseFault(text string) (*weirv1.Fault, error) {
 	parts = parts[len(parts)-3:]
 	role := weirv1.Role(weirv1.Role_value["ROLE_"+strings.ToUpper(parts[1])])
 	if role != weirv1.Role_ROLE_PS && role != weirv1.Role_ROLE_WORKER {
-		return nil, exitcode.Usagef("--fault %s: the role must be 'ps' or 'worker'; to inject faults into a command, an agent or a coordinator, use 'weir drill run'", text)
+		return nil, exitcode.Usagef("--fault %s: the role must be 'ps' or 'worker'; "+
+			"to inject faults into a command, an agent or a coordinator, use 'weir drill run'", text)
 	}
 	index, err := strconv.ParseUint(parts[2], 10, 32)
 	if err != nil {

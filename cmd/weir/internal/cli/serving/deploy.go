@@ -97,12 +97,17 @@ job's stream whose loss is far above that of its predecessors.
 	flags.StringVar(&opts.shadow, "shadow", "", "mirror all requests, or the given fraction, to the candidate")
 	flags.StringVar(&opts.by, "by", "", "input field to use as the sticky routing key, such as \"user\"; requests with the same value go to the same version")
 	flags.Var(&opts.log, "log", "`fraction` of requests and responses to write to the request log; 0 disables logging (default: unchanged)")
-	flags.StringSliceVar(&opts.keep, "keep", nil, "request `columns` to add to the request log although the model does not read them, such as order_id (default: unchanged)")
-	flags.StringVar(&opts.labels, "labels", "", "labels that feedback supplies for logged requests, such as '{click: {window: 1h, otherwise: 0}}'; requires --log (default: unchanged)")
-	flags.StringVar(&opts.drift, "drift", "", "drift settings of columns, such as '{thresholds: {age: 0.3}, mute: [zip]}'; '{}' removes all (default: unchanged)")
-	flags.StringVar(&opts.notify, "notify", "", "`destinations` to notify of drift and decided rollouts, such as oncall,chat or '[{to: oncall, events: [drift]}]'; '' removes all (default: unchanged)")
+	flags.StringSliceVar(&opts.keep, "keep", nil,
+		"request `columns` to add to the request log although the model does not read them, such as order_id (default: unchanged)")
+	flags.StringVar(&opts.labels, "labels", "",
+		"labels that feedback supplies for logged requests, such as '{click: {window: 1h, otherwise: 0}}'; requires --log (default: unchanged)")
+	flags.StringVar(&opts.drift, "drift", "",
+		"drift settings of columns, such as '{thresholds: {age: 0.3}, mute: [zip]}'; '{}' removes all (default: unchanged)")
+	flags.StringVar(&opts.notify, "notify", "",
+		"`destinations` to notify of drift and decided rollouts, such as oncall,chat or '[{to: oncall, events: [drift]}]'; '' removes all (default: unchanged)")
 	flags.BoolVar(&opts.follow, "follow", false, "redeploy automatically whenever the alias, such as digits@latest, moves to another version")
-	flags.StringVar(&opts.followRun, "follow-run", "", "serve each checkpoint of this run's training job; use RUN/STEP, such as 17/train, if the run has several training jobs")
+	flags.StringVar(&opts.followRun, "follow-run", "",
+		"serve each checkpoint of this run's training job; use RUN/STEP, such as 17/train, if the run has several training jobs")
 	flags.BoolVar(&opts.holdOnSpike, "hold-on-spike", false, "with --follow-run, keep the last good checkpoint when a segment of the stream has a loss spike")
 	flags.BoolVar(&opts.changeInputs, "change-inputs", false, "allow the new version to have different inputs or classes than the current version")
 	flags.BoolVar(&opts.noWait, "no-wait", false, "return without waiting until the version is serving")
@@ -126,7 +131,8 @@ func (opts *deployOptions) run(cmd *cobra.Command, args []string) error {
 	settings := make(map[string]any)
 	for flag, value := range map[string]any{
 		"name": opts.name, "replicas": opts.replicas, "shards": opts.shards, "isolated": opts.isolated, "memory": opts.memory, "traffic": opts.traffic,
-		"by": opts.by, "log": opts.log, "change-inputs": opts.changeInputs, "follow": opts.follow, "follow-run": opts.followRun, "hold-on-spike": opts.holdOnSpike,
+		"by": opts.by, "log": opts.log, "change-inputs": opts.changeInputs, "follow": opts.follow,
+		"follow-run": opts.followRun, "hold-on-spike": opts.holdOnSpike,
 	} {
 		if cmd.Flags().Changed(flag) {
 			settings[strings.ReplaceAll(flag, "-", "_")] = value
@@ -217,7 +223,8 @@ func deploymentSpecs(args []string, file string, settings map[string]any) ([]str
 			spec, ok = map[string]any{"model": withDefaultVersion(text)}, true
 		}
 		if !ok {
-			return nil, exitcode.Usagef("%s: entry %d is not a deployment; expected a model version such as digits@3, or a mapping such as {model: digits@3, replicas: 2}", file, i+1)
+			return nil, exitcode.Usagef("%s: entry %d is not a deployment; "+
+				"expected a model version such as digits@3, or a mapping such as {model: digits@3, replicas: 2}", file, i+1)
 		}
 		for name, value := range settings {
 			if _, isSet := spec[name]; !isSet {
@@ -410,7 +417,8 @@ func printDeployed(out io.Writer, status *weirv1.ShowDeploymentResponse, changed
 		fmt.Fprintln(out, checks)
 	}
 	if d.GetTrial() != nil {
-		return output.Printf(out, "  status      weir deployment show %s\n  promote     weir deployment promote %[1]s\n  roll back   weir deployment rollback %[1]s\n", d.GetName())
+		return output.Printf(out, "  status      weir deployment show %s\n"+
+			"  promote     weir deployment promote %[1]s\n  roll back   weir deployment rollback %[1]s\n", d.GetName())
 	}
 	advice := "  predict     weir predict %s --file FILE\n"
 	if len(d.GetEarlier()) > 0 {

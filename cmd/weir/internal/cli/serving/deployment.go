@@ -44,14 +44,17 @@ If the deployment was created from an alias such as digits@champion, the alias m
 the new version.`, weirv1.DeploymentAction_DEPLOYMENT_ACTION_PROMOTE), "weir deployment promote digits"),
 		cmdline.WithExamples(newDeploymentChangeCommand("rollback DEPLOYMENT", "Abort a rollout, or roll back to the previous version",
 			`During a rollout, remove the candidate and send all requests to the current version.
-Otherwise, replace the current version with the one that served before it.`, weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK), "weir deployment rollback digits", "weir deployment rollback digits --reason 'latency regression'"),
+Otherwise, replace the current version with the one that served before it.`, weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK),
+			"weir deployment rollback digits", "weir deployment rollback digits --reason 'latency regression'"),
 		cmdline.WithExamples(newDeploymentChangeCommand("traffic DEPLOYMENT SHARE", "Set the candidate's share of the traffic",
-			"Set the fraction of requests that the candidate receives during a rollout. SHARE is\ngreater than 0 and less than 1, such as 0.25 or 25%.", weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC), "weir deployment traffic digits 25%"),
+			"Set the fraction of requests that the candidate receives during a rollout. SHARE is\ngreater than 0 and less than 1, such as 0.25 or 25%.",
+			weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC), "weir deployment traffic digits 25%"),
 		cmdline.WithExamples(newDeploymentChangeCommand("scale DEPLOYMENT REPLICAS", "Set the number of replicas or the autoscaling range",
 			`Set the number of replicas. A replica is a serving process that keeps the model in memory.
 
 REPLICAS is a number such as 2, or an autoscaling range such as 1..8. With 0 (scale to
-zero), the model is loaded when a request arrives.`, weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE), "weir deployment scale digits 2", "weir deployment scale digits 1..8"),
+zero), the model is loaded when a request arrives.`, weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE),
+			"weir deployment scale digits 2", "weir deployment scale digits 1..8"),
 		&cobra.Command{
 			Use: "rm DEPLOYMENT...", Short: "Remove deployments, keeping their models in the registry", Args: cobra.MinimumNArgs(1),
 			Example: "  weir deployment rm digits",
@@ -137,7 +140,8 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 		}
 		row := []string{fmt.Sprintf("%s@%d", v.GetModel(), v.GetVersion()), traffic, "-", "-", "-", "-", "-", "-"}
 		if v.GetRequests() > 0 {
-			row = append(row[:2], humanize.ThreeDigits(v.GetRequestsPerSecond()), formatPercent(v.GetFailed()), formatPercent(v.GetRefused()), formatMilliseconds(v.GetMedianSeconds()), formatMilliseconds(v.GetP99Seconds()), formatPercent(v.GetRejected()))
+			row = append(row[:2], humanize.ThreeDigits(v.GetRequestsPerSecond()), formatPercent(v.GetFailed()), formatPercent(v.GetRefused()),
+				formatMilliseconds(v.GetMedianSeconds()), formatMilliseconds(v.GetP99Seconds()), formatPercent(v.GetRejected()))
 		}
 		rows = append(rows, row)
 	}
@@ -199,7 +203,10 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 		if note.GetRun() != 0 {
 			by = append(by, fmt.Sprintf("run %d", note.GetRun()))
 		}
-		history = append(history, []string{output.Age(note.GetTime(), now), fmt.Sprintf("%s@%d", note.GetModel(), note.GetVersion()), note.GetWhat(), output.Join(by), output.OneLine(note.GetText())})
+		history = append(history, []string{
+			output.Age(note.GetTime(), now), fmt.Sprintf("%s@%d", note.GetModel(), note.GetVersion()),
+			note.GetWhat(), output.Join(by), output.OneLine(note.GetText()),
+		})
 	}
 	fmt.Fprintln(w)
 	return output.Table(w, history)
@@ -388,7 +395,9 @@ func printRecords(w io.Writer, records *weirv1.ShowRecordsResponse) error {
 					continue
 				}
 				count++
-				row := []string{cmp.Or(output.OneLine(s.GetValue()), "(missing)"), versionOf(v), strconv.FormatUint(s.GetRecords(), 10), describeMean(s.GetPrediction())}
+				row := []string{
+					cmp.Or(output.OneLine(s.GetValue()), "(missing)"), versionOf(v), strconv.FormatUint(s.GetRecords(), 10), describeMean(s.GetPrediction()),
+				}
 				for _, name := range rows[0][4:] {
 					row = append(row, describeMean(s.GetMetrics()[name]))
 				}
@@ -423,7 +432,8 @@ func newDeploymentLogsCommand() *cobra.Command {
 	var opts deploymentLogsOptions
 	cmd := &cobra.Command{
 		Use: "logs DEPLOYMENT", Short: "Print the logs of a deployment's serving processes", Args: cobra.ExactArgs(1),
-		Long:    "Print the logs of a deployment's serving processes in chronological order. Deployments can\nshare processes, so the output may include lines from your teams' other deployments.",
+		Long: "Print the logs of a deployment's serving processes in chronological order. Deployments can\n" +
+			"share processes, so the output may include lines from your teams' other deployments.",
 		Example: "  weir deployment logs digits --tail 20",
 		RunE:    cmdline.Connected(opts.run),
 	}

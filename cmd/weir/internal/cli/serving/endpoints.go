@@ -92,7 +92,8 @@ func findEndpoints(ctx context.Context, client weirv1.ControlClient, deployment 
 	}
 	d := response.GetDeployments()[0]
 	if !hasVersion && d.GetVersion() == 0 && d.GetNext() != nil {
-		return found, exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("%s: the deployment is still loading its first version; check 'weir deployment show %s'", name, name))
+		return found, exitcode.Wrap(exitcode.Unreachable,
+			fmt.Errorf("%s: the deployment is still loading its first version; check 'weir deployment show %s'", name, name))
 	}
 	if found.authRequired || hasVersion && version != strconv.FormatUint(d.GetVersion(), 10) {
 		return found, nil

@@ -39,7 +39,8 @@ func printFeedback(w io.Writer, f *weirv1.LiveFeedback) error {
 	}
 	if f.GetSampleEvery() > 0 { // Otherwise the feedback could not be read.
 		fmt.Fprintf(w, "Feedback: %s matched, %s pending, %s late, %s unknown, %s duplicate, %s malformed.\n", humanize.Count(f.GetMatched()),
-			humanize.Count(f.GetPending()), humanize.Count(f.GetLate()), humanize.Count(f.GetUnknown()), humanize.Count(f.GetDuplicate()), humanize.Count(f.GetMalformed()))
+			humanize.Count(f.GetPending()), humanize.Count(f.GetLate()), humanize.Count(f.GetUnknown()),
+			humanize.Count(f.GetDuplicate()), humanize.Count(f.GetMalformed()))
 	}
 	for _, note := range f.GetNotes() {
 		fmt.Fprintln(w, note)

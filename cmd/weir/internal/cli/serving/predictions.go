@@ -106,7 +106,8 @@ func parseOutputs(code int, content []byte, numSkipped int) (*Predictions, error
 		return result, nil
 	}
 	if len(result.Labels) == 0 || len(probabilities.Data)%len(result.Labels) != 0 {
-		return nil, fmt.Errorf("invalid response: the number of labels (%d) does not match the number of probabilities (%d)", len(result.Labels), len(probabilities.Data))
+		return nil, fmt.Errorf("invalid response: the number of labels (%d) does not match the number of probabilities (%d)",
+			len(result.Labels), len(probabilities.Data))
 	}
 	var classes []string
 	_ = json.Unmarshal([]byte(response.Parameters.Classes), &classes) // Without them, the label is the most probable class.
@@ -314,5 +315,6 @@ func (c *unseenCategories) print(w io.Writer) error {
 	if c.UnknownCategories == "" {
 		return nil
 	}
-	return output.Printf(w, "%.3g %% of the categorical values were not seen in training and carry no information; affected columns: %s\n", 100*c.UnknownShare, c.UnknownCategories)
+	return output.Printf(w, "%.3g %% of the categorical values were not seen in training and carry no information; affected columns: %s\n",
+		100*c.UnknownShare, c.UnknownCategories)
 }

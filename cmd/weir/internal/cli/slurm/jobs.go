@@ -39,7 +39,9 @@ func currentTicket() (launch.Ticket, bool) {
 
 // withTicket connects to the coordinators with a job's ticket, as the job's owner, and calls f.
 func withTicket(ctx context.Context, ticket launch.Ticket, f func(ctx context.Context, client weirv1.ControlClient) error) error {
-	cfg := control.Config{Addresses: ticket.Coordinators, Token: ticket.Token, Keys: pki.NewKeyring(nil, nil), AllowPlaintext: func() bool { return ticket.Authority == "" }}
+	cfg := control.Config{
+		Addresses: ticket.Coordinators, Token: ticket.Token, Keys: pki.NewKeyring(nil, nil), AllowPlaintext: func() bool { return ticket.Authority == "" },
+	}
 	if ticket.Authority != "" {
 		pins, err := pki.ParsePins(ticket.Authority)
 		if err != nil {
@@ -109,7 +111,9 @@ func currentUmask() uint32 {
 }
 
 // submitJob submits a job request. failure is Slurm's prefix for the last line of a submission error.
-func submitJob(ctx context.Context, inv *invocation, client weirv1.ControlClient, request *batch.Request, variables batch.Environment, failure string) (*weirv1.Job, error) {
+func submitJob(
+	ctx context.Context, inv *invocation, client weirv1.ControlClient, request *batch.Request, variables batch.Environment, failure string,
+) (*weirv1.Job, error) {
 	response, err := client.SubmitJob(ctx, &weirv1.SubmitJobRequest{
 		RequestId: cmdline.NewRequestID(), Spec: request.Spec, Terms: request.Terms, Array: request.Value("array"), Priority: request.Priority,
 		Environment: variables.Bytes(), TestOnly: request.Has("test-only"),

@@ -21,8 +21,9 @@ import (
 func scancelCommand() command {
 	return command{
 		name: "scancel", usage: "[OPTIONS] [ID...]", short: "Cancel jobs, or send them a signal", run: scancel,
-		examples:    []string{"weir scancel 17", "weir scancel --me --state PENDING"},
-		description: "An ID identifies a job or job array (17), array tasks (17_3, 17_[1-4]) or a job step (17.0).\nA job must match all options that are given.",
+		examples: []string{"weir scancel 17", "weir scancel --me --state PENDING"},
+		description: "An ID identifies a job or job array (17), array tasks (17_3, 17_[1-4]) or a job step (17.0).\n" +
+			"A job must match all options that are given.",
 		options: slurm.Options{
 			{Long: "account", Short: 'A', Value: "TEAM", Variable: "SCANCEL_ACCOUNT", Help: "only jobs of this team"},
 			{Long: "me", Help: "only your own jobs"},

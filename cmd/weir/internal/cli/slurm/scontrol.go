@@ -68,7 +68,8 @@ func scontrol(ctx context.Context, inv *invocation) error {
 	if len(inv.Args) == 0 {
 		return errors.New("interactive mode is not supported; pass a command, as in 'scontrol show job 17'")
 	}
-	command := slurm.Keyword(inv.Args[0], "show", "update", "hold", "uhold", "release", "requeue", "requeuehold", "resume", "suspend", "write", "ping", "version")
+	command := slurm.Keyword(inv.Args[0], "show", "update", "hold", "uhold", "release",
+		"requeue", "requeuehold", "resume", "suspend", "write", "ping", "version")
 	words := inv.Args[1:]
 	switch {
 	case command == "":
@@ -172,7 +173,9 @@ func showJobs(ctx context.Context, client weirv1.ControlClient, inv *invocation,
 	return cmp.Or(printed, emptyMessage), nil
 }
 
-func showNodes(ctx context.Context, client weirv1.ControlClient, inv *invocation, show func([]*weirv1.Node, []string) (string, []string), kind, list string) (string, error) {
+func showNodes(
+	ctx context.Context, client weirv1.ControlClient, inv *invocation, show func([]*weirv1.Node, []string) (string, []string), kind, list string,
+) (string, error) {
 	names, err := slurm.ExpandHosts(list)
 	if err != nil {
 		return "", err

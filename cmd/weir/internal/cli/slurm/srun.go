@@ -170,10 +170,12 @@ func stepOf(inv *invocation, request *batch.Request) (step launch.Step, closeFil
 		Request: &weirv1.StepRequest{
 			Name: cmp.Or(spec.Name, filepath.Base(toValidUTF8(inv.Args)[0])), Nodes: spec.Nodes, Tasks: spec.Tasks,
 			TasksPerNode: spec.TasksPerNode, CpusPerTask: spec.CpusPerTask, RequiredNodes: spec.RequiredNodes, ExcludedNodes: spec.ExcludedNodes,
-			Overlap: request.Has("overlap"), Overcommit: spec.Overcommit, Cyclic: strings.HasPrefix(request.Value("distribution"), "cyclic"), Relative: uint32(numbers["relative"]),
+			Overlap: request.Has("overlap"), Overcommit: spec.Overcommit,
+			Cyclic: strings.HasPrefix(request.Value("distribution"), "cyclic"), Relative: uint32(numbers["relative"]),
 		},
 		Start: &weirv1.TasksStart{
-			Environment: exported.Bytes(), Directory: spec.Directory, CpusPerTask: spec.CpusPerTask, Append: spec.Append, Label: request.Has("label"), Umask: spec.Umask,
+			Environment: exported.Bytes(), Directory: spec.Directory, CpusPerTask: spec.CpusPerTask,
+			Append: spec.Append, Label: request.Has("label"), Umask: spec.Umask,
 		},
 		Stdin: inv.stdin, Stdout: inv.stdout, Stderr: inv.stderr, Unbuffered: request.Has("unbuffered"), Notef: inv.notef,
 		KillOnBadExit: request.Has("kill-on-bad-exit") && request.Value("kill-on-bad-exit") != "0", Wait: time.Duration(numbers["wait"]) * time.Second,
@@ -249,7 +251,8 @@ func runStep(ctx context.Context, inv *invocation, request *batch.Request, job *
 		}
 	}
 	signals, controls := make(chan os.Signal, 8), make(chan *weirv1.TasksInput)
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH, syscall.SIGPIPE)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT,
+		syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH, syscall.SIGPIPE)
 	defer signal.Stop(signals)
 	ctx, cancel := context.WithCancel(ctx)
 	forwarded := make(chan struct{})

@@ -58,7 +58,8 @@ func Run(ctx context.Context, o Options) (*drill.Result, error) {
 	if err == nil || context.Cause(ctx) != errTimedOut {
 		return result, err
 	}
-	err = fmt.Errorf("%s: the drill %w after %v while waiting for %s; if it needs more time, raise 'timeout' in the plan", o.File, errTimedOut, limit, r.awaiting)
+	err = fmt.Errorf("%s: the drill %w after %v while waiting for %s; if it needs more time, raise 'timeout' in the plan",
+		o.File, errTimedOut, limit, r.awaiting)
 	if result != nil && len(result.Violations()) > 0 { // Only the search for the smallest set of faults is incomplete.
 		fmt.Fprintln(o.Log, err)
 		return result, nil

@@ -103,14 +103,16 @@ func (r *runner) targetStep(steps []*weirv1.Step) (*weirv1.Step, error) {
 	name, all := r.Plan.Step, slices.Concat(trainingJobs, gangs, commands)
 	for _, names := range [][]string{trainingJobs, gangs, commands} {
 		if name == "" && len(names) > 1 {
-			return nil, exitcode.Usagef("%s: the workflow has several steps to drill; set 'step' in the plan to one of: %s", r.Plan.Workflow, strings.Join(all, ", "))
+			return nil, exitcode.Usagef("%s: the workflow has several steps to drill; set 'step' in the plan to one of: %s",
+				r.Plan.Workflow, strings.Join(all, ", "))
 		} else if name == "" && len(names) == 1 {
 			name = names[0]
 		}
 	}
 	switch {
 	case len(all) == 0:
-		return nil, exitcode.Usagef("%s: no step trains a model; a drill needs a train or replicate step, or a command that is not a batch script", r.Plan.Workflow)
+		return nil, exitcode.Usagef("%s: no step trains a model; a drill needs a train or replicate step, or a command that is not a batch script",
+			r.Plan.Workflow)
 	case !slices.Contains(all, name):
 		return nil, exitcode.Usagef("%s: no training job or command named %q; use one of: %s", r.Plan.Workflow, name, strings.Join(all, ", "))
 	}

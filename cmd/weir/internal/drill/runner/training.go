@@ -48,7 +48,8 @@ func (r *runner) trainBaseline(ctx context.Context) (o drill.Observation, shape 
 		return o, shape, err
 	}
 	if job.observed.Digest == "" {
-		return o, shape, exitcode.Usagef("run %d: training failed even without faults: %s", job.run.GetNumber(), cmp.Or(job.run.GetFailure().GetMessage(), job.observed.Failure))
+		return o, shape, exitcode.Usagef("run %d: training failed even without faults: %s",
+			job.run.GetNumber(), cmp.Or(job.run.GetFailure().GetMessage(), job.observed.Failure))
 	}
 	if n := len(job.observed.Traces); n > 0 {
 		r.stepTime = job.observed.Traces[n-1].At.Sub(job.observed.Traces[0].At) / time.Duration(max(job.observed.Versions, 1))
@@ -219,7 +220,9 @@ func (job *trainingJob) observe(update *weirv1.WatchRunResponse) {
 		at = time.Now()
 	}
 	job.assignment = a
-	gang := drill.Gang{At: at, Lineage: a.GetLineage(), Restored: a.GetRestore().GetVersion(), Nodes: map[string]string{}, Copies: make([][]string, a.GetPartitions())}
+	gang := drill.Gang{
+		At: at, Lineage: a.GetLineage(), Restored: a.GetRestore().GetVersion(), Nodes: map[string]string{}, Copies: make([][]string, a.GetPartitions()),
+	}
 	for _, task := range step.GetTasks() {
 		gang.Nodes[task.GetId()] = task.GetNode()
 	}
@@ -274,7 +277,8 @@ func (job *trainingJob) isHealthy() bool {
 		assigned[member.GetTaskId()] = len(member.GetIndices()) > 0 || len(a.GetCopies()) > 0
 	}
 	for _, task := range step.GetTasks() {
-		if task.GetState() != weirv1.TaskState_TASK_STATE_RUNNING || task.GetLeaving() || !assigned[task.GetId()] || job.victims[task.GetId()] && time.Since(job.reachedAt) < missedAfter {
+		if task.GetState() != weirv1.TaskState_TASK_STATE_RUNNING || task.GetLeaving() ||
+			!assigned[task.GetId()] || job.victims[task.GetId()] && time.Since(job.reachedAt) < missedAfter {
 			return false
 		}
 	}
@@ -361,7 +365,8 @@ func (job *trainingJob) recordOutcome() {
 	_ = json.Unmarshal([]byte(step.GetConfig()), &config) // The mode is always a string.
 	for _, event := range job.run.GetEvents() {
 		if event.GetKind() == weirv1.EventKind_EVENT_KIND_TASK_LOST && event.GetStep() == job.step {
-			job.observed.LostTasks = append(job.observed.LostTasks, drill.TaskLoss{Task: event.GetTaskId(), At: event.GetTime().AsTime(), Message: event.GetMessage()})
+			job.observed.LostTasks = append(job.observed.LostTasks,
+				drill.TaskLoss{Task: event.GetTaskId(), At: event.GetTime().AsTime(), Message: event.GetMessage()})
 		}
 	}
 	job.observed.CustomLoop = workflow.TraitsOf(step.GetOperator()).CustomLoop
@@ -405,7 +410,8 @@ func (job *trainingJob) readLogs(ctx context.Context) error {
 		switch {
 		case event.Fault.Kind != fault.Trace:
 			event.Fault.Version = event.Version // Record the actual version, so that users can reproduce the fault.
-			job.observed.Hits = append(job.observed.Hits, drill.Hit{Fault: drill.Fault{Role: role, Index: index, Fault: event.Fault}, At: event.At, Task: line.GetTaskId()})
+			job.observed.Hits = append(job.observed.Hits,
+				drill.Hit{Fault: drill.Fault{Role: role, Index: index, Fault: event.Fault}, At: event.At, Task: line.GetTaskId()})
 		case event.Fault.For == 0:
 			job.reached = append(job.reached, reachedPoint{role, event.Fault.Point, event.Version})
 		default:
