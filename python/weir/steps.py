@@ -156,7 +156,7 @@ if TYPE_CHECKING:
         offset: str
         """For trees with the poisson or tweedie loss: a numeric column, or log(COLUMN), that is added to the logarithm of the prediction. With log(exposure), the prediction is proportional to the column exposure."""
         command: Sequence[str]
-        """Program and arguments of a model plugin to use instead of 'layers'. See docs/guides/plugins.md for the protocol."""
+        """Program and arguments of a model plugin to use instead of 'layers'. See docs/reference/plugins.md for the protocol."""
         arguments: Mapping[str, Any]
         """Arguments for the class's constructor or for the program, such as {hidden: 128}. If the constructor has parameters named 'inputs' and 'outputs', they are filled in automatically."""
         code: str
