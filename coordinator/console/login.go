@@ -87,8 +87,8 @@ func extractCode(text string) string {
 // safeRedirect returns to if it is a local path, and "/" otherwise, which prevents open redirects.
 func safeRedirect(to string) string {
 	address, err := url.Parse(to)
-	if err != nil || address.IsAbs() || address.Host != "" || !strings.HasPrefix(to, "/") ||
-		strings.HasPrefix(to, "//") || strings.ContainsAny(to, "\\\t\r\n") {
+	isPath := err == nil && !address.IsAbs() && address.Host == "" && strings.HasPrefix(to, "/")
+	if !isPath || strings.HasPrefix(to, "//") || strings.ContainsAny(to, "\\\t\r\n") {
 		return "/"
 	}
 	return to
@@ -136,8 +136,8 @@ func (s *server) showLogin(w http.ResponseWriter, r *http.Request, code int, pro
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(code)
 	// Writing fails only if the client disconnected.
-	_ = pages.ExecuteTemplate(w, "login.html",
-		map[string]any{"Host": r.Host, "To": safeRedirect(r.Form.Get("to")), "Problem": problem, "Provider": s.SignIn.Name()})
+	data := map[string]any{"Host": r.Host, "To": safeRedirect(r.Form.Get("to")), "Problem": problem, "Provider": s.SignIn.Name()}
+	_ = pages.ExecuteTemplate(w, "login.html", data)
 }
 
 // logOut deletes the session cookie.

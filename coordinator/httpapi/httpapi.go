@@ -59,8 +59,8 @@ func New(conn grpc.ClientConnInterface, hosts []string) http.Handler {
 		mux.HandleFunc(r.httpMethod+" "+Prefix+r.path, func(w http.ResponseWriter, request *http.Request) { c.serve(conn, w, request) })
 	}
 	for _, r := range endpointRoutes {
-		mux.HandleFunc(r.httpMethod+" "+endpointPrefix+r.resource,
-			func(w http.ResponseWriter, request *http.Request) { callEndpoint(conn, r.resource, w, request) })
+		handle := func(w http.ResponseWriter, request *http.Request) { callEndpoint(conn, r.resource, w, request) }
+		mux.HandleFunc(r.httpMethod+" "+endpointPrefix+r.resource, handle)
 	}
 	mux.HandleFunc("GET "+Prefix+"/runs/{run}/files/{output...}", func(w http.ResponseWriter, request *http.Request) { sendFile(conn, w, request) })
 	mux.HandleFunc("PUT "+Prefix+"/files/{name}", func(w http.ResponseWriter, request *http.Request) { storeFile(conn, w, request) })

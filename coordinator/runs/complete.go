@@ -171,13 +171,13 @@ func (p *completer) conditions() error {
 }
 
 func (p *completer) operators() {
+	numeric := []string{filter.Number, filter.Duration, filter.Submitted, filter.Started, filter.Ended}
 	switch f := p.draft.Field; {
 	case p.draft.Operator == "is":
 		p.addKeywords("null", "is not set", "not null", "is set")
 	case p.draft.Operator == "not":
 		p.addKeywords("in (", "none of these")
-	case f.Kind == filter.Metric, slices.Contains([]string{filter.Number, filter.Duration, filter.Submitted, filter.Started, filter.Ended}, f.Name) &&
-		f.Kind == filter.Attribute:
+	case f.Kind == filter.Metric, f.Kind == filter.Attribute && slices.Contains(numeric, f.Name):
 		p.addKeywords(">", "greater than", "<", "less than", "=", "equal to", "is null", "is not set")
 	default:
 		p.addKeywords("=", "equal to", "!=", "not equal to", "in (", "one of these", "like '%", "matches a pattern", "is null", "is not set")

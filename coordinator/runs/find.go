@@ -133,9 +133,8 @@ func (a *Archive) records(ctx context.Context, ids []string, cache bool) (map[st
 	for _, id := range ids {
 		var h Head
 		var offset int
-		err := a.lookupError(a.reader().QueryRowContext(ctx,
-			"SELECT batch.number, batch.digest, run.place FROM run JOIN batch ON batch.number = run.batch WHERE run.id = ?",
-			id).Scan(&h.Number, &h.Digest, &offset))
+		const query = "SELECT batch.number, batch.digest, run.place FROM run JOIN batch ON batch.number = run.batch WHERE run.id = ?"
+		err := a.lookupError(a.reader().QueryRowContext(ctx, query, id).Scan(&h.Number, &h.Digest, &offset))
 		if err == ErrNotFound {
 			continue
 		} else if err != nil {

@@ -226,8 +226,8 @@ func (p *pass) addWaiting(e *entry, w Waiting, eligible bool) {
 	if due := e.queue.frontSince.Add(p.settings.maxWait); e.queue.front == e && due.After(p.now) {
 		p.wakeAt(due)
 	}
-	if e.member != nil && (w.Cause == weirv1.WaitCause_WAIT_CAUSE_ROOM ||
-		w.Cause == weirv1.WaitCause_WAIT_CAUSE_TURN || w.Cause == weirv1.WaitCause_WAIT_CAUSE_QUOTA) {
+	isDemand := w.Cause == weirv1.WaitCause_WAIT_CAUSE_ROOM || w.Cause == weirv1.WaitCause_WAIT_CAUSE_TURN || w.Cause == weirv1.WaitCause_WAIT_CAUSE_QUOTA
+	if e.member != nil && isDemand {
 		for _, a := range e.member.accounts() {
 			a.requested.add(e.needs, 1)
 		}

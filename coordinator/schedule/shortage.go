@@ -72,8 +72,8 @@ func (f *cluster) shortage(nodes []int32, avail func(int32) Resources, need Reso
 			free = "no node has one"
 		}
 		format := func(n int64) string { return FormatDevices(kind, n) }
-		return fmt.Sprintf("needs %s, but %s", format(count), free) +
-			f.describeAllocs(nodes, viewer, func(r Resources) int64 { return r.DevicesOf(kind) }, format)
+		holders := f.describeAllocs(nodes, viewer, func(r Resources) int64 { return r.DevicesOf(kind) }, format)
+		return fmt.Sprintf("needs %s, but %s%s", format(count), free, holders)
 	}
 	var largest Resources // the most that one process could get
 	for _, n := range nodes {

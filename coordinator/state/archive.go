@@ -229,15 +229,13 @@ func (m *Machine) NeedsFiles(id string) bool {
 		}
 	}
 	dir := "checkpoints/" + id + "/"
-	for _, run := range m.state.Runs {
-		if !workflow.RunEnded(run.State) && slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool {
-			return strings.Contains(step.Config, dir) ||
-				slices.ContainsFunc(slices.Collect(maps.Values(step.Outputs)), func(value string) bool { return strings.Contains(value, dir) })
-		}) {
-			return true
-		}
+	isInDir := func(value string) bool { return strings.Contains(value, dir) }
+	usesDir := func(step *weirv1.Step) bool {
+		return isInDir(step.Config) || slices.ContainsFunc(slices.Collect(maps.Values(step.Outputs)), isInDir)
 	}
-	return false
+	return slices.ContainsFunc(m.state.Runs, func(run *weirv1.Run) bool {
+		return !workflow.RunEnded(run.State) && slices.ContainsFunc(run.Steps, usesDir)
+	})
 }
 
 // KeepsCheckpoint reports whether a model version keeps its checkpoint from expiring: it is the newest, has an alias

@@ -127,10 +127,11 @@ func (c change) isReplicated(step *weirv1.Step) bool {
 		}
 	}
 	old := step.Assignment
-	return joined > 0 && (old == nil || step.Preemptions > 0 && len(old.Servers) == 0 ||
-		len(old.Copies) > 0 || slices.ContainsFunc(old.Servers, func(m *weirv1.Member) bool {
+	isLost := func(m *weirv1.Member) bool {
 		return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == m.TaskId && proc.IsLive(t) })
-	}))
+	}
+	isStarting := old == nil || step.Preemptions > 0 && len(old.Servers) == 0
+	return joined > 0 && (isStarting || len(old.Copies) > 0 || slices.ContainsFunc(old.Servers, isLost))
 }
 
 // isHandingOver reports whether a process that is being moved off a drained or crowded node keeps working until its
@@ -139,7 +140,7 @@ func (c change) isHandingOver(o proc.Ref) bool {
 	return c.Node(o.Task.Node).GetConnected() && o.Step != nil && proc.IsNeeded(o.Step, o.Task, o.ID) && !proc.IsLate(o.Task)
 }
 
-// planAssignment computes the next assignment of a job with replicated partitions. now holds the copies as modified by
+// planAssignment computes the next assignment of a job with replicated partitions. current holds the copies as modified by
 // the current entry, or nil if it modified none.
 func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []training.Copies) error {
 	config, err := topology.Of(step)
@@ -148,8 +149,8 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 	}
 	procs, old := topology.RosterOf(step), step.Assignment
 	started := proc.IsAssigned(step)
-	if len(procs.Workers) == 0 || len(procs.Servers) == 0 ||
-		!started && !procs.Complete && (!step.StartsShort || len(procs.Servers) < gangplan.MinServers(step)) {
+	mayRun := started || procs.Complete || step.StartsShort && len(procs.Servers) >= gangplan.MinServers(step)
+	if len(procs.Workers) == 0 || len(procs.Servers) == 0 || !mayRun {
 		return nil // The job cannot progress until replacements join.
 	}
 	before := make([]training.Copies, config.Partitions)

@@ -192,8 +192,8 @@ func (c change) inheritTimes(s, old *weirv1.Schedule) {
 	case s.Since == nil:
 		return // No interval exists yet.
 	default:
-		s.Earlier = rules.KeepLast(append(slices.Clone(s.Earlier), &weirv1.EarlierTriggers{Starts: before, Since: s.Since, Until: c.timestamp()}),
-			maxEarlierTriggers)
+		replaced := &weirv1.EarlierTriggers{Starts: before, Since: s.Since, Until: c.timestamp()}
+		s.Earlier = rules.KeepLast(append(slices.Clone(s.Earlier), replaced), maxEarlierTriggers)
 	}
 	s.Decided = old.Decided
 }

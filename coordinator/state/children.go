@@ -129,8 +129,8 @@ func (c change) reportToParent(run *weirv1.Run) error {
 		return nil // The decision is final, even if the run finishes first or is retried.
 	}
 	workflow.Report(step, slot, run)
-	if rules.Rule(parent.LogFormat) >= rules.StandingDecisions && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED &&
-		slices.ContainsFunc(run.Steps, workflow.SkippedApproval) {
+	inheritsSkips := rules.Rule(parent.LogFormat) >= rules.StandingDecisions
+	if inheritsSkips && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && slices.ContainsFunc(run.Steps, workflow.SkippedApproval) {
 		step.SkippedApproval = true
 	}
 	if !proc.IsActive(step) {

@@ -132,8 +132,8 @@ func (req *deployRequest) changesProcesses(d *weirv1.Deployment) bool {
 	if d.Pool != "" {
 		return req.config.Isolated || resources != nil || len(req.selector) > 0
 	}
-	return resources != nil && !proto.Equal(resources, d.Resources) ||
-		len(req.selector) > 0 && schedule.DescribeWhere(req.selector) != schedule.DescribeWhere(d.Where)
+	isResized := resources != nil && !proto.Equal(resources, d.Resources)
+	return isResized || len(req.selector) > 0 && schedule.DescribeWhere(req.selector) != schedule.DescribeWhere(d.Where)
 }
 
 // recordSwap records the settings that changed when the current version started serving.

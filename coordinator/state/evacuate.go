@@ -230,8 +230,11 @@ func (c change) evictPredecessor(successor string) error {
 
 // isBlameless reports whether a task's exit was caused by its node, so that it counts against no limit.
 func (c change) isBlameless(o proc.Ref) bool {
-	return c.neverStarted(o) || c.Has(rules.NodesReturn) && o.Task.Exit.GetWithNode() &&
-		o.ID.Incarnation <= o.Step.GetSkippedIncarnations()+o.Task.Preemptions+proc.RequeuesOf(o)+maxNodeLosses
+	if c.neverStarted(o) {
+		return true
+	}
+	lostWithNode := c.Has(rules.NodesReturn) && o.Task.Exit.GetWithNode()
+	return lostWithNode && o.ID.Incarnation <= o.Step.GetSkippedIncarnations()+o.Task.Preemptions+proc.RequeuesOf(o)+maxNodeLosses
 }
 
 // While a node is drained or disconnected, the servers of a training job crowd onto the other nodes, and copies of a

@@ -33,8 +33,8 @@ func (c change) deploymentFor(name, team string) *weirv1.Deployment {
 // completes when enough processes have loaded the version. If next names a step, that step must be running, and the
 // caller must be inside update for its run.
 func (c change) startExchange(d *weirv1.Deployment, next *weirv1.Exchange) error {
-	if next.GetVersion().GetVersion() == 0 || max(next.Replicas, next.LeastReplicas, next.MostReplicas) > deploy.MaxReplicas ||
-		next.LeastReplicas > next.MostReplicas {
+	mostReplicas := max(next.GetReplicas(), next.GetMostReplicas())
+	if next.GetVersion().GetVersion() == 0 || mostReplicas > deploy.MaxReplicas || next.LeastReplicas > next.MostReplicas {
 		return fmt.Errorf("%w: deployment %s needs a registered version and a number of replicas", rules.ErrInvalid, d.Name)
 	}
 	if next.MostReplicas > 0 {

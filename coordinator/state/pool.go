@@ -22,8 +22,9 @@ import (
 // keeps them, because clients may know their addresses. Any other shares, unless it requests isolation, resources or
 // nodes, or needs a runtime. Without a gateway nothing is shared, because clients can only call processes directly.
 func (c change) choosePool(d *weirv1.Deployment, next *weirv1.Exchange) {
-	next.Isolated = next.Isolated || next.Shards > 0 || next.Resources != nil || len(next.Where) > 0 ||
-		next.Version.Runtime != "" || d.Pool == "" && d.Version != 0 || !c.hasGateway()
+	needsOwn := next.Isolated || next.Shards > 0 || next.Resources != nil || len(next.Where) > 0 || next.Version.Runtime != ""
+	hasOwn := d.Pool == "" && d.Version != 0
+	next.Isolated = needsOwn || hasOwn || !c.hasGateway()
 	if !next.Isolated && d.Pool == "" {
 		d.Pool = route.Shared
 	}
@@ -88,8 +89,9 @@ func (c change) checkResize(d *weirv1.Deployment, size *weirv1.Resources) error 
 			continue
 		}
 		growth := schedule.FromProto(size).Minus(schedule.FromProto(task.Resources))
-		if free[task.Node] = remaining.Minus(growth); growth.MemoryBytes > 0 && free[task.Node].MemoryBytes < 0 ||
-			growth.CPUMillis > 0 && free[task.Node].CPUMillis < 0 {
+		remaining = remaining.Minus(growth)
+		free[task.Node] = remaining
+		if growth.MemoryBytes > 0 && remaining.MemoryBytes < 0 || growth.CPUMillis > 0 && remaining.CPUMillis < 0 {
 			return fmt.Errorf("%w: node %s has no capacity for processes of %d MiB", rules.ErrStale, task.Node, size.MemoryBytes>>20)
 		}
 	}

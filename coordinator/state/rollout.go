@@ -310,8 +310,8 @@ func (c change) abortRollout(d *weirv1.Deployment, reason string, within *weirv1
 		c.addNote(d, &weirv1.DeploymentNote{
 			What: deploy.NoteRolledBack, Text: reason, Model: rollout.Version.Model, Version: rollout.Version.Version, Change: rollout.Change,
 		})
-		return c.finishWaitingStep(d, rollout, rollout.Waiting,
-			fmt.Sprintf("version %d was taken back%s", rollout.Version.Version, deploy.ReasonSuffix(c.plain(reason))), within)
+		failure := fmt.Sprintf("version %d was taken back%s", rollout.Version.Version, deploy.ReasonSuffix(c.plain(reason)))
+		return c.finishWaitingStep(d, rollout, rollout.Waiting, failure, within)
 	}
 	c.concludeDeploy(d, rollout.Version, deploy.NoteFailed, reason)
 	return c.finishWaitingStep(d, rollout, rollout.Waiting, c.plain(reason), within)

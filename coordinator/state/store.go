@@ -212,8 +212,8 @@ func (m *Machine) InputUsers() (users []InputUser) {
 // names, numbers, prefixes and runtimes are set.
 func (m *Machine) ModelsSince(run *weirv1.Run) (versions []*weirv1.ModelVersion) {
 	for _, v := range m.state.Models {
-		if !v.CreatedAt.AsTime().Before(run.SubmittedAt.AsTime()) &&
-			access.TeamName(m.NameRecord(access.KindModel, v.Model).GetTeam()) == access.TeamName(run.Team) {
+		isLater := !v.CreatedAt.AsTime().Before(run.SubmittedAt.AsTime())
+		if isLater && access.TeamName(m.NameRecord(access.KindModel, v.Model).GetTeam()) == access.TeamName(run.Team) {
 			versions = append(versions, &weirv1.ModelVersion{Model: v.Model, Version: v.Version, Prefix: v.Prefix, Runtime: v.Runtime})
 		}
 	}

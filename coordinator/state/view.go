@@ -128,9 +128,12 @@ func (m *Machine) Observed(status *weirv1.TaskStatus) bool {
 	if err != nil {
 		return errors.Is(err, rules.ErrStale)
 	}
-	return !proc.IsLive(o.Task) || status.State == weirv1.TaskState_TASK_STATE_RUNNING &&
-		o.Task.State == status.State && !batchjob.IsNewReport(o, status.Job) &&
-		!(proc.IsNewCheckpoint(o, status.Saved) && m.Has(rules.Saved)) && !m.reportsNewSoftware(o, status.Software) && !m.reportsNewIdleness(o, status.Idle)
+	if !proc.IsLive(o.Task) {
+		return true
+	}
+	isStillRunning := status.State == weirv1.TaskState_TASK_STATE_RUNNING && o.Task.State == status.State
+	hasProgress := batchjob.IsNewReport(o, status.Job) || proc.IsNewCheckpoint(o, status.Saved) && m.Has(rules.Saved)
+	return isStillRunning && !hasProgress && !m.reportsNewSoftware(o, status.Software) && !m.reportsNewIdleness(o, status.Idle)
 }
 
 // Running returns the ids of the tasks that were last reported as running on a node.

@@ -99,14 +99,14 @@ func (o Options) parse(words []string, stopAtArg bool) (line Line, err error) {
 // parseLong adds one long option to line and returns the remaining words.
 func (o Options) parseLong(line *Line, word string, rest []string) ([]string, error) {
 	name, value, hasValue := strings.Cut(word[2:], "=")
+	matchesPrefix := func(long string) bool { return strings.HasPrefix(long, name) }
 	var matches Options
 	for _, option := range o {
 		if option.Long == name || slices.Contains(option.Aliases, name) {
 			matches = Options{option}
 			break
 		}
-		if matchesPrefix := func(long string) bool { return strings.HasPrefix(long, name) }; matchesPrefix(option.Long) ||
-			slices.ContainsFunc(option.Aliases, matchesPrefix) {
+		if matchesPrefix(option.Long) || slices.ContainsFunc(option.Aliases, matchesPrefix) {
 			matches = append(matches, option)
 		}
 	}

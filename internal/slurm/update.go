@@ -87,8 +87,10 @@ func setJobKey(change *weirv1.JobChange, word string, now time.Time) (err error)
 	if !hasValue {
 		key = ""
 	}
-	switch Keyword(key, "timelimit", "qos", "priority", "jobname", "name", "comment",
-		"dependency", "starttime", "eligibletime", "arraytaskthrottle", "requeue") {
+	keywords := []string{
+		"timelimit", "qos", "priority", "jobname", "name", "comment", "dependency", "starttime", "eligibletime", "arraytaskthrottle", "requeue",
+	}
+	switch Keyword(key, keywords...) {
 	case "timelimit":
 		err = setTimeLimit(change, value)
 	case "qos", "priority":

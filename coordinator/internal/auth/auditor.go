@@ -166,8 +166,8 @@ func subjectOf(request, response any) string {
 		m := m.ProtoReflect()
 		for _, name := range subjectFields {
 			field := m.Descriptor().Fields().ByName(name)
-			if field == nil || field.IsList() || field.IsMap() || field.Kind() == protoreflect.MessageKind ||
-				field.Kind() == protoreflect.BytesKind || !m.Has(field) {
+			isScalar := field != nil && !field.IsList() && !field.IsMap() && field.Kind() != protoreflect.MessageKind
+			if !isScalar || field.Kind() == protoreflect.BytesKind || !m.Has(field) {
 				continue
 			}
 			if field.Kind() == protoreflect.BoolKind {

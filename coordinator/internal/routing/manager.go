@@ -150,8 +150,8 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 		} else {
 			s.pools[name] = current
 		}
-		if prev == nil && current == nil ||
-			prev != nil && current != nil && proto.Equal(prev.Pool, current.Pool) && proto.Equal(prev.Resources, current.Resources) {
+		isEqual := prev != nil && current != nil && proto.Equal(prev.Pool, current.Pool) && proto.Equal(prev.Resources, current.Resources)
+		if isEqual || prev == nil && current == nil {
 			continue
 		}
 		s.changedPools[name] = true

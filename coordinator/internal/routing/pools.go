@@ -93,7 +93,7 @@ func describeProcess(taskID string) string {
 	if err != nil {
 		return taskID
 	}
-	return fmt.Sprintf("%s %d", taskid.RoleName(id.Role), id.Index)
+	return taskid.DescribeSlot(id)
 }
 
 // maxCrashes is how many processes may crash while loading a version before it fails. The limit protects other
@@ -284,8 +284,8 @@ func newProcess() *process {
 
 // setDesired sets the versions and request metrics of a deployment on the process. No versions means unload.
 func (proc *process) setDesired(deployment string, versions []*weirv1.ServedVersion, measures *weirv1.Measures) {
-	if proto.Equal(proc.measures[deployment], measures) &&
-		slices.EqualFunc(proc.desired[deployment], versions, func(a, b *weirv1.ServedVersion) bool { return proto.Equal(a, b) }) {
+	equal := func(a, b *weirv1.ServedVersion) bool { return proto.Equal(a, b) }
+	if proto.Equal(proc.measures[deployment], measures) && slices.EqualFunc(proc.desired[deployment], versions, equal) {
 		return
 	}
 	for _, version := range proc.desired[deployment] { // Drop the status of removed versions; a reload reports it again.
@@ -340,8 +340,8 @@ func (proc *process) orders() (orders []*weirv1.TaskOrder) {
 func (proc *process) recordStatuses(statuses []*weirv1.HeldStatus) {
 	for _, status := range statuses {
 		for _, version := range proc.desired[status.GetDeployment()] {
-			if version.Version == status.Version && version.Shards == status.Shards &&
-				(version.Digest == status.Digest || version.Digest == "" || status.Digest == "") {
+			digestMatches := version.Digest == status.Digest || version.Digest == "" || status.Digest == ""
+			if version.Version == status.Version && version.Shards == status.Shards && digestMatches {
 				proc.loaded[modelKeyOf(status.Deployment, version)] = status
 			}
 		}

@@ -98,8 +98,8 @@ func Measure(t *Trace, outcomes []replay.Outcome) Metrics {
 		metrics.Preemptions += outcome.Preemptions
 	}
 	metrics.Waits, metrics.Small, metrics.Large = waitsOf(all), waitsOf(small), waitsOf(large)
-	metrics.Slowdown, metrics.CPU, metrics.GPUs = ratio(metrics.Slowdown, float64(len(all))),
-		ratio(metrics.CPU, metrics.Makespan), ratio(metrics.GPUs, metrics.Makespan)
+	metrics.Slowdown = ratio(metrics.Slowdown, float64(len(all)))
+	metrics.CPU, metrics.GPUs = ratio(metrics.CPU, metrics.Makespan), ratio(metrics.GPUs, metrics.Makespan)
 	metrics.People, metrics.Teams = users.owners(), teams.owners()
 	metrics.UserFairness, metrics.TeamFairness = jainIndex(metrics.People), jainIndex(metrics.Teams)
 	return metrics

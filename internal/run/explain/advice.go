@@ -99,15 +99,11 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 		list = append(list, retry)
 	}
 	if line := f.errorLineNumber(); line > 0 {
-		list = append(list, &weirv1.Advice{
-			Kind: "log", Text: "Open the log at the error", Command: fmt.Sprintf("weir run logs %d --from-line %d",
-				f.Run.GetNumber(), max(line, 11)-10), Step: f.Run.GetFailure().GetStep(), Line: line,
-		})
+		command := fmt.Sprintf("weir run logs %d --from-line %d", f.Run.GetNumber(), max(line, 11)-10)
+		list = append(list, &weirv1.Advice{Kind: "log", Text: "Open the log at the error", Command: command, Step: f.Run.GetFailure().GetStep(), Line: line})
 	} else if c.Task != nil {
-		list = append(list, &weirv1.Advice{
-			Kind: "log", Text: "Open the log", Command: fmt.Sprintf("weir run logs %d --step %s",
-				f.Run.GetNumber(), f.Run.GetFailure().GetStep()), Step: f.Run.GetFailure().GetStep(),
-		})
+		command := fmt.Sprintf("weir run logs %d --step %s", f.Run.GetNumber(), f.Run.GetFailure().GetStep())
+		list = append(list, &weirv1.Advice{Kind: "log", Text: "Open the log", Command: command, Step: f.Run.GetFailure().GetStep()})
 	}
 	if _, runsCode := workflow.CodeOf(step); runsCode && c.Kind == kindExit && step.GetJob() == nil {
 		list = append(list, &weirv1.Advice{

@@ -83,8 +83,8 @@ func StaleParent(run *weirv1.Run, load Loader) string {
 	parent := load(slot[0])
 	step := stepNamed(parent, slot[1])
 	index, _ := strconv.Atoi(slot[2]) // Only the row of a pruned trial matters, which may stop after its step.
-	if step.GetState() != weirv1.StepState_STEP_STATE_SUCCEEDED || step.Children == nil ||
-		loops.Row(step.Children, index).GetPruned() || !endsAfter(run, step) {
+	hasResults := step.GetState() == weirv1.StepState_STEP_STATE_SUCCEEDED && step.Children != nil
+	if !hasResults || loops.Row(step.Children, index).GetPruned() || !endsAfter(run, step) {
 		return ""
 	}
 	return staleResult(parent, step, run)

@@ -159,9 +159,10 @@ func (f Facts) cause() *weirv1.Cause {
 
 // exitMessage returns a task's error message. For a failed command, that is the error line of its log.
 func (f Facts) exitMessage(step *weirv1.Step, task *weirv1.Task) string {
-	message := task.GetExit().GetMessage()
-	if task.GetRole() == weirv1.Role_ROLE_COMMAND && task.GetExit().GetCode() != 0 && !task.GetExit().GetPermanent() &&
-		!task.GetExit().GetWithNode() && f.ErrorLine >= 0 && f.ErrorLine < len(f.Lines) {
+	exit := task.GetExit()
+	message := exit.GetMessage()
+	isOwnFailure := task.GetRole() == weirv1.Role_ROLE_COMMAND && exit.GetCode() != 0 && !exit.GetPermanent() && !exit.GetWithNode()
+	if isOwnFailure && f.ErrorLine >= 0 && f.ErrorLine < len(f.Lines) {
 		message = describeErrorLine(f.Lines[f.ErrorLine].GetText())
 	}
 	return strings.TrimPrefix(message, step.GetOperator()+": ")

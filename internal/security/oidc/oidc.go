@@ -113,9 +113,8 @@ func (p *Provider) Finish(ctx context.Context, redirect string, attempt Attempt,
 		return Identity{}, fmt.Errorf("%s: the authorization code exchange failed: %w", p.Name(), err)
 	}
 	encoded, _ := tokens.Extra("id_token").(string)
-	verified, err := discovered.Verifier(&oidc.Config{
-		ClientID: p.cfg.ClientID, Now: func() time.Time { return time.Now().Add(-maxClockSkew) },
-	}).Verify(ctx, encoded)
+	verifier := discovered.Verifier(&oidc.Config{ClientID: p.cfg.ClientID, Now: func() time.Time { return time.Now().Add(-maxClockSkew) }})
+	verified, err := verifier.Verify(ctx, encoded)
 	if err != nil {
 		return Identity{}, fmt.Errorf("%s: invalid ID token: %w", p.Name(), err)
 	}

@@ -156,8 +156,8 @@ func perNodeResources(spec *weirv1.JobSpec, d devices, nodes uint32, capacities 
 	if spec.GetOvercommit() {
 		tasks = 1
 	}
-	cpus := max(saturatingMul(tasks, uint64(max(spec.GetCpusPerTask(), 1)), maxCPUs),
-		saturatingMul(gpus, uint64(spec.GetCpusPerGpu()), maxCPUs), min(uint64(spec.GetMinCpus()), maxCPUs))
+	forTasks := saturatingMul(tasks, uint64(max(spec.GetCpusPerTask(), 1)), maxCPUs)
+	cpus := max(forTasks, saturatingMul(gpus, uint64(spec.GetCpusPerGpu()), maxCPUs), min(uint64(spec.GetMinCpus()), maxCPUs))
 	perNode := &weirv1.Resources{CpuMillis: uint32(cpus * 1000), Gpus: uint32(gpus), Devices: d.others}
 	perNode.MemoryBytes = cmp.Or(min(spec.GetMemoryPerNode(), maxMemory),
 		saturatingMul(cpus, spec.GetMemoryPerCpu(), maxMemory), saturatingMul(gpus, spec.GetMemoryPerGpu(), maxMemory))
@@ -225,8 +225,7 @@ func fitError(shape Shape, capacities []*weirv1.Resources) error {
 			slurm.FormatSize(perNode.MemoryBytes), slurm.FormatSize(memory))
 	}
 	return reject(NotAvailable, "the job needs %d nodes with %d CPUs and %s each, but the cluster has only %d such node(s)",
-		shape.Nodes, perNode.CpuMillis/1000,
-		slurm.FormatSize(perNode.MemoryBytes), countFitting(capacities, perNode))
+		shape.Nodes, perNode.CpuMillis/1000, slurm.FormatSize(perNode.MemoryBytes), countFitting(capacities, perNode))
 }
 
 // Layout distributes a job's tasks over its nodes. allocated holds the resources on each node. A node with one task

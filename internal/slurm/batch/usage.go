@@ -99,8 +99,8 @@ func (u *Usage) shape(step *weirv1.StepRequest) (nodes, tasks uint32, candidates
 		}
 	}
 	for i, name := range u.layout.Nodes {
-		if uint32(i) >= step.GetRelative() && !slices.Contains(step.GetExcludedNodes(), name) &&
-			(len(step.GetRequiredNodes()) == 0 || slices.Contains(step.RequiredNodes, name)) {
+		isAllowed := len(step.GetRequiredNodes()) == 0 || slices.Contains(step.RequiredNodes, name)
+		if isAllowed && uint32(i) >= step.GetRelative() && !slices.Contains(step.GetExcludedNodes(), name) {
 			candidates = append(candidates, i)
 		}
 	}

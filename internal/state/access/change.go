@@ -55,9 +55,8 @@ func (c Change) grant(grant *weirv1.TokenGrant) error {
 	if user == nil && !c.HasUser(token.Person) || user != nil && user.Name != token.Person {
 		return fmt.Errorf("%w: user %q", rules.ErrNotFound, token.Person)
 	}
-	if isOwnToken := func(t *weirv1.PersonToken) bool {
-		return t.Person == token.Person && !isExpired(t, c.Now)
-	}; rules.CountFunc(c.state.GetAccess().GetTokens(), isOwnToken) >= maxTokens {
+	isOwnToken := func(t *weirv1.PersonToken) bool { return t.Person == token.Person && !isExpired(t, c.Now) }
+	if rules.CountFunc(c.state.GetAccess().GetTokens(), isOwnToken) >= maxTokens {
 		return fmt.Errorf("%w: user %s has reached the limit of %d tokens; revoke unused ones", rules.ErrInvalid, token.Person, maxTokens)
 	}
 	if user != nil {

@@ -145,9 +145,8 @@ func Objects(entry *weirv1.Entry) (objects []Object) {
 	case *weirv1.Entry_AddVersion:
 		creates(command.AddVersion.GetKind(), command.AddVersion.GetName())
 	case *weirv1.Entry_RemoveVersion:
-		objects = append(objects, Object{
-			Kind: command.RemoveVersion.GetKind(), Name: command.RemoveVersion.GetName(), Version: command.RemoveVersion.GetVersion(),
-		})
+		request := command.RemoveVersion
+		objects = append(objects, Object{Kind: request.GetKind(), Name: request.GetName(), Version: request.GetVersion()})
 	case *weirv1.Entry_SetAlias:
 		changes(command.SetAlias.GetKind(), command.SetAlias.GetName())
 	case *weirv1.Entry_ShareName:

@@ -56,7 +56,8 @@ func (c Change) ChangeSecrets(request *weirv1.SecretsChange) error {
 	}
 	for _, s := range request.Set {
 		isInternal := s.GetName() == JobsKey && c.Has(rules.Jobs) || isDestinationSecret(s.GetName()) && c.Has(rules.Notify)
-		if s.GetTeam() == "" || !workflow.IsSecretName(s.GetName()) && !isInternal || len(s.Sealed) > maxSealed || len(s.Sealed) == 0 && !s.Lost {
+		hasValidName := isInternal || workflow.IsSecretName(s.GetName())
+		if s.GetTeam() == "" || !hasValidName || len(s.Sealed) > maxSealed || len(s.Sealed) == 0 && !s.Lost {
 			return fmt.Errorf("%w: a secret needs a team, a valid name (letters, digits and underscores) and a value of at most %d bytes",
 				rules.ErrInvalid, maxSealed)
 		}
@@ -127,9 +128,9 @@ func (c Change) ChangeTrust(request *weirv1.TrustChange) error {
 		return nil
 	}
 	current := c.state.GetAccess().GetRotation()
+	mayBegin := current == nil || current.Step == ForgetSecret && current.To == next.From
 	switch {
-	case next.Step == LearnSecret && (current == nil || current.Step == ForgetSecret && current.To == next.From) &&
-		next.To != next.From && len(next.Sealed) > 0:
+	case next.Step == LearnSecret && mayBegin && next.To != next.From && len(next.Sealed) > 0:
 		next.BeganAt, next.LastRunNumber = c.Timestamp(), 0
 		c.edit().Rotation = next
 	case current != nil && next.To == current.To && next.Step == current.Step+1 && next.Step <= ForgetSecret:

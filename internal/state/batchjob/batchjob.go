@@ -88,6 +88,8 @@ func CheckChange(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Ca
 	isRequeue := verb == weirv1.JobChange_VERB_REQUEUE || verb == weirv1.JobChange_VERB_REQUEUE_HOLD
 	needsProcess := verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND
 	started, changesLimit := HasStarted(run), change.TimeLimitMs != nil || change.MoreTimeMs != 0
+	needsJob := needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil
+	hasTimeout := func(s *weirv1.Step) bool { return s.TimeoutMs > 0 && !workflow.StepEnded(s.State) }
 	switch {
 	case isRequeue && !MayRequeue(run):
 		return weirv1.JobRefusal_CAUSE_DISABLED
@@ -95,11 +97,9 @@ func CheckChange(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Ca
 		return 0
 	case workflow.RunEnded(run.State):
 		return weirv1.JobRefusal_CAUSE_ENDED
-	case !workflow.IsJob(run) && (needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil),
-		run.Logged.GetAlone() && verb != weirv1.JobChange_VERB_CANCEL:
+	case needsJob && !workflow.IsJob(run), run.Logged.GetAlone() && verb != weirv1.JobChange_VERB_CANCEL:
 		return weirv1.JobRefusal_CAUSE_DISABLED
-	case changesLimit && !workflow.IsJob(run) &&
-		slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return s.TimeoutMs > 0 && !workflow.StepEnded(s.State) }):
+	case changesLimit && !workflow.IsJob(run) && slices.ContainsFunc(run.Steps, hasTimeout):
 		return weirv1.JobRefusal_CAUSE_DISABLED // The step's own timeout would still apply.
 	case job.GetArray() != nil:
 		return 0

@@ -43,8 +43,8 @@ func DependencyResult(d *weirv1.JobDependency, target *weirv1.Run) (met, failed 
 	started := HasStartedStep(target) || workflow.RunEnded(target.State)
 	if array := target.Job.GetArray(); array != nil && d.Index != nil {
 		contains := func(set batch.Indices) bool { return set.Has(*d.Index) }
-		done, succeeded, started = !contains(array.Waiting) && !contains(array.Going),
-			contains(array.Succeeded), !contains(array.Waiting) && !contains(array.Queued)
+		done, succeeded = !contains(array.Waiting) && !contains(array.Going), contains(array.Succeeded)
+		started = !contains(array.Waiting) && !contains(array.Queued)
 	} else if array != nil {
 		started = len(array.Waiting)+len(array.Queued) == 0
 	}

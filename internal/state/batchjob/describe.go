@@ -119,7 +119,9 @@ func Of(run *weirv1.Run, now time.Time, steps bool) *weirv1.Job {
 			job.ExitCode = 1
 		}
 	}
-	if job.State = job.Outcome; workflow.RunEnded(run.State) && !IsDone(run) || job.Outcome == weirv1.JobState_JOB_STATE_PENDING && proc.HasLiveTasks(run) {
+	isStopping := workflow.RunEnded(run.State) && !IsDone(run)
+	isRequeued := job.Outcome == weirv1.JobState_JOB_STATE_PENDING && proc.HasLiveTasks(run)
+	if job.State = job.Outcome; isStopping || isRequeued {
 		job.State = weirv1.JobState_JOB_STATE_COMPLETING
 	}
 	if job.StartedAt != nil {
@@ -275,8 +277,8 @@ func addWorkflow(job *weirv1.Job, run *weirv1.Run, steps bool) {
 		jobStep.Cpus = uint32((millis + 999) / 1000)
 		for _, task := range step.Tasks {
 			jobStep.Nodes = append(jobStep.Nodes, task.Node)
-			jobStep.CpuSeconds, jobStep.PeakMemoryBytes = jobStep.CpuSeconds+
-				task.Exit.GetCpuSeconds(), max(jobStep.PeakMemoryBytes, task.Exit.GetPeakMemoryBytes())
+			jobStep.CpuSeconds += task.Exit.GetCpuSeconds()
+			jobStep.PeakMemoryBytes = max(jobStep.PeakMemoryBytes, task.Exit.GetPeakMemoryBytes())
 		}
 		slices.SortFunc(jobStep.Nodes, slurm.CompareHosts)
 		jobStep.Nodes = slices.Compact(jobStep.Nodes)

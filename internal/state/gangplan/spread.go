@@ -63,11 +63,12 @@ func crowdingOf(step *weirv1.Step) Crowding {
 // isSteady reports whether a training job is running with all its processes, and no process or copy is joining or
 // leaving.
 func isSteady(step *weirv1.Step) bool {
-	return step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Yield == nil && topology.AllMembersLive(step) && topology.RosterOf(step).Complete &&
-		!slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool {
-			return t.Role == weirv1.Role_ROLE_PS && proc.IsLive(t) && proc.IsDeparting(step, t)
-		}) &&
-		!slices.ContainsFunc(step.Assignment.Copies, func(c *weirv1.Copies) bool { return c.Joining != nil })
+	isLeavingServer := func(t *weirv1.Task) bool {
+		return t.Role == weirv1.Role_ROLE_PS && proc.IsLive(t) && proc.IsDeparting(step, t)
+	}
+	isJoining := func(c *weirv1.Copies) bool { return c.Joining != nil }
+	isWhole := step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Yield == nil && topology.AllMembersLive(step) && topology.RosterOf(step).Complete
+	return isWhole && !slices.ContainsFunc(step.Tasks, isLeavingServer) && !slices.ContainsFunc(step.Assignment.Copies, isJoining)
 }
 
 // movingStragglers returns the workers of a steady job that should leave their nodes.

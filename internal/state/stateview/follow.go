@@ -1,6 +1,7 @@
 package stateview
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -89,8 +90,8 @@ func followedConfig(d *weirv1.Deployment) (config workflow.DeployConfig, ok bool
 func keepsNewer(m *state.Machine, d *weirv1.Deployment, found model.Exported) bool {
 	_, step, err := m.FindTraining(d.Settings.Training)
 	var config struct{ Mode string }
-	if err != nil || workflow.StepEnded(step.State) || json.Unmarshal([]byte(step.Config), &config) != nil ||
-		config.Mode != "" && config.Mode != workflow.ModeSync {
+	isUnfinished := err == nil && !workflow.StepEnded(step.State)
+	if !isUnfinished || json.Unmarshal([]byte(step.Config), &config) != nil || cmp.Or(config.Mode, workflow.ModeSync) != workflow.ModeSync {
 		return false
 	}
 	current, isPoint := model.ParsePoint(d.Point)

@@ -86,11 +86,10 @@ func plannedFaults(o proc.Ref) string {
 	var values []string
 	for _, f := range o.Step.Faults {
 		planned, err := PlannedFault(f)
-		if err != nil || f.Role != o.ID.Role ||
-			planned.Kind != fault.Trace && (o.ID.Attempt != 1 || f.Index != o.ID.Index || o.ID.Incarnation != cmp.Or(f.Process, 1+o.Task.Requeues)) {
-			continue
+		isTarget := o.ID.Attempt == 1 && f.GetIndex() == o.ID.Index && o.ID.Incarnation == cmp.Or(f.GetProcess(), 1+o.Task.Requeues)
+		if err == nil && f.Role == o.ID.Role && (isTarget || planned.Kind == fault.Trace) {
+			values = append(values, planned.String())
 		}
-		values = append(values, planned.String())
 	}
 	return strings.Join(values, ",")
 }

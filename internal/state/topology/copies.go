@@ -61,9 +61,8 @@ func IsHarmless(o proc.Ref) bool {
 		return AllMembersLive(o.Step)
 	}
 	isWorking := func(taskID string) bool {
-		return taskID != o.Task.Id && slices.ContainsFunc(o.Step.Tasks, func(t *weirv1.Task) bool {
-			return t.Id == taskID && proc.IsLive(t) && !proc.IsLate(t)
-		})
+		isResponsive := func(t *weirv1.Task) bool { return t.Id == taskID && proc.IsLive(t) && !proc.IsLate(t) }
+		return taskID != o.Task.Id && slices.ContainsFunc(o.Step.Tasks, isResponsive)
 	}
 	if o.ID.Role != weirv1.Role_ROLE_PS {
 		return slices.ContainsFunc(a.Workers, func(m *weirv1.Member) bool { return isWorking(m.TaskId) })

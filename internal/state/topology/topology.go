@@ -43,8 +43,7 @@ func Of(step *weirv1.Step) (Config, error) {
 	if err := json.Unmarshal([]byte(step.Config), &c); err != nil {
 		return Config{}, fmt.Errorf("%w: settings of step %s: %w", rules.ErrInvalid, step.Name, err)
 	}
-	if c.Replicas > proc.MaxGang || c.Partitions > proc.MaxGang || c.Parallel.Shards > proc.MaxGang ||
-		uint64(c.Replicas)*uint64(c.Parallel.Shards) > proc.MaxGang {
+	if max(c.Replicas, c.Partitions, c.Parallel.Shards) > proc.MaxGang || uint64(c.Replicas)*uint64(c.Parallel.Shards) > proc.MaxGang {
 		return Config{}, fmt.Errorf("%w: step %s has %d replicas and %d partitions", rules.ErrInvalid, step.Name, c.Replicas, c.Partitions)
 	}
 	return c, nil

@@ -64,8 +64,8 @@ func (h Handler) RotateSecret(ctx context.Context, request *weirv1.RotateSecretR
 		if blockers := append(c.rotator.LaggingCoordinators(ctx, rotation), c.rotator.ResealBlockers()...); len(blockers) > 0 {
 			return nil, status.Error(codes.FailedPrecondition, strings.Join(blockers, "; "))
 		}
-		if err := secrets.CommitRotation(ctx, c.Term, request.GetRequestId(),
-			&weirv1.SecretRotation{From: rotation.From, To: rotation.To, Step: access.ForgetSecret}); err != nil {
+		next := &weirv1.SecretRotation{From: rotation.From, To: rotation.To, Step: access.ForgetSecret}
+		if err := secrets.CommitRotation(ctx, c.Term, request.GetRequestId(), next); err != nil {
 			return nil, err
 		}
 	}

@@ -98,8 +98,8 @@ type clusterViewKey struct {
 func (h Handler) ShowCluster(ctx context.Context, request *weirv1.ShowClusterRequest) (*weirv1.ShowClusterResponse, error) {
 	limit := cmp.Or(int(min(request.GetLimit(), 10*scheduler.DefaultLimit)), scheduler.DefaultLimit)
 	c := h.newCall(ctx)
-	return c.clusterViews.get(ctx, clusterViewKey{limit, c.Teams() == nil, strings.Join(c.Teams(), " ")},
-		func(now time.Time) (*weirv1.ShowClusterResponse, error) { return h.showCluster(ctx, limit, now) })
+	key := clusterViewKey{limit, c.Teams() == nil, strings.Join(c.Teams(), " ")}
+	return c.clusterViews.get(ctx, key, func(now time.Time) (*weirv1.ShowClusterResponse, error) { return h.showCluster(ctx, limit, now) })
 }
 
 func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*weirv1.ShowClusterResponse, error) {

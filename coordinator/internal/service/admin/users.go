@@ -127,8 +127,8 @@ func (h Handler) RemoveToken(ctx context.Context, request *weirv1.RemoveTokenReq
 	if !allowed {
 		return nil, status.Errorf(codes.NotFound, "token %q not found; list tokens with 'weir token ls'", request.GetId())
 	}
-	return &weirv1.RemoveTokenResponse{}, auth.ChangeAccess(ctx, c.Term,
-		&weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: request.GetId()}})
+	change := &weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: request.GetId()}}
+	return &weirv1.RemoveTokenResponse{}, auth.ChangeAccess(ctx, c.Term, change)
 }
 
 func (h Handler) ListTeams(ctx context.Context, _ *weirv1.ListTeamsRequest) (*weirv1.ListTeamsResponse, error) {

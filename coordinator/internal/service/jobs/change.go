@@ -138,8 +138,8 @@ func (c *jobChanges) resolve(ctx context.Context, id *weirv1.JobID) error {
 			c.refuse(id, weirv1.JobRefusal_CAUSE_UNKNOWN_JOB)
 			return
 		}
-		if array == nil || len(id.Indices) == 0 && !c.isRequeue() || !c.Caller().CanModify(run.Team, run.User) ||
-			batchjob.CheckChange(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
+		isSingleTarget := array == nil || len(id.Indices) == 0 && !c.isRequeue()
+		if isSingleTarget || !c.Caller().CanModify(run.Team, run.User) || batchjob.CheckChange(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
 			c.addTarget(m, id, run)
 			return
 		}
@@ -177,13 +177,14 @@ func (c *jobChanges) resolveTasks(ctx context.Context, number uint64, arrayID, t
 		return err
 	}
 	var withoutRun []uint32
+	verb := c.change.Verb
+	needsProcess := verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND || verb == weirv1.JobChange_VERB_RESUME
 	for _, index := range slices.DeleteFunc(indices, withRun.Has) {
-		id, verb := &weirv1.JobID{Id: number, Indices: []uint32{index}}, c.change.Verb
+		id := &weirv1.JobID{Id: number, Indices: []uint32{index}}
 		switch {
 		case !waiting.Has(index) && verb != weirv1.JobChange_VERB_REQUEUE:
 			c.refuse(id, weirv1.JobRefusal_CAUSE_ENDED)
-		case waiting.Has(index) &&
-			(c.isRequeue() || verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND || verb == weirv1.JobChange_VERB_RESUME):
+		case waiting.Has(index) && (c.isRequeue() || needsProcess):
 			c.refuse(id, weirv1.JobRefusal_CAUSE_PENDING)
 		default:
 			withoutRun = append(withoutRun, index)
@@ -220,8 +221,8 @@ func delaysOthers(run *weirv1.Run, change *weirv1.JobChange) bool {
 	oldLimit, newLimit := batchjob.TimeLimit(run), batchjob.LimitAfter(run, change)
 	isExtended := oldLimit > 0 && (newLimit == 0 || newLimit > oldLimit)
 	disablesRequeue := change.Requeue != nil && !*change.Requeue && slices.ContainsFunc(run.Steps, (*weirv1.Step).GetPreemptible)
-	return change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME ||
-		batchjob.HasStarted(run) && (isExtended || disablesRequeue)
+	changesSuspension := change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME
+	return changesSuspension || batchjob.HasStarted(run) && (isExtended || disablesRequeue)
 }
 
 // commitJobs commits a change. For a requeue, it restores archived jobs and their arrays to the state.

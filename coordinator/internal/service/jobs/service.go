@@ -196,8 +196,8 @@ func (h Handler) SetPriority(ctx context.Context, request *weirv1.SetPriorityReq
 		return nil, status.Error(codes.InvalidArgument, "priority: missing or invalid; use low, normal or high")
 	}
 	change := &weirv1.SetPriorityRequest{Run: run.Id, Priority: request.Priority}
-	if _, err = c.runs().Change(ctx, run.Id,
-		&weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetPriority{SetPriority: change}}); err != nil {
+	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetPriority{SetPriority: change}}
+	if _, err = c.runs().Change(ctx, run.Id, entry); err != nil {
 		return nil, err
 	}
 	if run, err = c.runs().Reload(run.Id); err != nil {

@@ -48,8 +48,8 @@ func (h Handler) PreviewTable(ctx context.Context, request *weirv1.PreviewTableR
 	case limited.Err() != nil:
 		return nil, status.Errorf(codes.FailedPrecondition, "%s: reading the first records takes too long; download the file instead", file.Name)
 	}
-	return nil, status.Error(codes.InvalidArgument,
-		strings.ToValidUTF8(strings.ReplaceAll(err.Error(), source.PathOf(cas.File{Digest: file.Digest}), ""), "\uFFFD"))
+	message := strings.ReplaceAll(err.Error(), source.PathOf(cas.File{Digest: file.Digest}), "")
+	return nil, status.Error(codes.InvalidArgument, strings.ToValidUTF8(message, "\uFFFD"))
 }
 
 // previewTable reads the start of a stored file or directory, in any format that datasets may have.

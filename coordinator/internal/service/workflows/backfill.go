@@ -109,8 +109,8 @@ func (h Handler) CancelBackfill(ctx context.Context, request *weirv1.CancelBackf
 	if _, _, err := c.readSchedule(ctx, request.GetName()); err != nil {
 		return nil, err
 	}
-	b, err := c.changeBackfill(ctx, request.GetRequestId(),
-		&weirv1.BackfillChange{Schedule: request.GetName(), Change: &weirv1.BackfillChange_Cancel{Cancel: true}})
+	change := &weirv1.BackfillChange{Schedule: request.GetName(), Change: &weirv1.BackfillChange_Cancel{Cancel: true}}
+	b, err := c.changeBackfill(ctx, request.GetRequestId(), change)
 	return &weirv1.CancelBackfillResponse{Backfill: b}, err
 }
 

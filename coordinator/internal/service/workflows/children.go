@@ -57,8 +57,8 @@ func (c *call) child(open stateview.OpenStep, index int) *weirv1.ChildRun {
 	}
 	child := &weirv1.ChildRun{Parent: fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)}
 	if previous := open.Previous[index]; previous != nil {
-		compiled, err := workflow.CompileRun(previous, open.Origin,
-			(&nameResolver{call: c.forTeam(cmp.Or(previous.Team, rbac.DefaultTeam)), known: slices.Concat(previous.Names, open.Origin.GetNames())}).find)
+		names := &nameResolver{call: c.forTeam(cmp.Or(previous.Team, rbac.DefaultTeam)), known: slices.Concat(previous.Names, open.Origin.GetNames())}
+		compiled, err := workflow.CompileRun(previous, open.Origin, names.find)
 		if err == nil {
 			retry := &weirv1.RunRetry{RunId: previous.Id, Steps: c.dropMemoryGrowth(compiled.Steps())}
 			if previous.Fraction != workflow.Fraction(step.Children, loops.Row(step.Children, index)) {

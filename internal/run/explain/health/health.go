@@ -51,8 +51,8 @@ func Summarize(findings []*weirv1.Finding, nodes []*weirv1.Node, runs, waiting i
 			used, capacity = used+uint64(n.GetUsed().GetCpuMillis()), capacity+uint64(n.GetCapacity().GetCpuMillis())
 		}
 	}
-	text := humanize.Plural(ready, "node is", "nodes are") +
-		fmt.Sprintf(" connected, with %.0f%% of %s in use. ", 100*float64(used)/float64(max(capacity, 1)), formatCPUs(capacity))
+	percent := 100 * float64(used) / float64(max(capacity, 1))
+	text := fmt.Sprintf("%s connected, with %.0f%% of %s in use. ", humanize.Plural(ready, "node is", "nodes are"), percent, formatCPUs(capacity))
 	switch {
 	case runs == 0 && waiting == 0:
 		text += "No runs are active"
