@@ -25,7 +25,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
 // taskService implements weirv1.TaskServiceServer for workers, parameter servers and serving replicas.
@@ -224,7 +223,7 @@ func (c *taskSession) updates(current stateview.Task) []*weirv1.TaskOrder {
 		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Stream{Stream: current.Stream}})
 	}
 	if current.Assignment != nil && !proto.Equal(current.Assignment.Fence, c.sent.Assignment.GetFence()) {
-		order := shallowCopy(current.Assignment)
+		order := rules.ShallowCopy(current.Assignment)
 		run, _, _ := strings.Cut(order.Training, "/")
 		var seq uint64
 		c.View(func(m *state.Machine) { seq = m.RunNumber(run) })
@@ -246,16 +245,6 @@ func (c *taskSession) updates(current stateview.Task) []*weirv1.TaskOrder {
 	}
 	c.sent = current
 	return orders
-}
-
-// shallowCopy returns a copy of an assignment that shares its members and copy lists.
-func shallowCopy(a *weirv1.Assignment) *weirv1.Assignment {
-	copied := new(weirv1.Assignment)
-	a.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
-		copied.ProtoReflect().Set(field, value)
-		return true
-	})
-	return copied
 }
 
 // sameModel reports whether two states of a deployment require a replica to load the same model.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/state/rules"
@@ -219,7 +220,7 @@ func (s *Service) checkOwner(ctx context.Context, owner string) (err error) {
 	default:
 		var run *weirv1.Run
 		if run, err = s.run(ctx, runRef{ID: owner}); err == nil && run.Id != owner { // Readers look up artifacts only by id.
-			err = failf(codeNotFound, "artifacts of run %s must be addressed by run id, not by %q", formatID(run.Id), owner)
+			err = failf(codeNotFound, "artifacts of run %s must be addressed by run id, not by %q", summary.MLflowID(run.Id), owner)
 		}
 	}
 	return err
@@ -301,7 +302,7 @@ func (s *Service) listRunFiles(ctx context.Context, req *listFiles) (any, error)
 	if err != nil {
 		return nil, err
 	}
-	return s.listSubdir(ctx, filesOfRun(experimentOf(run.Workflow, all), formatID(run.Id)), run.Id, req.Path)
+	return s.listSubdir(ctx, filesOfRun(experimentOf(run.Workflow, all), summary.MLflowID(run.Id)), run.Id, req.Path)
 }
 
 // listSubdir returns the response for a directory listing, with paths relative to the artifact root at address.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/series/history"
 )
@@ -70,7 +71,7 @@ func (s *Service) logMetrics(ctx context.Context, run *weirv1.Run, metrics []wir
 			if err := checkOwnRun(ctx, m.Model); err != nil {
 				return err
 			}
-			m.Run = formatID(run.Id)
+			m.Run = summary.MLflowID(run.Id)
 			byModel[m.Model] = append(byModel[m.Model], m)
 		}
 	}

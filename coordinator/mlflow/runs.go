@@ -73,7 +73,7 @@ type wireData struct {
 
 // runToWire converts a run to its MLflow representation.
 func runToWire(run *weirv1.Run, all map[string]*experiment) wireRun {
-	id := formatID(run.Id)
+	id := summary.MLflowID(run.Id)
 	logged := run.GetLogged()
 	experiment := experimentOf(run.Workflow, all)
 	name := cmp.Or(logged.GetName(), run.Workflow)
@@ -223,7 +223,7 @@ func (s *Service) activeRun(ctx context.Context, req runRef) (*weirv1.Run, error
 		return nil, err
 	}
 	if run.GetLogged().GetDeletedAt() != nil {
-		return nil, failf(codeInvalidValue, "run %s was deleted; restore it first", formatID(run.Id))
+		return nil, failf(codeInvalidValue, "run %s was deleted; restore it first", summary.MLflowID(run.Id))
 	}
 	if !run.GetLogged().GetAlone() { // A workflow's steps can log even if its experiment is deleted.
 		return run, nil
@@ -235,7 +235,7 @@ func (s *Service) activeRun(ctx context.Context, req runRef) (*weirv1.Run, error
 func (s *Service) checkExperimentOf(ctx context.Context, run *weirv1.Run) error {
 	deleted, err := s.experiments.exists(ctx, func(e *experiment) bool { return e.Deleted && slices.Contains(e.Names, run.Workflow) })
 	if err == nil && deleted {
-		err = failf(codeInvalidValue, "run %s: its experiment was deleted; restore the experiment first", formatID(run.Id))
+		err = failf(codeInvalidValue, "run %s: its experiment was deleted; restore the experiment first", summary.MLflowID(run.Id))
 	}
 	return err
 }
@@ -369,7 +369,7 @@ func (s *Service) deleteTag(ctx context.Context, req *runKeyValue) (any, error) 
 		return nil, err
 	}
 	if _, ok := run.Tags[req.Key]; !ok {
-		return nil, failf(codeNotFound, "run %s has no tag %q", formatID(run.Id), req.Key)
+		return nil, failf(codeNotFound, "run %s has no tag %q", summary.MLflowID(run.Id), req.Key)
 	}
 	log := &weirv1.RunLog{RemovedTags: []string{req.Key}}
 	if req.Key == noteTag {

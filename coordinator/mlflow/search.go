@@ -106,7 +106,7 @@ func parseRunFilter(text string, order []string) (filter.Filter, error) {
 			}
 		case filter.MLflowParent:
 			for j, v := range c.Values {
-				c.Values[j].Text = formatID(v.Text)
+				c.Values[j].Text = summary.MLflowID(v.Text)
 			}
 		case filter.Field{Kind: filter.Attribute, Name: filter.State}:
 			if isPattern {

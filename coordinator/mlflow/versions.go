@@ -11,6 +11,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/runs/summary"
 )
 
 // versionMetadata holds the MLflow metadata of a version that the cluster's registry does not store.
@@ -52,7 +53,7 @@ func versionToWire(v *weirv1.ModelVersion, meta *registeredModel) wireVersion {
 		Status: "READY", Aliases: v.Aliases,
 	}
 	if v.RunId != "" {
-		w.Run = formatID(v.RunId)
+		w.Run = summary.MLflowID(v.RunId)
 	}
 	if meta == nil || meta.Versions[v.Version] == nil {
 		return w

@@ -9,8 +9,6 @@ import (
 	"strings"
 
 	"github.com/oklog/ulid/v2"
-
-	"github.com/weir-ml/weir/coordinator/runs/summary"
 )
 
 // jsonInt is an int64 that clients may send as a JSON number or string.
@@ -83,9 +81,6 @@ func checkKey(key string) error {
 	}
 	return nil
 }
-
-// formatID converts a run id to MLflow's hexadecimal form.
-func formatID(id string) string { return summary.MLflowID(id) }
 
 // ParseID converts an MLflow run id to a Weir run id. Any other string, such as a run number, is returned unchanged.
 func ParseID(id string) string {

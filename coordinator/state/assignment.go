@@ -119,7 +119,7 @@ func (c change) isReplicated(step *weirv1.Step) bool {
 	}
 	joined := 0
 	for _, task := range step.Tasks {
-		if id, err := taskid.Parse(task.Id); err == nil && id.Attempt == step.Attempt && proc.IsLive(task) && task.CpuClass != "" {
+		if proc.IsOfAttempt(task, step.Attempt) && proc.IsLive(task) && task.CpuClass != "" {
 			if !task.Copies {
 				return false
 			}

@@ -46,7 +46,7 @@ func (c change) startExchange(d *weirv1.Deployment, next *weirv1.Exchange) error
 	next.StartedAt = c.timestamp()
 	c.choosePool(d, next)
 	for i, version := range d.ReadyVersions { // The same number may refer to another model's version.
-		if version == next.Version.Version && !proto.Equal(deploy.ServingVersion(d), next.Version) {
+		if version == next.Version.Version && !proto.Equal(deploy.CurrentVersion(d), next.Version) {
 			d.ReadyVersions[i] = 0
 		}
 	}
@@ -101,7 +101,7 @@ func (m *Machine) waitingStep(next *weirv1.Exchange) (*weirv1.Run, *weirv1.Step)
 
 // swapVersion makes the pending version current. It returns the rollout that this concludes, or nil.
 func (c change) swapVersion(d *weirv1.Deployment) *weirv1.Trial {
-	next, previous, settings := d.Next, deploy.ServingVersion(d), deploy.SettingsOf(d)
+	next, previous, settings := d.Next, deploy.CurrentVersion(d), deploy.SettingsOf(d)
 	d.Next = nil
 	d.Model, d.Version, d.Prefix, d.Digest = next.Version.Model, next.Version.Version, next.Version.Prefix, next.Version.Digest
 	d.Runtime, d.Point, d.RunId, d.UpdatedAt = next.Version.Runtime, next.Version.Point, next.RunId, c.timestamp()
@@ -245,7 +245,7 @@ func (c change) adoptExchanges() {
 		}
 		d := c.deployment(deployment.Name)
 		next := &weirv1.Exchange{
-			Version: deploy.ServingVersion(d), Replicas: d.Replicas, Resources: d.Resources,
+			Version: deploy.CurrentVersion(d), Replicas: d.Replicas, Resources: d.Resources,
 			Isolated: true, RunId: d.RunId, Step: step.Name, StartedAt: step.StartedAt,
 		}
 		tasks, ready := d.Tasks, d.ReadyVersions

@@ -235,7 +235,7 @@ func (c change) addTask(p *weirv1.Placement) {
 		if len(step.Assignment.GetCopies()) > 0 {
 			task.FailedStarts = other.FailedStarts
 		}
-		if !gangplan.IsOfAttempt(other, id.Attempt) {
+		if !proc.IsOfAttempt(other, id.Attempt) {
 			continue
 		}
 		task.RejectedBy, task.Requeues = other.RejectedBy, other.Requeues
@@ -247,7 +247,7 @@ func (c change) addTask(p *weirv1.Placement) {
 		}
 	}
 	proc.SortTasks(slot)
-	if len(step.Tasks) > 0 && !gangplan.IsOfAttempt(step.Tasks[0], id.Attempt) { // All tasks of a step are of the same attempt.
+	if len(step.Tasks) > 0 && !proc.IsOfAttempt(step.Tasks[0], id.Attempt) { // All tasks of a step are of the same attempt.
 		first, end = 0, len(step.Tasks)
 	}
 	step.Tasks = slices.Replace(step.Tasks, first, end, slot...)

@@ -93,12 +93,7 @@ func (c change) dropOldRuns() {
 	if c.Has(rules.Archive) {
 		return
 	}
-	ended := 0
-	for _, run := range c.state.Runs {
-		if workflow.RunEnded(run.State) {
-			ended++
-		}
-	}
+	ended := rules.CountFunc(c.state.Runs, func(run *weirv1.Run) bool { return workflow.RunEnded(run.State) })
 	dropped := make(map[string]bool)
 	for _, run := range c.state.Runs {
 		if ended > maxEndedRuns && workflow.RunEnded(run.State) && !proc.HasLiveTasks(run) {

@@ -4,6 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -14,11 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/timestamppb"
-	"slices"
-	"strconv"
-	"strings"
 )
 
 // The caller owns the results of the functions in this file, unless they are documented otherwise.
@@ -56,18 +56,6 @@ func (m *Machine) FindRun(name string) (*weirv1.Run, error) {
 		return nil, fmt.Errorf("%w: run %q", rules.ErrNotFound, name)
 	}
 	return proto.CloneOf(match), nil
-}
-
-// SummaryOf returns a copy of a run without its spec and events, which are large.
-func SummaryOf(run *weirv1.Run) *weirv1.Run {
-	summary := new(weirv1.Run)
-	run.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
-		if name := field.Name(); name != "spec" && name != "events" {
-			summary.ProtoReflect().Set(field, value)
-		}
-		return true
-	})
-	return proto.CloneOf(summary)
 }
 
 // RunNumber returns the number of a run, or 0 if it does not exist.

@@ -12,8 +12,6 @@ package audit
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,12 +19,12 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/text/apijson"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -194,7 +192,7 @@ func (l *Log) append(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("audit: record %d: %w", record.Number, err)
 		}
-		next.Digest = digest(line)
+		next.Digest = cas.Digest(line)
 		content.Write(append(line, '\n'))
 	}
 	created, err := l.store.Create(ctx, key(next.Batch), content.Bytes())
@@ -250,18 +248,13 @@ func (l *Log) read(ctx context.Context, batch uint64) (records []storedRecord, l
 		if err := apijson.Read(line, record); err != nil {
 			return nil, "", fmt.Errorf("audit: %s is %w: %w", key(batch), errCorrupt, err)
 		}
-		last = digest(line)
+		last = cas.Digest(line)
 		records = append(records, storedRecord{record, last})
 	}
 	if len(records) == 0 {
 		return nil, "", fmt.Errorf("audit: %s is %w: it is empty", key(batch), errCorrupt)
 	}
 	return records, last, nil
-}
-
-func digest(line []byte) string {
-	sum := sha256.Sum256(line)
-	return hex.EncodeToString(sum[:])
 }
 
 const prefix = "audit/"

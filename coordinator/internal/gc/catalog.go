@@ -10,7 +10,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
-	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/serve/feedback"
 	"github.com/weir-ml/weir/internal/state/access"
 	"google.golang.org/protobuf/proto"
@@ -58,8 +57,6 @@ const (
 	purged
 )
 
-func teamName(team string) string { return cmp.Or(team, rbac.DefaultTeam) }
-
 // readCatalog also adds the references of everything retained to g.
 func readCatalog(ctx context.Context, cluster Cluster, s *weirv1.ClusterState, g *graph, now time.Time) (*catalog, error) {
 	c := &catalog{
@@ -87,7 +84,7 @@ func readCatalog(ctx context.Context, cluster Cluster, s *weirv1.ClusterState, g
 			if !c.addRun(r) {
 				continue
 			}
-			l := label{teamName(r.GetTeam()), live}
+			l := label{access.TeamName(r.GetTeam()), live}
 			if r.GetEndedAt().AsTime().Before(s.Archive.GetSweptUntil().AsTime()) && !spared[r.GetId()] {
 				l.strength = expired
 				entry := c.runs[r.GetId()]
@@ -110,11 +107,11 @@ func (c *catalog) addState(s *weirv1.ClusterState, g *graph) (err error) {
 	g.addText(c.encoded, label{strength: live})
 	// Everything is now protected. The rest only attributes objects to teams.
 	addOwned := func(message proto.Message, team string) {
-		err = cmp.Or(err, g.addMessage(message, label{teamName(team), live}))
+		err = cmp.Or(err, g.addMessage(message, label{access.TeamName(team), live}))
 	}
 	for _, r := range s.Runs {
 		c.addRun(r)
-		err = cmp.Or(err, c.addReferences(g, r.Number, r, label{teamName(r.Team), live}))
+		err = cmp.Or(err, c.addReferences(g, r.Number, r, label{access.TeamName(r.Team), live}))
 	}
 	for _, removed := range s.Store.GetRemoved() {
 		c.add(removed.Id, removed.Number, "", purging)
@@ -125,7 +122,7 @@ func (c *catalog) addState(s *weirv1.ClusterState, g *graph) (err error) {
 	}
 	for _, version := range s.Models {
 		team := teams[[2]string{access.KindModel, version.Model}]
-		c.models[version.Prefix] = teamName(team)
+		c.models[version.Prefix] = access.TeamName(team)
 		addOwned(version, team)
 	}
 	for _, version := range s.Versions {
@@ -135,12 +132,12 @@ func (c *catalog) addState(s *weirv1.ClusterState, g *graph) (err error) {
 		addOwned(schedule, schedule.Team)
 	}
 	for _, d := range slices.Concat(s.PreviousDeployments, s.Deployments) {
-		c.deployments[d.Name], c.feedback[feedback.Dir(feedback.DeploymentID(d.Name))] = teamName(d.Team), teamName(d.Team)
+		c.deployments[d.Name], c.feedback[feedback.Dir(feedback.DeploymentID(d.Name))] = access.TeamName(d.Team), access.TeamName(d.Team)
 		if d.Trial != nil {
-			c.feedback[feedback.Dir(d.Trial.Id)] = teamName(d.Team)
+			c.feedback[feedback.Dir(d.Trial.Id)] = access.TeamName(d.Team)
 		}
 		if d.Settings.GetLabeled() {
-			c.labels[labeling.Dir(d)] = teamName(d.Team)
+			c.labels[labeling.Dir(d)] = access.TeamName(d.Team)
 		}
 	}
 	return err
@@ -158,7 +155,7 @@ func (c *catalog) addRun(r *weirv1.Run) (added bool) {
 	if submittedAt := r.GetSubmittedAt(); submittedAt != nil && submittedAt.AsTime().Before(c.firstRun) {
 		c.firstRun = submittedAt.AsTime()
 	}
-	return c.add(r.GetId(), r.GetNumber(), teamName(r.GetTeam()), retained)
+	return c.add(r.GetId(), r.GetNumber(), access.TeamName(r.GetTeam()), retained)
 }
 
 func (c *catalog) add(id string, number uint64, team string, status runStatus) (added bool) {

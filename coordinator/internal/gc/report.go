@@ -9,11 +9,11 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/state/access"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 const (
@@ -154,7 +154,7 @@ const remeasureTimeout = 2 * time.Second
 // effect immediately. Usage that has not been measured yet, as after a leader change with a large store, counts as
 // zero.
 func (c *Collector) CheckQuota(ctx context.Context, team string) error {
-	team = teamName(team)
+	team = access.TeamName(team)
 	limit := c.cluster.Quotas()[team]
 	if limit == 0 {
 		return nil

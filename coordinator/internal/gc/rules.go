@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/series/usage"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -142,7 +143,7 @@ func (p *pass) readMLflowTeams(ctx context.Context) (map[string]string, error) {
 			parts, team = parts[2:], parts[1]
 		}
 		if len(parts) == 3 && (parts[0] == "models" || parts[0] == "traces") {
-			teams[strings.Clone(parts[1])] = teamName(strings.Clone(team))
+			teams[strings.Clone(parts[1])] = access.TeamName(strings.Clone(team))
 		}
 		return nil
 	})

@@ -12,14 +12,13 @@ import (
 	"strconv"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/serve/feedback"
+	"github.com/weir-ml/weir/internal/state/access"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -57,7 +56,7 @@ type segment struct {
 
 // storeOf returns a store that records the deployment's team as the owner of new objects.
 func storeOf(store blob.Store, d *weirv1.Deployment) blob.Store {
-	return scope.New(store, &weirv1.TaskScope{Team: cmp.Or(d.GetTeam(), rbac.DefaultTeam)})
+	return scope.New(store, &weirv1.TaskScope{Team: access.TeamName(d.GetTeam())})
 }
 
 // openJoiner restores the join of a deployment from its commits and the segments that they name.

@@ -53,7 +53,6 @@ func (ctl *Controller) Run(ctx context.Context) {
 }
 
 // decisionInterval is the time between rollout and autoscaling decisions.
-
 const decisionInterval = time.Second
 
 // controlTraffic periodically commits the decisions of package traffic until ctx is canceled.

@@ -26,6 +26,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/gangplan"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
@@ -420,7 +421,7 @@ func TeamOf(t *leader.Term, run *weirv1.Run) string {
 	if run.Number == 0 {
 		return cmp.Or(run.Team, t.Team(), rbac.DefaultTeam)
 	}
-	return cmp.Or(run.Team, rbac.DefaultTeam)
+	return access.TeamName(run.Team)
 }
 
 // LastFullPlan returns the most recent plan that covers all waiting gangs.

@@ -3,7 +3,6 @@
 package utilization
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,14 +11,14 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/series/usage"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/wait"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
@@ -77,7 +76,7 @@ func (r *Recorder) AddStarts(gangs []*schedule.Gang, now time.Time) {
 	defer r.loadMu.Unlock()
 	for _, g := range gangs {
 		if g.Kind == schedule.Start && g.Tasks[0].Role != weirv1.Role_ROLE_SERVE && !g.Since.IsZero() {
-			team := cmp.Or(g.Team, rbac.DefaultTeam)
+			team := access.TeamName(g.Team)
 			starts := r.starts[team]
 			starts.Add(max(now.Sub(wait.Later(g.Since, g.NotBefore)), 0))
 			r.starts[team] = starts
@@ -94,7 +93,7 @@ func (r *Recorder) takeSample() (s usage.QueueSample, ok bool) {
 	}
 	s = usage.QueueSample{Free: amountOf(r.load.Free), Teams: make(map[string]usage.TeamSample)}
 	for _, t := range r.load.Teams {
-		s.Teams[cmp.Or(t.Team, rbac.DefaultTeam)] = usage.TeamSample{
+		s.Teams[access.TeamName(t.Team)] = usage.TeamSample{
 			Waiting: t.Waiting, Running: t.Running, Requested: amountOf(t.Requested), Reserved: amountOf(t.Reserved),
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -24,7 +25,7 @@ var rejectedRecord = regexp.MustCompile(`^(.+?): .+?: prepare failed: `)
 // adviseFailed suggests next actions for a failed run, the most promising first.
 func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 	var list []*weirv1.Advice
-	step := stepNamed(f.Failed, c.Step)
+	step := proc.FindStep(f.Failed, c.Step)
 	retry := f.retry("Retry", nil)
 	if workflow.IsJob(f.Run) {
 		return f.adviseJob(c, step, retry)

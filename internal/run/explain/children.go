@@ -8,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -81,7 +82,7 @@ func StaleParent(run *weirv1.Run, load Loader) string {
 		return ""
 	}
 	parent := load(slot[0])
-	step := stepNamed(parent, slot[1])
+	step := proc.FindStep(parent, slot[1])
 	index, _ := strconv.Atoi(slot[2]) // Only the row of a pruned trial matters, which may stop after its step.
 	hasResults := step.GetState() == weirv1.StepState_STEP_STATE_SUCCEEDED && step.Children != nil
 	if !hasResults || loops.Row(step.Children, index).GetPruned() || !endsAfter(run, step) {

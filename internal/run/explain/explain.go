@@ -5,12 +5,12 @@ package explain
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/state/proc"
 )
 
 // Facts is the input of Explain. Only Run is required.
@@ -82,20 +82,12 @@ func (f Facts) durationSuffix() string {
 // FailedChild returns the first failed child run of the step that failed, which holds the root cause. It returns nil if
 // there is none.
 func FailedChild(run *weirv1.Run) *weirv1.Child {
-	for _, child := range stepNamed(run, run.GetFailure().GetStep()).GetChildren().GetList() {
+	for _, child := range proc.FindStep(run, run.GetFailure().GetStep()).GetChildren().GetList() {
 		if child.GetState() == weirv1.RunState_RUN_STATE_FAILED && child.GetRunId() != "" {
 			return child
 		}
 	}
 	return nil
-}
-
-func stepNamed(run *weirv1.Run, name string) *weirv1.Step {
-	i := slices.IndexFunc(run.GetSteps(), func(s *weirv1.Step) bool { return s.GetName() == name })
-	if i < 0 {
-		return nil
-	}
-	return run.GetSteps()[i]
 }
 
 // ProcessName returns the display name of a step's process, such as "worker 1".

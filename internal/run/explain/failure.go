@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"google.golang.org/protobuf/proto"
 )
@@ -72,7 +73,7 @@ func LogTask(run *weirv1.Run) *weirv1.Task {
 	if blamed := Blamed(run); blamed != nil {
 		return blamed
 	}
-	if tasks := stepNamed(run, run.GetFailure().GetStep()).GetTasks(); len(tasks) > 0 {
+	if tasks := proc.FindStep(run, run.GetFailure().GetStep()).GetTasks(); len(tasks) > 0 {
 		return tasks[0]
 	}
 	return nil
@@ -99,7 +100,7 @@ func taskOf(run *weirv1.Run, id taskid.ID, event *weirv1.Event) *weirv1.Task {
 		Pid: event.GetPid(), Exit: event.GetExit(), EndedAt: event.GetTime(),
 		State: weirv1.TaskState_TASK_STATE_LOST,
 	}
-	step := stepNamed(run, id.Step)
+	step := proc.FindStep(run, id.Step)
 	for _, other := range step.GetTasks() {
 		if other.GetId() == task.Id {
 			return proto.CloneOf(other)
@@ -120,7 +121,7 @@ func taskOf(run *weirv1.Run, id taskid.ID, event *weirv1.Event) *weirv1.Task {
 func (f Facts) cause() *weirv1.Cause {
 	run := f.Failed
 	failure, task := run.GetFailure(), Blamed(run)
-	step := stepNamed(run, failure.GetStep())
+	step := proc.FindStep(run, failure.GetStep())
 	c := &weirv1.Cause{
 		Kind: kindOther, Step: failure.GetStep(), Attempt: failure.GetAttempt(), MaxAttempts: step.GetMaxAttempts(), Message: failure.GetMessage(),
 		Time: step.GetEndedAt(), Lines: f.Lines, Guilty: int32(f.ErrorLine), Place: f.Location,
@@ -134,7 +135,7 @@ func (f Facts) cause() *weirv1.Cause {
 	if run != f.Run {
 		c.RunId, c.Run = run.GetId(), run.GetNumber()
 	}
-	if children := stepNamed(f.Run, f.Run.GetFailure().GetStep()).GetChildren(); children.GetLoop() {
+	if children := proc.FindStep(f.Run, f.Run.GetFailure().GetStep()).GetChildren(); children.GetLoop() {
 		counts := loops.Count(children)
 		c.AllRuns, c.FailedRuns = uint32(counts.Total), uint32(counts.Failed)
 	}
@@ -204,7 +205,7 @@ func attemptSuffix(attempt uint32) string {
 
 // restartsSuffix reports that the failed step has used all its restarts, or returns "" if more would not have helped.
 func (f Facts) restartsSuffix(c *weirv1.Cause) string {
-	step := stepNamed(f.Failed, c.Step)
+	step := proc.FindStep(f.Failed, c.Step)
 	if c.Task == nil || c.Task.GetExit().GetPermanent() || step.GetMaxRestarts() == 0 || step.GetRestarts() < step.GetMaxRestarts() {
 		return ""
 	}
@@ -279,7 +280,7 @@ func formatSize(size uint64) string {
 // command returns the failed step's command line, quoted and truncated, or who if it has none.
 func (f Facts) command(c *weirv1.Cause, who string) string {
 	var config struct{ Command []string }
-	if json.Unmarshal([]byte(stepNamed(f.Failed, c.Step).GetConfig()), &config) != nil || len(config.Command) == 0 {
+	if json.Unmarshal([]byte(proc.FindStep(f.Failed, c.Step).GetConfig()), &config) != nil || len(config.Command) == 0 {
 		return who
 	}
 	line := []rune(strings.Join(config.Command, " "))

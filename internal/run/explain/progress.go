@@ -7,13 +7,13 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 )
 
 // waits returns the steps that are queued or blocked.
@@ -80,7 +80,7 @@ func (f Facts) describeActive(waits []*weirv1.Wait, progress []*weirv1.Headway) 
 			}
 		}
 		summary = h.Step + " is running"
-		if started := stepNamed(f.Run, h.Step).GetStartedAt(); started != nil {
+		if started := proc.FindStep(f.Run, h.Step).GetStartedAt(); started != nil {
 			summary += " (" + humanize.Duration(f.Now.Sub(started.AsTime())) + " elapsed)"
 		}
 		switch h.Unit {
@@ -97,11 +97,11 @@ func (f Facts) describeActive(waits []*weirv1.Wait, progress []*weirv1.Headway) 
 				summary += "; waiting: " + wait.Reason
 			}
 		}
-		if degraded := Degraded(stepNamed(f.Run, h.Step)); degraded != "" {
+		if degraded := Degraded(proc.FindStep(f.Run, h.Step)); degraded != "" {
 			summary += "; " + degraded
 		}
 		return h.Step, summary
-	case len(waits) > 0 && workflow.AwaitsApproval(stepNamed(f.Run, waits[0].Step)):
+	case len(waits) > 0 && workflow.AwaitsApproval(proc.FindStep(f.Run, waits[0].Step)):
 		return waits[0].Step, waits[0].Step + " " + waits[0].Reason
 	case len(waits) > 0:
 		return waits[0].Step, fmt.Sprintf("%s is waiting: %s", waits[0].Step, waits[0].Reason)

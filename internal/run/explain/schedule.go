@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -30,7 +31,7 @@ func (f Facts) adviseNewData(check *weirv1.Step) (list []*weirv1.Advice) {
 	var visit func(step *weirv1.Step)
 	visit = func(step *weirv1.Step) {
 		for _, name := range step.GetNeeds() {
-			source := stepNamed(f.Run, name)
+			source := proc.FindStep(f.Run, name)
 			if seen[name] || source.GetState() != weirv1.StepState_STEP_STATE_SUCCEEDED || len(list) == maxDataSources {
 				continue
 			}

@@ -77,14 +77,9 @@ func decodeBlock(content []byte, f func(Sample)) error {
 		content = content[n:]
 		return x
 	}
-	varint := func() int64 {
-		x, n := binary.Varint(content)
-		if n <= 0 {
-			ok = false
-			return 0
-		}
-		content = content[n:]
-		return x
+	varint := func() int64 { // zigzag, as in binary.Varint
+		x := uvarint()
+		return int64(x>>1) ^ -int64(x&1)
 	}
 	for len(content) > 0 {
 		index := uvarint()

@@ -102,13 +102,18 @@ func (c Change) JoinMachine(machine *weirv1.JoinedMachine) error {
 		token.Uses--
 	}
 	machine.JoinedAt = c.Timestamp()
-	slot, found := findMember(access.Members, machine.Role, machine.Name)
-	if found {
-		access.Members[slot] = machine
-	} else {
-		access.Members = slices.Insert(access.Members, slot, machine)
-	}
+	c.putMember(machine)
 	return nil
+}
+
+// putMember adds a member, or replaces the one with the same role and name.
+func (c Change) putMember(machine *weirv1.JoinedMachine) {
+	access := c.edit()
+	if i, found := findMember(access.Members, machine.Role, machine.Name); found {
+		access.Members[i] = machine
+	} else {
+		access.Members = slices.Insert(access.Members, i, machine)
+	}
 }
 
 // nameCoordinator returns a name that no coordinator has ever had. If a name were reused, its previous holder could
@@ -183,12 +188,7 @@ func (c Change) RejoinNode(node *weirv1.JoinedMachine) error {
 	if !c.MayRejoin(node.Name, node.JoinedAt.AsTime(), c.Now) {
 		return fmt.Errorf("%w: node %s cannot rejoin, because it did not join between the restore point and the restore", rules.ErrStale, node.Name)
 	}
-	access := c.edit()
-	if i, found := findMember(access.Members, RoleNode, node.Name); found {
-		access.Members[i] = node
-	} else {
-		access.Members = slices.Insert(access.Members, i, node)
-	}
+	c.putMember(node)
 	return nil
 }
 

@@ -121,7 +121,7 @@ const (
 // ChangeTrust makes TLS mandatory, or advances the rotation of the cluster secret by one phase.
 func (c Change) ChangeTrust(request *weirv1.TrustChange) error {
 	if request.GetTlsOnly() {
-		c.edit().TlsOnly = true
+		c.RequireTLS()
 	}
 	next := request.GetRotation()
 	if next == nil {

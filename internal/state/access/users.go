@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -165,7 +164,7 @@ func (dir Directory) AuditMark() *weirv1.AuditMark {
 func (dir Directory) KnownClaims(claims []string) []string {
 	var known []string
 	for _, team := range dir.state.GetAccess().GetTeams() {
-		for member := range maps.Keys(team.Members) {
+		for member := range team.Members {
 			if IsClaim(member) && slices.Contains(claims, member) {
 				known = append(known, member)
 			}

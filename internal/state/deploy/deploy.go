@@ -80,8 +80,8 @@ func MatchesOutcome(version *weirv1.ServedVersion, outcome *weirv1.Serving) bool
 	return version != nil && version.Version == outcome.Version && version.Digest == outcome.Digest
 }
 
-// ServingVersion returns the current version of a deployment, or nil.
-func ServingVersion(d *weirv1.Deployment) *weirv1.ServedVersion {
+// CurrentVersion returns the current version of a deployment, or nil.
+func CurrentVersion(d *weirv1.Deployment) *weirv1.ServedVersion {
 	if d.GetVersion() == 0 {
 		return nil
 	}
@@ -92,7 +92,7 @@ func ServingVersion(d *weirv1.Deployment) *weirv1.ServedVersion {
 
 // CheckpointsOf returns the checkpoints that a deployment needs: current, pending, candidate and previous.
 func CheckpointsOf(d *weirv1.Deployment) (found []*weirv1.ServedVersion) {
-	versions := []*weirv1.ServedVersion{ServingVersion(d), d.Next.GetVersion(), d.Trial.GetVersion(), d.Trial.GetNext(), d.Trial.GetPrevious()}
+	versions := []*weirv1.ServedVersion{CurrentVersion(d), d.Next.GetVersion(), d.Trial.GetVersion(), d.Trial.GetNext(), d.Trial.GetPrevious()}
 	for _, v := range append(versions, d.Earlier...) {
 		if v.GetPoint() != "" {
 			found = append(found, v)
@@ -135,9 +135,6 @@ const (
 	NoteRolledBack = "taken back"
 )
 
-// CurrentVersion returns the current version of a deployment, or nil.
-func CurrentVersion(d *weirv1.Deployment) *weirv1.ServedVersion { return ServingVersion(d) }
-
 // SameVersion reports whether two versions have the same model, number and digest.
 func SameVersion(a, b *weirv1.ServedVersion) bool {
 	return a.GetModel() == b.GetModel() && a.GetVersion() == b.GetVersion() && a.GetDigest() == b.GetDigest()
@@ -172,7 +169,7 @@ func DesiredVersion(d *weirv1.Deployment) *weirv1.ServedVersion {
 	if next := d.Next.GetVersion(); next != nil {
 		return next
 	}
-	return ServingVersion(d)
+	return CurrentVersion(d)
 }
 
 // IsSwitching reports whether a deploy step has committed its change and waits for the gateways. Such a step is running

@@ -8,6 +8,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
@@ -151,7 +153,10 @@ func GangsFor(run *weirv1.Run, step *weirv1.Step, key string, demands []Demand) 
 	if len(demands) == 0 {
 		return nil
 	}
-	gang := newGang(run, step, nil)
+	gang := schedule.Gang{
+		Peers: LiveLocations(step.Tasks), Numerics: run.Numerics, Edition: edition.Edition(run.Edition),
+		Where: schedule.WhereOf(step), Team: access.TeamName(run.Team), Avoid: proc.AvoidedNodes(step),
+	}
 	if proc.IsTraining(step) {
 		gang.SpreadGroup = run.Id + "/" + step.Name
 	}

@@ -20,7 +20,7 @@ func commandSlots(run *weirv1.Run, step *weirv1.Step, round, first, end uint32) 
 	group := step.Groups[0]
 	for index := first; index < end; index++ {
 		id := taskid.ID{Run: run.Id, Step: step.Name, Attempt: step.Attempt, Role: group.Role, Index: index, Incarnation: round}
-		slots = append(slots, schedule.Task{TaskID: id.String(), Role: group.Role, Resources: schedule.FromProto(group.Resources)})
+		slots = append(slots, slotOf(id, group.Resources))
 	}
 	return slots
 }

@@ -5,8 +5,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/batchjob"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/taskid"
@@ -86,14 +84,6 @@ func WaitingGangs(run *weirv1.Run) (gangs []WaitingGang) {
 	return gangs
 }
 
-// newGang returns a scheduler gang for the given slots of a step.
-func newGang(run *weirv1.Run, step *weirv1.Step, slots []schedule.Task) schedule.Gang {
-	return schedule.Gang{
-		Key: run.Id + "/" + step.Name, Tasks: slots, Peers: LiveLocations(step.Tasks), Numerics: run.Numerics, Edition: edition.Edition(run.Edition),
-		Where: schedule.WhereOf(step), Team: access.TeamName(run.Team), Avoid: proc.AvoidedNodes(step),
-	}
-}
-
 // LiveLocations returns the role and node of each live task.
 func LiveLocations(tasks []*weirv1.Task) []schedule.Location {
 	var locations []schedule.Location
@@ -146,9 +136,7 @@ func waitingSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
 				Run: run.Id, Step: step.Name, Attempt: step.Attempt,
 				Role: group.Role, Index: index, Incarnation: max(last[slot], step.SkippedIncarnations) + 1,
 			}
-			slots = append(slots, schedule.Task{
-				TaskID: id.String(), Role: group.Role, Resources: schedule.FromProto(group.Resources),
-			})
+			slots = append(slots, slotOf(id, group.Resources))
 		}
 	}
 	return slots
@@ -169,8 +157,7 @@ type PlannedGang struct {
 	Size, End uint32
 }
 
-// IsOfAttempt reports whether a task belongs to the given attempt of its step.
-func IsOfAttempt(task *weirv1.Task, attempt uint32) bool {
-	id, err := taskid.Parse(task.Id)
-	return err == nil && id.Attempt == attempt
+// slotOf returns the scheduler's task for a process that is to be started.
+func slotOf(id taskid.ID, resources *weirv1.Resources) schedule.Task {
+	return schedule.Task{TaskID: id.String(), Role: id.Role, Resources: schedule.FromProto(resources)}
 }

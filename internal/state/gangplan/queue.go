@@ -23,11 +23,7 @@ const siblingGap = time.Hour
 // owner's other runs.
 func ArrivalOf(run *weirv1.Run, index int) schedule.Arrival {
 	siblings, _ := strconv.Atoi(run.Parent[strings.LastIndex(run.Parent, "/")+1:]) // 0 without a parent
-	for _, previous := range run.Steps[:index] {
-		if slices.Equal(previous.Needs, run.Steps[index].Needs) {
-			siblings++
-		}
-	}
+	siblings += rules.CountFunc(run.Steps[:index], func(previous *weirv1.Step) bool { return slices.Equal(previous.Needs, run.Steps[index].Needs) })
 	return schedule.Arrival{UnixNano: run.SubmittedAt.AsTime().Add(time.Duration(siblings) * siblingGap).UnixNano(), Run: run.Number, Step: index}
 }
 

@@ -52,9 +52,7 @@ func crowdingOf(step *weirv1.Step) Crowding {
 			c.FullNodes = append(c.FullNodes, task.Node)
 		} else if onNode[task.Node] > maxPerNode && err == nil {
 			id.Incarnation++
-			c.Surplus = append(c.Surplus, schedule.Task{
-				TaskID: id.String(), Role: task.Role, Resources: schedule.FromProto(proc.GroupOf(step, task.Role).GetResources()),
-			})
+			c.Surplus = append(c.Surplus, slotOf(id, proc.GroupOf(step, task.Role).GetResources()))
 		}
 	}
 	return c
@@ -77,7 +75,7 @@ func movingStragglers(step *weirv1.Step) Crowding {
 	for _, task := range step.Tasks {
 		if id, err := taskid.Parse(task.Id); err == nil && task.Straggler.GetMoves() && proc.IsLive(task) && !proc.IsDeparting(step, task) && isSteady(step) {
 			id.Incarnation++
-			c.Surplus = append(c.Surplus, schedule.Task{TaskID: id.String(), Role: task.Role, Resources: schedule.FromProto(task.Resources)})
+			c.Surplus = append(c.Surplus, slotOf(id, task.Resources))
 			c.FullNodes = append(c.FullNodes, task.Node)
 		}
 	}

@@ -2,6 +2,7 @@
 package loggedrun
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -51,21 +52,15 @@ func CheckLog(settings, tags map[string]string, logged *weirv1.Logged) error {
 // Merge returns the parameters, tags and metadata that a run would have after log. known holds its current
 // parameters. The arguments are not modified.
 func Merge(run *weirv1.Run, log *weirv1.RunLog, known map[string]string) (settings, tags map[string]string, logged *weirv1.Logged) {
-	settings, tags = maps.Clone(known), maps.Clone(run.Tags)
-	if settings == nil {
-		settings = make(map[string]string)
-	}
-	if tags == nil {
-		tags = make(map[string]string)
-	}
+	settings, tags = make(map[string]string, len(known)), make(map[string]string, len(run.Tags))
+	maps.Copy(settings, known)
 	maps.Copy(settings, log.Settings)
+	maps.Copy(tags, run.Tags)
 	maps.Copy(tags, log.Tags)
 	for _, name := range log.RemovedTags {
 		delete(tags, name)
 	}
-	if logged = proto.CloneOf(run.Logged); logged == nil {
-		logged = new(weirv1.Logged)
-	}
+	logged = cmp.Or(proto.CloneOf(run.Logged), new(weirv1.Logged))
 	if log.Name != nil {
 		logged.Name = *log.Name
 	}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -58,11 +57,7 @@ func SupportsCopies(step *weirv1.Step) bool {
 // IsYielding reports whether a live task is already stopping, so that its resources will be freed without another
 // preemption.
 func IsYielding(step *weirv1.Step, task *weirv1.Task) bool {
-	if !IsLive(task) {
-		return false
-	}
-	id, err := taskid.Parse(task.Id)
-	return err != nil || step.Yield != nil || !IsActive(step) || !HoldsSlot(step, task, id)
+	return IsLive(task) && (step.Yield != nil || !IsActive(step) || IsDeparting(step, task))
 }
 
 // SavedAt returns the time since which a step's work would be lost if it stopped now: that of its newest checkpoint, or
@@ -83,10 +78,7 @@ func SavedAt(step *weirv1.Step) (at time.Time) {
 
 // HoldsResources reports whether a step has a live process that holds a slot.
 func HoldsResources(step *weirv1.Step) bool {
-	return slices.ContainsFunc(step.Tasks, func(task *weirv1.Task) bool {
-		id, err := taskid.Parse(task.Id)
-		return err == nil && IsLive(task) && HoldsSlot(step, task, id)
-	})
+	return slices.ContainsFunc(step.Tasks, func(task *weirv1.Task) bool { return IsLive(task) && !IsDeparting(step, task) })
 }
 
 // YieldTimeout returns how long a preempted training job may take for its last checkpoint.
@@ -184,10 +176,7 @@ func (o Ref) Peers() []*weirv1.Task {
 
 // CurrentTasks returns the tasks of a step's current attempt.
 func CurrentTasks(step *weirv1.Step) []*weirv1.Task {
-	return slices.DeleteFunc(slices.Clone(step.Tasks), func(task *weirv1.Task) bool {
-		id, err := taskid.Parse(task.Id)
-		return err != nil || id.Attempt != step.Attempt
-	})
+	return slices.DeleteFunc(slices.Clone(step.Tasks), func(task *weirv1.Task) bool { return !IsOfAttempt(task, step.Attempt) })
 }
 
 // Rejections returns the sorted nodes that have rejected any of these tasks, and the error of one of them if it is

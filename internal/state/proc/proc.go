@@ -122,10 +122,7 @@ func IsComplete(step *weirv1.Step) bool {
 
 // MergeExits combines the failure that a task reported before it exited with the exit that its agent observed.
 func MergeExits(reported, seen *weirv1.Exit) *weirv1.Exit {
-	exit := new(weirv1.Exit)
-	if seen != nil {
-		exit = proto.CloneOf(seen)
-	}
+	exit := cmp.Or(proto.CloneOf(seen), new(weirv1.Exit))
 	exit.Message = cmp.Or(reported.GetMessage(), exit.Message)
 	exit.Permanent = exit.Permanent || reported.GetPermanent()
 	exit.Rejected = exit.Rejected || reported.GetRejected()
@@ -248,3 +245,9 @@ func (o Ref) StartAwaits(pending func(*weirv1.Task) bool) bool {
 
 // IsUntouched reports whether a step has never had a process or a checkpoint.
 func IsUntouched(step *weirv1.Step) bool { return len(step.Tasks) == 0 && step.Checkpoint == nil }
+
+// IsOfAttempt reports whether a task belongs to the given attempt of its step.
+func IsOfAttempt(task *weirv1.Task, attempt uint32) bool {
+	id, err := taskid.Parse(task.Id)
+	return err == nil && id.Attempt == attempt
+}

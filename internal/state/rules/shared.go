@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
@@ -36,10 +37,7 @@ var (
 
 // KeepLast drops elements from the front of list until at most limit remain.
 func KeepLast[T any](list []T, limit int) []T {
-	if excess := len(list) - limit; excess > 0 {
-		return slices.Delete(list, 0, excess)
-	}
-	return list
+	return slices.Delete(list, 0, max(len(list)-limit, 0))
 }
 
 // Suggest returns the suffix of a not-found message: the closest known name, or a list of known names.
@@ -114,4 +112,15 @@ func Last[T any](list []*T) *T {
 		return nil
 	}
 	return list[len(list)-1]
+}
+
+// ShallowCopy returns a copy of a message without the omitted fields. It shares the values of the others.
+func ShallowCopy[M proto.Message](message M, omitted ...protoreflect.Name) M {
+	copied := message.ProtoReflect().New()
+	for field, value := range message.ProtoReflect().Range {
+		if !slices.Contains(omitted, field.Name()) {
+			copied.Set(field, value)
+		}
+	}
+	return copied.Interface().(M)
 }

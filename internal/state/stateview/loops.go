@@ -8,9 +8,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
 // OpenStep is a step that is waiting for child runs.
@@ -54,14 +54,7 @@ func withoutEvents(run *weirv1.Run) *weirv1.Run {
 	if run == nil {
 		return nil
 	}
-	shallow := new(weirv1.Run)
-	run.ProtoReflect().Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
-		if field.Name() != "events" {
-			shallow.ProtoReflect().Set(field, value)
-		}
-		return true
-	})
-	return proto.CloneOf(shallow)
+	return proto.CloneOf(rules.ShallowCopy(run, "events"))
 }
 
 // WaitingLoop is a large loop that is waiting for a LoopChange.

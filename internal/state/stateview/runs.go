@@ -9,7 +9,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 )
 
 // ChangedRuns returns up to limit runs, without specs and events, whose revision differs from the one in seen or that
@@ -17,7 +19,7 @@ import (
 func ChangedRuns(m *state.Machine, seen map[string]uint64, forced map[string]bool, limit int) (changed []*weirv1.Run, revisions []uint64, removed []string) {
 	for _, run := range slices.Backward(m.VisibleRuns()) {
 		if revision := m.Revision(run.Id); (seen[run.Id] != revision || forced[run.Id]) && len(changed) < limit {
-			changed, revisions = append(changed, state.SummaryOf(run)), append(revisions, revision)
+			changed, revisions = append(changed, summaryOf(run)), append(revisions, revision)
 		}
 	}
 	for id := range seen {
@@ -87,4 +89,9 @@ func EndedBetween(m *state.Machine, from, until time.Time) (ids []string) {
 		}
 	}
 	return ids
+}
+
+// summaryOf returns a copy of a run without its spec and events, which are large.
+func summaryOf(run *weirv1.Run) *weirv1.Run {
+	return proto.CloneOf(rules.ShallowCopy(run, "spec", "events"))
 }

@@ -163,7 +163,7 @@ func ServedOf(m *state.Machine, name string) (Served, bool) {
 	pool := poolOf(d)
 	var s Served
 	current := LoadRequest{Pool: pool, Processes: int(d.Replicas)}
-	if version := deploy.ServingVersion(d); version != nil {
+	if version := deploy.CurrentVersion(d); version != nil {
 		s.Route = &weirv1.Route{Name: name, Version: version, Pool: pool, Replicas: d.Replicas, Log: d.Settings.GetLog(), Team: d.Team}
 		s.Route.KeepColumns = slices.Clone(d.Settings.GetKeepColumns())
 		if labels := d.Settings.GetLabels(); len(labels) > 0 {
@@ -172,9 +172,7 @@ func ServedOf(m *state.Machine, name string) (Served, bool) {
 		if d.MostReplicas > d.LeastReplicas {
 			s.Route.MostReplicas = d.MostReplicas
 		}
-		if last := len(d.Earlier); last > 0 {
-			s.Route.Previous = proto.CloneOf(d.Earlier[last-1])
-		}
+		s.Route.Previous = proto.CloneOf(rules.Last(d.Earlier))
 		if d.Trial.GetReady() {
 			s.Route.Trial = proto.CloneOf(d.Trial)
 		}

@@ -54,14 +54,8 @@ func gangPosition(m *state.Machine, step *weirv1.Step, id taskid.ID) *weirv1.Gan
 // PlannedFault validates an injected fault and converts it to the form that package fault uses.
 func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
 	planned := fault.Fault{
-		Kind: fault.Kind(f.GetKind()), Point: fault.Point(f.GetPoint()), Version: f.GetVersion(), For: time.Duration(f.GetForMs()) * time.Millisecond,
-		Peer: f.GetPeer(),
-	}
-	if planned.Kind == "" {
-		planned.Kind = fault.Kill
-	}
-	if planned.Point == "" {
-		planned.Point = fault.Published
+		Kind: cmp.Or(fault.Kind(f.GetKind()), fault.Kill), Point: cmp.Or(fault.Point(f.GetPoint()), fault.Published),
+		Version: f.GetVersion(), For: time.Duration(f.GetForMs()) * time.Millisecond, Peer: f.GetPeer(),
 	}
 	const maxDuration = time.Hour
 	if f.GetForMs() > uint64(maxDuration/time.Millisecond) {
@@ -149,7 +143,7 @@ func Runs(m *state.Machine, limit int) []*weirv1.Run {
 		if len(runs) == limit {
 			break
 		}
-		runs = append(runs, state.SummaryOf(run))
+		runs = append(runs, summaryOf(run))
 	}
 	return runs
 }
@@ -171,7 +165,7 @@ func TopRuns(m *state.Machine, ids map[string]bool, limit int) []*weirv1.Run {
 	})
 	found = found[:min(len(found), limit)]
 	for i, run := range found {
-		found[i] = state.SummaryOf(run)
+		found[i] = summaryOf(run)
 	}
 	return found
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/topology"
 	"github.com/weir-ml/weir/internal/transport/linkfail"
 	"github.com/weir-ml/weir/training/profile"
-	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -54,7 +53,7 @@ func StatusOf(m *state.Machine, trainingID string) (status TrainingStatus, ok bo
 	}
 	status = TrainingStatus{Training: trainingID, Assigned: step.Assignment.Fence.GetIndex(), Saved: step.StartedAt.AsTime()}
 	if config, err := topology.Of(step); err == nil {
-		status.Async = config.Mode == workflow.ModeAsync || config.Mode == workflow.ModeSSP
+		status.Async = config.IsAsync()
 	}
 	if step.Checkpoint != nil {
 		status.Saved = step.Checkpoint.CommittedAt.AsTime()
@@ -139,11 +138,10 @@ func ProfileJob(step *weirv1.Step) profile.Job {
 	}
 	_ = json.Unmarshal([]byte(step.Config), &config) // The step was queued with valid settings.
 	return profile.Job{
-		Replicas: int(config.Replicas), Partitions: int(config.Partitions),
-		Copies: int(step.Assignment.GetCopiesWanted()), CheckpointEvery: config.CheckpointEvery,
+		Replicas: int(config.Replicas), Partitions: int(config.Partitions), Copies: int(step.Assignment.GetCopiesWanted()),
+		CheckpointEvery: config.CheckpointEvery, KeepsReplicas: config.Rebalance != nil && !*config.Rebalance,
 		IsStream: step.Stream != nil, IsScript: config.Command != nil, HasTrees: config.Model.Trees != nil,
-		IsAsync:         config.Mode == workflow.ModeAsync || config.Mode == workflow.ModeSSP,
-		IsModelParallel: config.Parallel.Shards > 1, KeepsReplicas: config.Rebalance != nil && !*config.Rebalance,
+		IsAsync: config.IsAsync(), IsModelParallel: config.Parallel.Shards > 1,
 	}
 }
 

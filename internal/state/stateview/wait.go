@@ -125,7 +125,7 @@ func servingGang(name string, d *weirv1.Deployment) string {
 
 // ExplainDeployment returns why a deployment's pending version is not loaded yet, or "" if none is pending or the
 // reason is unknown.
-func ExplainDeployment(m *state.Machine, d *weirv1.Deployment, o WaitReasons) string {
+func ExplainDeployment(d *weirv1.Deployment, o WaitReasons) string {
 	if !deploy.IsLoading(d) {
 		return ""
 	}
@@ -280,14 +280,10 @@ func waitingWork(m *state.Machine, key string) *weirv1.WaitingWork {
 		return &weirv1.WaitingWork{Name: "deployments", Since: pool.UpdatedAt}
 	}
 	run := m.RunByID(first)
-	for _, step := range run.GetSteps() {
-		if step.Name != second {
-			continue
-		}
-		since := cmp.Or(step.QueuedAt, run.SubmittedAt)
-		return &weirv1.WaitingWork{
-			Name: gangplan.WorkName(run, second), Run: run.Number, Step: second, Since: timestamppb.New(since.AsTime()), Team: access.TeamName(run.Team),
-		}
+	step := proc.FindStep(run, second)
+	if step == nil {
+		return nil
 	}
-	return nil
+	since := timestamppb.New(cmp.Or(step.QueuedAt, run.SubmittedAt).AsTime())
+	return &weirv1.WaitingWork{Name: gangplan.WorkName(run, second), Run: run.Number, Step: second, Since: since, Team: access.TeamName(run.Team)}
 }

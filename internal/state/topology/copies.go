@@ -7,13 +7,14 @@ import (
 	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"google.golang.org/protobuf/proto"
 )
 
 // AmendAssignment returns a copy of an assignment with different copies and a new fence. It records a report when
-// arrange cannot, because the job is waiting for replacements. A primary sends each report only once and blocks until
+// no new one can be planned, because the job is waiting for replacements. A primary sends each report only once and blocks until
 // it is applied, so no report may be dropped.
 func AmendAssignment(a *weirv1.Assignment, copies []training.Copies, fence wire.Fence) *weirv1.Assignment {
 	next := proto.CloneOf(a)
@@ -41,13 +42,8 @@ func (c Config) DescribeChange(phrase wording.Writer, old, next *weirv1.Assignme
 }
 
 // underReplicated returns the number of partitions with fewer copies than desired.
-func underReplicated(a *weirv1.Assignment) (n int) {
-	for _, copies := range a.GetCopies() {
-		if len(copies.Listed) < int(a.CopiesWanted) {
-			n++
-		}
-	}
-	return n
+func underReplicated(a *weirv1.Assignment) int {
+	return rules.CountFunc(a.GetCopies(), func(c *weirv1.Copies) bool { return len(c.Listed) < int(a.CopiesWanted) })
 }
 
 // IsHarmless reports whether a training job continues without the lost process, because other servers have copies of

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // Config holds the settings of a training job that determine how its work is divided. They are part of the experiment
@@ -28,6 +29,9 @@ type Config struct {
 // parallelism. Shard m of replica r has the index m·Replicas + r, so a worker with several units usually holds only one
 // shard of the model.
 func (c Config) NumUnits() uint32 { return c.Replicas * max(c.Parallel.Shards, 1) }
+
+// IsAsync reports whether replicas advance without waiting for each other.
+func (c Config) IsAsync() bool { return c.Mode == workflow.ModeAsync || c.Mode == workflow.ModeSSP }
 
 // Describe formats an assignment for an event message.
 func (c Config) Describe(phrase wording.Writer, a *weirv1.Assignment) string {

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/batchjob"
 	"github.com/weir-ml/weir/internal/state/loggedrun"
 	"github.com/weir-ml/weir/internal/state/rules"
@@ -143,7 +144,7 @@ func (c *jobChanges) resolve(ctx context.Context, id *weirv1.JobID) error {
 			c.addTarget(m, id, run)
 			return
 		}
-		arrayID, team, waiting = run.Id, cmp.Or(run.Team, rbac.DefaultTeam), slices.Clone(array.Waiting)
+		arrayID, team, waiting = run.Id, access.TeamName(run.Team), slices.Clone(array.Waiting)
 		indices = slices.DeleteFunc(slices.Clone(id.Indices), func(index uint32) bool { return !batch.HasTask(array, index) })
 		if len(id.Indices) == 0 {
 			indices = slices.DeleteFunc(batch.TasksOf(array), func(index uint32) bool { return waiting.Has(index) || batch.Indices(array.Queued).Has(index) })
@@ -210,7 +211,7 @@ func (c *jobChanges) addTarget(m *state.Machine, id *weirv1.JobID, run *weirv1.R
 	case m.WaitsFor(dependencies, run.Number):
 		c.refuse(id, weirv1.JobRefusal_CAUSE_DEPENDENCY)
 	default:
-		team := cmp.Or(run.Team, rbac.DefaultTeam)
+		team := access.TeamName(run.Team)
 		c.targets[team] = append(c.targets[team], &weirv1.JobTarget{RunId: run.Id})
 	}
 }

@@ -455,11 +455,9 @@ func (d columnDrift) proto() *weirv1.InputDrift {
 // ShowRecords fetches the input and prediction statistics of a deployment through a gateway.
 func (h Handler) ShowRecords(ctx context.Context, request *weirv1.ShowRecordsRequest) (*weirv1.ShowRecordsResponse, error) {
 	c := h.newCall(ctx)
-	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) {
-		return stateview.FindDeployment(m, request.GetName())
-	})
+	d, err := c.findDeployment(ctx, request.GetName())
 	if err != nil {
-		return nil, leader.UserError(err)
+		return nil, err
 	}
 	return c.records(ctx, d)
 }

@@ -104,11 +104,9 @@ func (h Handler) DeleteDeployment(
 // ShowDeployment returns the status of a deployment.
 func (h Handler) ShowDeployment(ctx context.Context, request *weirv1.ShowDeploymentRequest) (*weirv1.ShowDeploymentResponse, error) {
 	c := h.newCall(ctx)
-	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) {
-		return stateview.FindDeployment(m, request.GetName())
-	})
+	d, err := c.findDeployment(ctx, request.GetName())
 	if err != nil {
-		return nil, leader.UserError(err)
+		return nil, err
 	}
 	c.fillDeployments(d)
 	now := time.Now()
@@ -116,6 +114,12 @@ func (h Handler) ShowDeployment(ctx context.Context, request *weirv1.ShowDeploym
 	response := c.rollout.Describe(ctx, d, now)
 	response.Feedback, response.Labels = live, c.rollout.LabelStatus(d)
 	return response, nil
+}
+
+// findDeployment returns a copy of a deployment, or a gRPC status.
+func (c *call) findDeployment(ctx context.Context, name string) (*weirv1.Deployment, error) {
+	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) { return stateview.FindDeployment(m, name) })
+	return d, leader.UserError(err)
 }
 
 // shownGateways is how many gateway addresses are listed: one to use, and fallbacks.
@@ -127,7 +131,7 @@ func (c *call) fillDeployments(deployments ...*weirv1.Deployment) {
 	c.View(func(m *state.Machine) {
 		gateways := m.Gateways(shownGateways)
 		for _, d := range deployments {
-			d.Addresses, d.Closed, d.Reason = gateways, m.Access().GetTlsOnly(), stateview.ExplainDeployment(m, d, blocked)
+			d.Addresses, d.Closed, d.Reason = gateways, m.Access().GetTlsOnly(), stateview.ExplainDeployment(d, blocked)
 		}
 	})
 	for _, d := range deployments {
@@ -142,11 +146,9 @@ func (c *call) fillDeployments(deployments ...*weirv1.Deployment) {
 // ListLoad returns the load history of a deployment.
 func (h Handler) ListLoad(ctx context.Context, request *weirv1.ListLoadRequest) (*weirv1.ListLoadResponse, error) {
 	c := h.newCall(ctx)
-	d, err := leader.Query(ctx, c.Term, func(m *state.Machine) (*weirv1.Deployment, error) {
-		return stateview.FindDeployment(m, request.GetName())
-	})
+	d, err := c.findDeployment(ctx, request.GetName())
 	if err != nil {
-		return nil, leader.UserError(err)
+		return nil, err
 	}
 	return c.rollout.LoadHistory(d, request.GetSeconds()), nil
 }

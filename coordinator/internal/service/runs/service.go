@@ -388,9 +388,7 @@ func (h Handler) Track(ctx context.Context, request *weirv1.TrackRequest) (*weir
 	return c.tracker.Serve(ctx, request)
 }
 
-func (h Handler) ListCheckpoints(
-	ctx context.Context, request *weirv1.ListCheckpointsRequest,
-) (*weirv1.ListCheckpointsResponse, error) {
+func (h Handler) ListCheckpoints(ctx context.Context, request *weirv1.ListCheckpointsRequest) (*weirv1.ListCheckpointsResponse, error) {
 	c := h.newCall(ctx)
 	id := ""
 	if request.GetRun() != "" {

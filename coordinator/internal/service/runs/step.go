@@ -2,7 +2,6 @@ package runs
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -15,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
@@ -49,7 +49,7 @@ func (c *call) openStep(ctx context.Context, request *weirv1.ReadStepRequest) (i
 	if err != nil {
 		return nil, err
 	}
-	if err := auth.CallOf(ctx).Caller.Require(rbac.Submitter, cmp.Or(run.Team, rbac.DefaultTeam)); err != nil {
+	if err := auth.CallOf(ctx).Caller.Require(rbac.Submitter, access.TeamName(run.Team)); err != nil {
 		return nil, status.Error(codes.PermissionDenied, err.Error())
 	}
 	step, err := debuggableStep(run, request.GetStep())

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
@@ -50,7 +50,7 @@ func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfil
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	names := &nameResolver{call: c.forTeam(cmp.Or(s.Team, rbac.DefaultTeam))}
+	names := &nameResolver{call: c.forTeam(access.TeamName(s.Team))}
 	if action := backfillAction(s.Request, names.find); action != "" {
 		warnings = append(warnings, action+"; it does so for past intervals too, unless a condition such as 'when: not run.backfill' skips it")
 	}
@@ -211,7 +211,7 @@ func (c *call) syncIndex(ctx context.Context) error {
 }
 
 func spanOf(s *weirv1.Schedule, first, last time.Time) runs.Span {
-	return runs.Span{Team: cmp.Or(s.Team, rbac.DefaultTeam), Schedule: s.Name, First: first, Last: last}
+	return runs.Span{Team: access.TeamName(s.Team), Schedule: s.Name, First: first, Last: last}
 }
 
 // timeToBackfill returns the logical time of a dropped trigger, or else the scheduled time t.

@@ -240,7 +240,7 @@ func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool) error {
 	if err != nil {
 		return err
 	}
-	otherTeam := cmp.Or(fromRun.Team, rbac.DefaultTeam) != cmp.Or(c.Team(), rbac.DefaultTeam) // Its outputs are out of scope.
+	otherTeam := access.TeamName(fromRun.Team) != cmp.Or(c.Team(), rbac.DefaultTeam) // Its outputs are out of scope.
 	if otherTeam || fromRun.Edition != run.Edition || fromRun.Numerics != run.Numerics {
 		return nil
 	}

@@ -1,7 +1,6 @@
 package workflows
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/loops"
-	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
@@ -57,7 +56,7 @@ func (c *call) child(open stateview.OpenStep, index int) *weirv1.ChildRun {
 	}
 	child := &weirv1.ChildRun{Parent: fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)}
 	if previous := open.Previous[index]; previous != nil {
-		names := &nameResolver{call: c.forTeam(cmp.Or(previous.Team, rbac.DefaultTeam)), known: slices.Concat(previous.Names, open.Origin.GetNames())}
+		names := &nameResolver{call: c.forTeam(access.TeamName(previous.Team)), known: slices.Concat(previous.Names, open.Origin.GetNames())}
 		compiled, err := workflow.CompileRun(previous, open.Origin, names.find)
 		if err == nil {
 			retry := &weirv1.RunRetry{RunId: previous.Id, Steps: c.dropMemoryGrowth(compiled.Steps())}
@@ -91,7 +90,7 @@ func (c *call) newChild(open stateview.OpenStep, step *weirv1.Step, index int) (
 	if run.Id, err = lookup.NewRunID(); err != nil {
 		return nil, err
 	}
-	resolver := &nameResolver{call: c.forTeam(cmp.Or(open.Parent.Team, rbac.DefaultTeam)), known: slices.Concat(open.Parent.Names, open.Origin.Names)}
+	resolver := &nameResolver{call: c.forTeam(access.TeamName(open.Parent.Team)), known: slices.Concat(open.Parent.Names, open.Origin.Names)}
 	compiled, err := workflow.CompileRun(run, open.Origin, resolver.find)
 	if err == nil {
 		err = compiled.CheckLocks(open.Parent.Code)

@@ -117,7 +117,7 @@ func (c *call) submitFiring(ctx context.Context, due stateview.Due) error {
 
 // forSchedule returns the view of the team that owns a schedule.
 func (c *call) forSchedule(due stateview.Due) *call {
-	return c.forTeam(cmp.Or(due.Team, rbac.DefaultTeam))
+	return c.forTeam(access.TeamName(due.Team))
 }
 
 // submitScheduled submits a run for a firing.
@@ -408,7 +408,7 @@ func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeSch
 	if s == nil {
 		return rules.ErrNotFound
 	}
-	authority := c.authorityFor(cmp.Or(s.Team, rbac.DefaultTeam), s.Request, caller.HasClusterSecret)
+	authority := c.authorityFor(access.TeamName(s.Team), s.Request, caller.HasClusterSecret)
 	denyErr := caller.Caller.Require(rbac.Role(authority.Role), s.Team)
 	if denyErr == nil && s.Suspended == "" {
 		denyErr = c.MayChange(access.Object{Kind: access.KindSchedule, Name: s.Name}, access.Owner{Team: s.Team, User: s.User})
@@ -449,7 +449,7 @@ func (c *call) migrateOwners(ctx context.Context, schedules []*weirv1.Schedule) 
 	}
 	var ambiguous []*weirv1.Schedule
 	for _, s := range schedules {
-		s.Authority = c.authorityFor(cmp.Or(s.Team, rbac.DefaultTeam), s.Request, s.User == "")
+		s.Authority = c.authorityFor(access.TeamName(s.Team), s.Request, s.User == "")
 		var missing string
 		c.View(func(m *state.Machine) { missing = m.MissingRole(s.User, s.Team, rbac.Role(s.Authority.Role)) })
 		if missing != "" && s.User != "" {
