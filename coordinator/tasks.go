@@ -139,7 +139,7 @@ func (c *taskSession) recordJoin(ctx context.Context, hello *weirv1.TaskHello) e
 		c.modelsChanged, c.unregister = c.routing.Register(c.taskID)
 	}
 	known := false
-	c.View(func(m *state.Machine) { known = stateview.Joined(m, hello) })
+	c.View(func(m *state.Machine) { known = stateview.HasJoined(m, hello) })
 	if known {
 		return nil
 	}

@@ -33,7 +33,7 @@ func (c change) changeBackfill(request *weirv1.BackfillChange) error {
 		return c.startBackfill(s, request.GetStart())
 	}
 	b, skip := s.Backfill, request.GetSkip()
-	if !intervals.Accepts(b, skip.GetId(), skip.GetThrough()) || !proto.Equal(b.Cursor, skip.Cursor) {
+	if !intervals.AcceptsCursor(b, skip.GetId(), skip.GetThrough()) || !proto.Equal(b.Cursor, skip.Cursor) {
 		return fmt.Errorf("%w: backfill of schedule %s", rules.ErrStale, s.Name)
 	}
 	b.Cursor, b.Skipped = skip.Through, b.Skipped+skip.Count
@@ -91,7 +91,7 @@ func (c change) settleBackfill(b *weirv1.Backfill) {
 func (c change) admitBackfillRun(run *weirv1.Run) error {
 	s := c.schedule(run.Schedule)
 	b := s.GetBackfill()
-	if !intervals.Accepts(b, run.Backfill, run.FiredAt) || len(b.Active) >= int(b.Concurrency) {
+	if !intervals.AcceptsCursor(b, run.Backfill, run.FiredAt) || len(b.Active) >= int(b.Concurrency) {
 		return fmt.Errorf("%w: backfill of schedule %q at %v", rules.ErrStale, run.Schedule, run.FiredAt.AsTime())
 	}
 	b.Cursor, b.Active = proto.CloneOf(run.FiredAt), append(b.Active, run.Id)

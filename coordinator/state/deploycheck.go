@@ -48,14 +48,14 @@ func (m *Machine) ReplacedVersion(config *workflow.DeployConfig) *weirv1.ServedV
 
 // DeployChecks returns the deploy steps that wait for the leader. Every queued deploy step does, because the others
 // start immediately.
-func (m *Machine) DeployChecks() (checks []deploy.DeployCheck) {
+func (m *Machine) DeployChecks() (checks []deploy.Check) {
 	for _, id := range slices.Sorted(maps.Keys(m.awaitingLeader)) {
 		for _, step := range m.lookup.runs[id].run.Steps {
 			if !deploy.IsQueued(step) {
 				continue
 			}
 			config, _ := m.stepSettings(m.lookup.runs[id].run, step) // needsCheck has parsed the settings.
-			checks = append(checks, deploy.DeployCheck{RunID: id, Step: step.Name, Attempt: step.Attempt, Config: config, Current: m.ReplacedVersion(&config)})
+			checks = append(checks, deploy.Check{RunID: id, Step: step.Name, Attempt: step.Attempt, Config: config, Current: m.ReplacedVersion(&config)})
 		}
 	}
 	return checks

@@ -179,7 +179,8 @@ func checkDemands(l *workload) error {
 	keys, kinds := make(map[string]bool), make(map[string]schedule.Kind)
 	for _, gang := range gangs {
 		kind, known := kinds[gang.SpreadGroup]
-		if keys[gang.Key] || known && !stateview.OfDeployment(gang.Key) && gang.SpreadGroup != "" && (kind != gang.Kind || kind == schedule.Start || kind == schedule.Stalled) {
+		conflicts := kind != gang.Kind || kind == schedule.Start || kind == schedule.Stalled
+		if keys[gang.Key] || known && !stateview.IsServing(gang.Key) && gang.SpreadGroup != "" && conflicts {
 			return fmt.Errorf("%s waits beside another gang of its step: %v", gang.Key, gangs)
 		}
 		keys[gang.Key], kinds[gang.SpreadGroup] = true, gang.Kind

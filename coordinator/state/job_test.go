@@ -437,7 +437,7 @@ func TestJobsUnderRandomCommands(t *testing.T) {
 					reason += line.Reason
 				}
 				switch run := c.lookup(name); {
-				case stateview.Busy(c.Machine, run.Id):
+				case stateview.IsBusy(c.Machine, run.Id):
 					c.exit(name, 0)
 				case run.Job.Held:
 					c.scontrol(weirv1.JobChange_VERB_RELEASE, name)
@@ -466,7 +466,7 @@ func checkArrays(c slurmCluster) {
 		}
 		busy := 0
 		for index := range batch.Indices(array.Going).All() {
-			if stateview.Busy(c.Machine, batchjob.ArrayTaskID(run.Id, index)) {
+			if stateview.IsBusy(c.Machine, batchjob.ArrayTaskID(run.Id, index)) {
 				busy++
 			}
 		}

@@ -23,7 +23,7 @@ func TestLateProcessKeepsItsSlot(t *testing.T) {
 	l.start(t)
 	find := func() stateview.TrainingTask {
 		t.Helper()
-		status, _ := stateview.StatusOf(l.Machine, "A/train")
+		status, _ := stateview.TrainingStatusOf(l.Machine, "A/train")
 		i := slices.IndexFunc(status.Tasks, func(task stateview.TrainingTask) bool { return task.ID == worker })
 		if i < 0 {
 			t.Fatalf("the task lost its slot: %v", status.Tasks)

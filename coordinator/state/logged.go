@@ -32,8 +32,8 @@ func (c change) logRun(log *weirv1.RunLog) error {
 	if err := loggedrun.CheckLog(settings, tags, logged); err != nil {
 		return err
 	}
-	if log.Note != nil && (len(*log.Note) > loggedrun.MaxLoggedText || !utf8.ValidString(*log.Note)) {
-		return fmt.Errorf("%w: a note must be text of at most %d bytes", rules.ErrInvalid, loggedrun.MaxLoggedText)
+	if log.Note != nil && (len(*log.Note) > loggedrun.MaxText || !utf8.ValidString(*log.Note)) {
+		return fmt.Errorf("%w: a note must be text of at most %d bytes", rules.ErrInvalid, loggedrun.MaxText)
 	}
 	run.Tags, run.Logged = tags, logged
 	if log.Note != nil {

@@ -83,7 +83,7 @@ func TestLoggedParametersAreImmutable(t *testing.T) {
 	if _, ok := run.Tags["a"]; !ok {
 		t.Error("a tag with an empty value was dropped")
 	}
-	long := make([]byte, loggedrun.MaxLoggedText+1)
+	long := make([]byte, loggedrun.MaxText+1)
 	for _, log := range []*weirv1.RunLog{
 		{Settings: map[string]string{"": "1"}}, {Tags: map[string]string{"a": string(long)}}, {Note: proto.String("\xff")}, {Tags: map[string]string{"a": "\xff"}},
 	} {

@@ -63,7 +63,7 @@ func (l *log) apply(entry *weirv1.Entry) state.Result {
 }
 
 // approveChecks returns the entry with which the leader approves deploy checks.
-func approveChecks(checks []deploy.DeployCheck) *weirv1.Entry {
+func approveChecks(checks []deploy.Check) *weirv1.Entry {
 	deploys := new(weirv1.Deploys)
 	for _, check := range checks {
 		deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{

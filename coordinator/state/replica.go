@@ -149,7 +149,7 @@ func (c change) loseReplica(o proc.Ref) error {
 		if blameless {
 			return nil
 		}
-		if step.Restarts++; step.Restarts > deploy.MaxDeployLosses || o.Task.Exit.GetPermanent() {
+		if step.Restarts++; step.Restarts > deploy.MaxLosses || o.Task.Exit.GetPermanent() {
 			c.failDeploy(run, step, c.plain(event.Message))
 		}
 		return nil
@@ -172,7 +172,7 @@ func (c change) recordReplicaLoss(o proc.Ref, event *weirv1.Event, blameless boo
 	if next == nil || blameless {
 		return nil
 	}
-	if next.Losses++; next.Losses > deploy.MaxDeployLosses || o.Task.Exit.GetPermanent() {
+	if next.Losses++; next.Losses > deploy.MaxLosses || o.Task.Exit.GetPermanent() {
 		return c.endExchange(o.Deployment, c.plain(event.Message))
 	}
 	return nil

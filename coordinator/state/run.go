@@ -6,8 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/state/loggedrun"
 	"github.com/weir-ml/weir/internal/state/proc"
@@ -15,8 +19,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
-	"slices"
-	"strings"
 )
 
 // submit validates a new run, assigns its number and team, and queues its first steps.
@@ -216,7 +218,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 		c.notifyOutcome(run)
 	}
 	if run.State != runBefore && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.Fraction == 0 && !workflow.IsJob(run) {
-		c.fire(intervals.Trigger{Kind: intervals.KindRun, Name: run.Workflow, Version: run.Number}, run)
+		c.fire(intervals.Trigger{Kind: access.KindRun, Name: run.Workflow, Version: run.Number}, run)
 	}
 	c.reportToSchedule(run)
 	c.touch(run)

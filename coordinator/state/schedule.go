@@ -123,7 +123,7 @@ func (c change) fire(o intervals.Trigger, cause *weirv1.Run) {
 		if cause.GetSchedule() == "" && c.Has(rules.StandingDecisions) {
 			firing.TriggeredBy = cause.GetUser()
 		}
-		if o.Kind != intervals.KindRun {
+		if o.Kind != access.KindRun {
 			ref := o.Name + "@" + cmp.Or(o.Alias, workflow.Latest)
 			firing.Version = &weirv1.NameUse{Kind: o.Kind, Name: o.Name, Version: o.Version, Written: ref}
 		} else {

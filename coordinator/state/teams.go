@@ -160,7 +160,7 @@ func (c change) teamOf(run *weirv1.Run) string {
 // trigger, or nil.
 func (c change) isTriggerVisible(o intervals.Trigger, cause *weirv1.Run, s *weirv1.Schedule) bool {
 	team := rbac.Teams{access.TeamName(s.Team)}
-	if o.Kind == intervals.KindRun {
+	if o.Kind == access.KindRun {
 		return team.Has(cause.GetTeam())
 	}
 	return c.mayUse(o.Kind, o.Name, team)

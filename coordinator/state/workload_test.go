@@ -94,7 +94,7 @@ func (l *workload) nextEntry() *weirv1.Entry {
 	}
 	for _, spec := range specs {
 		hello := taskJoined(spec.TaskId, "host:"+spec.TaskId)
-		if spec.Role != weirv1.Role_ROLE_COMMAND && !stateview.Joined(l.Machine, hello.GetTaskJoined()) && l.rand.IntN(10) > 0 {
+		if spec.Role != weirv1.Role_ROLE_COMMAND && !stateview.HasJoined(l.Machine, hello.GetTaskJoined()) && l.rand.IntN(10) > 0 {
 			return hello
 		}
 	}
@@ -283,7 +283,7 @@ func (l *workload) settle(t testing.TB) {
 			switch hello := taskJoined(spec.TaskId, "host:"+spec.TaskId); {
 			case spec.Role == weirv1.Role_ROLE_COMMAND:
 				l.mustApply(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_ENDED, nil, map[string]string{"x": "1"}))
-			case !stateview.Joined(l.Machine, hello.GetTaskJoined()):
+			case !stateview.HasJoined(l.Machine, hello.GetTaskJoined()):
 				l.mustApply(t, hello)
 			case task.Deployment != nil:
 				l.mustApply(t, servingEntry(spec.TaskId, task.Deployment.Version, ""))

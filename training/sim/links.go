@@ -72,7 +72,7 @@ func (l *link) reportStall(until time.Duration) {
 // routeAround proposes the verdict of the real decision code after a delay, in which the state may change. Sometimes it
 // also proposes the opposite verdict, as a leader with an outdated view would. The state machine must withstand both.
 func (c *control) routeAround() {
-	watched, _ := stateview.StatusOf(c.machine, trainingName)
+	watched, _ := stateview.TrainingStatusOf(c.machine, trainingName)
 	v := c.failedLinks.Decide(watched.Processes(func(task string) bool {
 		p := c.member(task)
 		return p != nil && !p.dead && p.frozen == 0

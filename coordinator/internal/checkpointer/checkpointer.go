@@ -122,7 +122,7 @@ func (c *Committer) Run(ctx context.Context) {
 			var numerics string
 			settled := false
 			c.term.View(func(m *state.Machine) {
-				partitions, numerics = stateview.Training(m, id.trainingID)
+				partitions, numerics = stateview.CheckpointShape(m, id.trainingID)
 				settled = stateview.CheckpointSettled(m, id.trainingID, id.lineage, id.version)
 			})
 			if settled {

@@ -312,7 +312,7 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 	}
 	var w stateview.TrainingStatus
 	var running bool
-	mon.term.View(func(m *state.Machine) { w, running = stateview.StatusOf(m, training) })
+	mon.term.View(func(m *state.Machine) { w, running = stateview.TrainingStatusOf(m, training) })
 	if !running {
 		return job
 	}

@@ -107,7 +107,7 @@ const followInterval = 10 * time.Second
 // startDeploySteps validates and starts pending deploy steps and alias updates until ctx is canceled.
 func (ctl *Controller) startDeploySteps(ctx context.Context) {
 	for ctx.Err() == nil {
-		var checks, followers []deploy.DeployCheck
+		var checks, followers []deploy.Check
 		var hasMore bool
 		changed := ctl.term.Watch(fsm.TopicDeploySteps, func(m *state.Machine) {
 			checks = m.DeployChecks()
@@ -139,7 +139,7 @@ func (ctl *Controller) startDeploySteps(ctx context.Context) {
 
 // CheckDeployments runs the checks that need the blob store, which the state machine cannot read, such as whether a new
 // version accepts the inputs of the current one. It records the result of checks[i] in deploys[i].
-func CheckDeployments(ctx context.Context, t *leader.Term, checks []deploy.DeployCheck, deploys []*weirv1.Deploying) {
+func CheckDeployments(ctx context.Context, t *leader.Term, checks []deploy.Check, deploys []*weirv1.Deploying) {
 	var readers errgroup.Group
 	readers.SetLimit(maxComparisons)
 	for i, check := range checks {
@@ -200,7 +200,7 @@ func unservableReason(ctx context.Context, t *leader.Term, exported model.Export
 
 // compareSignatures returns the layout in which the new version can serve the clients of the current one, or why it
 // cannot. An unreadable signature passes, because loading the version reports that error later.
-func compareSignatures(ctx context.Context, t *leader.Term, check deploy.DeployCheck) (layout *weirv1.Layout, problem string) {
+func compareSignatures(ctx context.Context, t *leader.Term, check deploy.Check) (layout *weirv1.Layout, problem string) {
 	inherited := check.Current.Layout
 	current, err := readSignature(ctx, t, check.Current.Prefix)
 	if err != nil {

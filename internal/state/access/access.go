@@ -28,5 +28,11 @@ type Change struct {
 	TeamRemoved func(team string)
 }
 
-// RequireTLS makes encryption mandatory for calls from other machines.
-func (c Change) RequireTLS() { c.edit().TlsOnly = true }
+// edit returns the access control state for modification, and sets Changed.
+func (c Change) edit() *weirv1.Access {
+	*c.Changed = true
+	if c.state.Access == nil {
+		c.state.Access = new(weirv1.Access)
+	}
+	return c.state.Access
+}

@@ -209,12 +209,3 @@ func (c Change) removeUser(name string) error {
 	}
 	return nil
 }
-
-// edit returns the access control state for modification, and sets Changes.Access for the current entry.
-func (c Change) edit() *weirv1.Access {
-	*c.Changed = true
-	if c.state.Access == nil {
-		c.state.Access = new(weirv1.Access)
-	}
-	return c.state.Access
-}

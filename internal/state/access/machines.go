@@ -12,16 +12,16 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// FindCoordinator searches a list that is sorted by id, like slices.BinarySearch.
-func FindCoordinator(list []*weirv1.Coordinator, id string) (int, bool) {
-	return slices.BinarySearchFunc(list, id, func(c *weirv1.Coordinator, id string) int { return cmp.Compare(c.Id, id) })
-}
-
 // Machine roles, as they appear in certificates.
 const (
 	RoleNode        = "node"
 	RoleCoordinator = "coordinator"
 )
+
+// FindCoordinator searches a list that is sorted by id, like slices.BinarySearch.
+func FindCoordinator(list []*weirv1.Coordinator, id string) (int, bool) {
+	return slices.BinarySearchFunc(list, id, func(c *weirv1.Coordinator, id string) int { return cmp.Compare(c.Id, id) })
+}
 
 // JoinToken returns the join token with the given id, or nil if it does not exist or has expired.
 func (dir Directory) JoinToken(id string, now time.Time) *weirv1.JoinToken {

@@ -20,14 +20,15 @@ const (
 	KindWorkflow = "workflow"
 )
 
+// Kinds of team-owned objects, in addition to KindModel, KindData and KindWorkflow.
+const (
+	KindRun        = "run"
+	KindDeployment = "deployment"
+	KindSchedule   = "schedule"
+)
+
 // KindNouns holds the word for each kind in messages.
 var KindNouns = map[string]string{KindModel: "model", KindData: "data set", KindWorkflow: "workflow"}
-
-// OwnerOfRun returns the owner of a run, which need not be in the state.
-func OwnerOfRun(run *weirv1.Run) Owner { return Owner{Team: TeamName(run.Team), User: run.User} }
-
-// TeamName returns the effective name of a team. Objects that predate teams belong to the default team.
-func TeamName(team string) string { return cmp.Or(team, rbac.DefaultTeam) }
 
 // Object identifies something that belongs to a team.
 type Object struct {
@@ -39,57 +40,6 @@ type Object struct {
 	// Version is set if the entry refers to a specific version.
 	Version uint64
 }
-
-// Owner identifies the owner of an object. Team is empty if the object does not exist.
-type Owner struct {
-	Team string
-	// User is the user who created a run or schedule.
-	User string
-}
-
-// CrossTeamError returns the error for an attempt to modify another team's object. It reads like ErrNotFound, so that
-// it reveals nothing, unless the attempt would create the object.
-func CrossTeamError(object Object) error {
-	switch {
-	case object.Create:
-		return fmt.Errorf("%w: %s", rules.ErrInvalid, NameTaken(object))
-	case object.Version > 0:
-		return fmt.Errorf("%w: %s %s@%d", rules.ErrNotFound, KindNouns[object.Kind], object.Name, object.Version)
-	case KindNouns[object.Kind] != "":
-		return fmt.Errorf("%w: there is no %s %q", rules.ErrNotFound, KindNouns[object.Kind], object.Name)
-	}
-	return fmt.Errorf("%w: %s %q", rules.ErrNotFound, object.Kind, object.Name)
-}
-
-// NameTaken returns the message for a name that belongs to another team.
-func NameTaken(object Object) string {
-	return fmt.Sprintf("the name %s is taken: another team has a %s that is called so", object.Name, cmp.Or(KindNouns[object.Kind], object.Kind))
-}
-
-// UnknownTeamError is the ErrNotFound for a team.
-type UnknownTeamError struct {
-	Name string
-	// Nearest is a similar name, or empty. Transitions leave it empty, because it depends on what the caller may see.
-	Nearest string
-}
-
-func (e *UnknownTeamError) Error() string {
-	hint := ""
-	if e.Nearest != "" {
-		hint = fmt.Sprintf(" (did you mean %q?)", e.Nearest)
-	}
-	return fmt.Sprintf("team %q does not exist%s; 'weir team ls' lists the teams, and 'weir team add %s' creates it", e.Name, hint, e.Name)
-}
-
-// Unwrap returns ErrNotFound.
-func (e *UnknownTeamError) Unwrap() error { return rules.ErrNotFound }
-
-// Kinds of team-owned objects, in addition to KindModel, KindData and KindWorkflow.
-const (
-	KindRun        = "run"
-	KindDeployment = "deployment"
-	KindSchedule   = "schedule"
-)
 
 // Objects returns the team-owned objects that an entry modifies.
 func Objects(entry *weirv1.Entry) (objects []Object) {
@@ -161,6 +111,19 @@ func Objects(entry *weirv1.Entry) (objects []Object) {
 	return objects
 }
 
+// Owner identifies the owner of an object. Team is empty if the object does not exist.
+type Owner struct {
+	Team string
+	// User is the user who created a run or schedule.
+	User string
+}
+
+// OwnerOfRun returns the owner of a run, which need not be in the state.
+func OwnerOfRun(run *weirv1.Run) Owner { return Owner{Team: TeamName(run.Team), User: run.User} }
+
+// TeamName returns the effective name of a team. Objects that predate teams belong to the default team.
+func TeamName(team string) string { return cmp.Or(team, rbac.DefaultTeam) }
+
 // ModelOfPrefix returns the model whose directory in the blob store contains a prefix, or "" if the prefix is not of the
 // form models/NAME/VERSION.
 func ModelOfPrefix(prefix string) string {
@@ -170,3 +133,40 @@ func ModelOfPrefix(prefix string) string {
 	}
 	return parts[1]
 }
+
+// CrossTeamError returns the error for an attempt to modify another team's object. It reads like ErrNotFound, so that
+// it reveals nothing, unless the attempt would create the object.
+func CrossTeamError(object Object) error {
+	switch {
+	case object.Create:
+		return fmt.Errorf("%w: %s", rules.ErrInvalid, NameTaken(object))
+	case object.Version > 0:
+		return fmt.Errorf("%w: %s %s@%d", rules.ErrNotFound, KindNouns[object.Kind], object.Name, object.Version)
+	case KindNouns[object.Kind] != "":
+		return fmt.Errorf("%w: there is no %s %q", rules.ErrNotFound, KindNouns[object.Kind], object.Name)
+	}
+	return fmt.Errorf("%w: %s %q", rules.ErrNotFound, object.Kind, object.Name)
+}
+
+// NameTaken returns the message for a name that belongs to another team.
+func NameTaken(object Object) string {
+	return fmt.Sprintf("the name %s is taken: another team has a %s that is called so", object.Name, cmp.Or(KindNouns[object.Kind], object.Kind))
+}
+
+// UnknownTeamError is the ErrNotFound for a team.
+type UnknownTeamError struct {
+	Name string
+	// Nearest is a similar name, or empty. Transitions leave it empty, because it depends on what the caller may see.
+	Nearest string
+}
+
+func (e *UnknownTeamError) Error() string {
+	hint := ""
+	if e.Nearest != "" {
+		hint = fmt.Sprintf(" (did you mean %q?)", e.Nearest)
+	}
+	return fmt.Sprintf("team %q does not exist%s; 'weir team ls' lists the teams, and 'weir team add %s' creates it", e.Name, hint, e.Name)
+}
+
+// Unwrap returns ErrNotFound.
+func (e *UnknownTeamError) Unwrap() error { return rules.ErrNotFound }

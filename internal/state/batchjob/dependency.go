@@ -1,7 +1,6 @@
 package batchjob
 
 import (
-	"cmp"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -9,9 +8,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 )
-
-// Name returns the job name of a run, which defaults to its workflow name.
-func Name(run *weirv1.Run) string { return cmp.Or(run.Job.GetName(), run.Workflow) }
 
 // DependenciesOf returns the unmet dependencies of a job.
 func DependenciesOf(run *weirv1.Run) []*weirv1.JobDependency {

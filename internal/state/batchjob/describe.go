@@ -23,6 +23,49 @@ import (
 // outOfMemorySignal is the pseudo-signal that Slurm reports for a job that ran out of memory.
 const outOfMemorySignal = 125
 
+// NoReason is the reason of a job that needs none, or that is waiting in the queue.
+const NoReason = "None"
+
+// Of returns a run as an individual job, with its job steps if steps is set.
+func Of(run *weirv1.Run, now time.Time, steps bool) *weirv1.Job {
+	job := Describe(run)
+	job.StartedAt, job.EndedAt, job.Detail = StartedAt(run), proto.CloneOf(run.EndedAt), run.Failure.GetMessage()
+	switch job.Outcome = outcomeOf(run); job.Outcome {
+	case weirv1.JobState_JOB_STATE_PENDING:
+		job.Reason, job.Detail = WaitingReason(run, now)
+		job.StartedAt = nil
+	case weirv1.JobState_JOB_STATE_SUSPENDED:
+		job.SuspendedAt = proto.CloneOf(run.Job.SuspendedAt)
+	case weirv1.JobState_JOB_STATE_TIMEOUT:
+		job.Reason = "TimeLimit"
+	case weirv1.JobState_JOB_STATE_NODE_FAIL:
+		job.Reason = "NodeDown"
+	case weirv1.JobState_JOB_STATE_OUT_OF_MEMORY:
+		job.Reason, job.Signal = "OutOfMemory", outOfMemorySignal
+	case weirv1.JobState_JOB_STATE_FAILED:
+		if job.Reason = "NonZeroExitCode"; run.Failure.GetTask() == nil {
+			job.ExitCode = 1
+		} else if job.ExitCode, job.Signal = slurmExit(run.Failure.Task.Exit); job.ExitCode+job.Signal == 0 {
+			job.ExitCode = 1
+		}
+	}
+	isStopping := workflow.RunEnded(run.State) && !IsDone(run)
+	isRequeued := job.Outcome == weirv1.JobState_JOB_STATE_PENDING && proc.HasLiveTasks(run)
+	if job.State = job.Outcome; isStopping || isRequeued {
+		job.State = weirv1.JobState_JOB_STATE_COMPLETING
+	}
+	if job.StartedAt != nil {
+		until := cmp.Or(job.SuspendedAt, job.EndedAt, timestamppb.New(now)).AsTime()
+		job.ElapsedMs = uint64(max(until.Sub(job.StartedAt.AsTime()).Milliseconds()-int64(run.Job.GetSuspendedMs()), 0))
+	}
+	if !workflow.IsJob(run) {
+		addWorkflow(job, run, steps)
+	} else if job.StartedAt != nil && run.Job.Array == nil || job.State == weirv1.JobState_JOB_STATE_COMPLETING {
+		addProcesses(job, run, steps)
+	}
+	return job
+}
+
 // WholeJob returns a run as a single job, even if it is an array.
 func WholeJob(run *weirv1.Run, now time.Time) *weirv1.Job {
 	job := Of(run, now, false)
@@ -31,9 +74,6 @@ func WholeJob(run *weirv1.Run, now time.Time) *weirv1.Job {
 	}
 	return job
 }
-
-// NoReason is the reason of a job that needs none, or that is waiting in the queue.
-const NoReason = "None"
 
 // Describe returns a job with the fields that do not depend on its state.
 func Describe(run *weirv1.Run) *weirv1.Job {
@@ -94,46 +134,6 @@ func StartedAt(run *weirv1.Run) (earliest *timestamppb.Timestamp) {
 		}
 	}
 	return proto.CloneOf(earliest)
-}
-
-// Of returns a run as an individual job.
-func Of(run *weirv1.Run, now time.Time, steps bool) *weirv1.Job {
-	job := Describe(run)
-	job.StartedAt, job.EndedAt, job.Detail = StartedAt(run), proto.CloneOf(run.EndedAt), run.Failure.GetMessage()
-	switch job.Outcome = outcomeOf(run); job.Outcome {
-	case weirv1.JobState_JOB_STATE_PENDING:
-		job.Reason, job.Detail = WaitingReason(run, now)
-		job.StartedAt = nil
-	case weirv1.JobState_JOB_STATE_SUSPENDED:
-		job.SuspendedAt = proto.CloneOf(run.Job.SuspendedAt)
-	case weirv1.JobState_JOB_STATE_TIMEOUT:
-		job.Reason = "TimeLimit"
-	case weirv1.JobState_JOB_STATE_NODE_FAIL:
-		job.Reason = "NodeDown"
-	case weirv1.JobState_JOB_STATE_OUT_OF_MEMORY:
-		job.Reason, job.Signal = "OutOfMemory", outOfMemorySignal
-	case weirv1.JobState_JOB_STATE_FAILED:
-		if job.Reason = "NonZeroExitCode"; run.Failure.GetTask() == nil {
-			job.ExitCode = 1
-		} else if job.ExitCode, job.Signal = slurmExit(run.Failure.Task.Exit); job.ExitCode+job.Signal == 0 {
-			job.ExitCode = 1
-		}
-	}
-	isStopping := workflow.RunEnded(run.State) && !IsDone(run)
-	isRequeued := job.Outcome == weirv1.JobState_JOB_STATE_PENDING && proc.HasLiveTasks(run)
-	if job.State = job.Outcome; isStopping || isRequeued {
-		job.State = weirv1.JobState_JOB_STATE_COMPLETING
-	}
-	if job.StartedAt != nil {
-		until := cmp.Or(job.SuspendedAt, job.EndedAt, timestamppb.New(now)).AsTime()
-		job.ElapsedMs = uint64(max(until.Sub(job.StartedAt.AsTime()).Milliseconds()-int64(run.Job.GetSuspendedMs()), 0))
-	}
-	if !workflow.IsJob(run) {
-		addWorkflow(job, run, steps)
-	} else if job.StartedAt != nil && run.Job.Array == nil || job.State == weirv1.JobState_JOB_STATE_COMPLETING {
-		addProcesses(job, run, steps)
-	}
-	return job
 }
 
 func outcomeOf(run *weirv1.Run) weirv1.JobState {
@@ -197,9 +197,9 @@ func WithheldReason(run *weirv1.Run) (code, message string) {
 }
 
 // WaitingReason is like WithheldReason, but also considers the job's begin time. The leader adds the queue's reasons.
-func WaitingReason(run *weirv1.Run, now time.Time) (word, sentence string) {
-	if word, sentence = WithheldReason(run); word != "" {
-		return word, sentence
+func WaitingReason(run *weirv1.Run, now time.Time) (code, message string) {
+	if code, message = WithheldReason(run); code != "" {
+		return code, message
 	}
 	if begin := run.Job.GetBegin(); begin != nil && begin.AsTime().After(now) {
 		return "BeginTime", "scheduled to start at " + begin.AsTime().Format(time.RFC3339)
@@ -208,7 +208,7 @@ func WaitingReason(run *weirv1.Run, now time.Time) (word, sentence string) {
 }
 
 // ArrayReason returns why an array has no task in the queue.
-func ArrayReason(array *weirv1.JobArray) (word, sentence string) {
+func ArrayReason(array *weirv1.JobArray) (code, message string) {
 	switch full := array.GetThrottle() > 0 && batch.Indices(array.Going).Len() >= int(array.Throttle); {
 	case full || len(array.GetCorresponding()) == 0:
 		return "JobArrayTaskLimit", "the job array is at its limit of concurrent tasks"

@@ -15,6 +15,18 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
+// MaxReplicas limits the processes of a deployment.
+const MaxReplicas = proc.MaxGang
+
+// DefaultReplicaResources is reserved for a serving replica whose step specifies no resources.
+var DefaultReplicaResources = &weirv1.Resources{CpuMillis: 250, MemoryBytes: 256 << 20}
+
+// UnstatedResources is what the compiler gives a deploy step whose spec specifies no resources.
+var UnstatedResources = &weirv1.Resources{MemoryBytes: 256 << 20}
+
+// LegacyCPUMillis is the CPU that the first release reserved for a replica by default, in millicores.
+const LegacyCPUMillis = 250
+
 // MinServingMemory is the minimum memory reserved for a serving process. The leader measures actual usage and resizes
 // the reservation.
 const MinServingMemory = 256 << 20
@@ -82,8 +94,8 @@ func OwnSelector(d *weirv1.Deployment, next *weirv1.Exchange) []*weirv1.Where {
 }
 
 const (
-	// MaxDeployLosses is how many replicas may be lost before a deploy fails.
-	MaxDeployLosses = 3
+	// MaxLosses is how many replicas may be lost before a deploy fails.
+	MaxLosses = 3
 	// A replica that is lost before it serves is replaced with exponential backoff between these limits.
 	minReplicaBackoff = time.Second
 	maxReplicaBackoff = time.Minute

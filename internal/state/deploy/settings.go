@@ -17,23 +17,6 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// NoteSettings is the kind of note that lists changed settings.
-const NoteSettings = "settings"
-
-// ReportSettings adds the settings that a deploy step has changed to its outputs, as notes.
-func ReportSettings(outputs map[string]string, run *weirv1.Run, step *weirv1.Step, d *weirv1.Deployment) {
-	var notes []string
-	for _, n := range d.Notes {
-		if n.What == NoteSettings && n.RunId == run.Id && !n.Time.AsTime().Before(step.StartedAt.AsTime()) {
-			notes = append(notes, d.Name+": "+n.Text)
-		}
-	}
-	if len(notes) > 0 {
-		encoded, _ := json.Marshal(notes) // Strings always marshal.
-		outputs["notes"] = string(encoded)
-	}
-}
-
 // Setting is one setting of a deployment, formatted for its history.
 type Setting struct{ name, value string }
 
@@ -122,4 +105,21 @@ func labelsSetting(d *weirv1.Deployment) string {
 		parts = append(parts, fmt.Sprintf("%s: {window: %s%s}", w.Name, time.Duration(w.WindowMs)*time.Millisecond, otherwise))
 	}
 	return "{" + strings.Join(parts, ", ") + "}"
+}
+
+// NoteSettings is the kind of note that lists changed settings.
+const NoteSettings = "settings"
+
+// ReportSettings adds the settings that a deploy step has changed to its outputs, as notes.
+func ReportSettings(outputs map[string]string, run *weirv1.Run, step *weirv1.Step, d *weirv1.Deployment) {
+	var notes []string
+	for _, n := range d.Notes {
+		if n.What == NoteSettings && n.RunId == run.Id && !n.Time.AsTime().Before(step.StartedAt.AsTime()) {
+			notes = append(notes, d.Name+": "+n.Text)
+		}
+	}
+	if len(notes) > 0 {
+		encoded, _ := json.Marshal(notes) // Strings always marshal.
+		outputs["notes"] = string(encoded)
+	}
 }

@@ -1,5 +1,5 @@
 // Package gangplan derives from a step what it asks of the scheduler: the gangs that wait for nodes, the slots that may
-// stay empty, and the processes that could move or be given up. Start with DemandsOf and WaitingGangs.
+// stay empty, and the processes that could move or be given up. Start with WaitingGangs.
 package gangplan
 
 import (
@@ -11,11 +11,9 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/proc"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/state/topology"
 	"github.com/weir-ml/weir/training"
-	"github.com/weir-ml/weir/workflow"
 )
 
 // This file classifies the empty slots of a step by urgency: those that it needs to make any progress, those that
@@ -163,33 +161,10 @@ func GangsFor(run *weirv1.Run, step *weirv1.Step, key string, demands []Demand) 
 	for i, d := range demands {
 		gang.Key, gang.Kind, gang.Tasks = key, d.Kind, d.Slots
 		if i > 0 || d.Kind == schedule.Spare {
-			id, _ := taskid.Parse(d.Slots[0].TaskID) // The id was formatted from a ID.
+			id, _ := taskid.Parse(d.Slots[0].TaskID) // The id was formatted from a taskid.ID.
 			gang.Key = fmt.Sprintf("%s/%s-%d", key, taskid.RoleName(id.Role), id.Index)
 		}
 		gangs = append(gangs, gang)
 	}
 	return gangs
-}
-
-// TrainingToScale returns the named unfinished training job of a run, or the only one if name is empty.
-func TrainingToScale(run *weirv1.Run, name string) (*weirv1.Step, error) {
-	var found *weirv1.Step
-	for _, step := range run.Steps {
-		if !proc.IsTraining(step) || workflow.StepEnded(step.State) || name != "" && step.Name != name {
-			continue
-		}
-		if found != nil {
-			return nil, fmt.Errorf("%w: run %d has several training jobs; specify the step to scale", rules.ErrInvalid, run.Number)
-		}
-		found = step
-	}
-	switch {
-	case found != nil:
-		return found, nil
-	case run.EndedAt != nil:
-		return nil, fmt.Errorf("%w: run %d has already finished", rules.ErrInvalid, run.Number)
-	case name == "":
-		return nil, fmt.Errorf("%w: run %d has no unfinished training job to scale", rules.ErrInvalid, run.Number)
-	}
-	return nil, fmt.Errorf("%w: run %d has no unfinished training job %s to scale", rules.ErrInvalid, run.Number, name)
 }

@@ -2,12 +2,15 @@ package gangplan
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // IsElasticCommand reports whether a step is a command with a range of processes.
@@ -85,5 +88,28 @@ func Spares(step *weirv1.Step) []*weirv1.Task {
 	return workers[min(len(workers), int(proc.GroupOf(step, weirv1.Role_ROLE_WORKER).Count)):]
 }
 
-// IsSpare reports whether a task is a spare worker. To test many tasks of a step, call spares once instead.
+// IsSpare reports whether a task is a spare worker. To test many tasks of a step, call Spares once instead.
 func IsSpare(step *weirv1.Step, task *weirv1.Task) bool { return slices.Contains(Spares(step), task) }
+
+// TrainingToScale returns the named unfinished training job of a run, or the only one if name is empty.
+func TrainingToScale(run *weirv1.Run, name string) (*weirv1.Step, error) {
+	var found *weirv1.Step
+	for _, step := range run.Steps {
+		if !proc.IsTraining(step) || workflow.StepEnded(step.State) || name != "" && step.Name != name {
+			continue
+		}
+		if found != nil {
+			return nil, fmt.Errorf("%w: run %d has several training jobs; specify the step to scale", rules.ErrInvalid, run.Number)
+		}
+		found = step
+	}
+	switch {
+	case found != nil:
+		return found, nil
+	case run.EndedAt != nil:
+		return nil, fmt.Errorf("%w: run %d has already finished", rules.ErrInvalid, run.Number)
+	case name == "":
+		return nil, fmt.Errorf("%w: run %d has no unfinished training job to scale", rules.ErrInvalid, run.Number)
+	}
+	return nil, fmt.Errorf("%w: run %d has no unfinished training job %s to scale", rules.ErrInvalid, run.Number, name)
+}

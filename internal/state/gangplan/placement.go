@@ -10,47 +10,11 @@ import (
 	"github.com/weir-ml/weir/internal/state/taskid"
 )
 
-// nextRound returns the round in which a command gang that has no processes is placed.
-func nextRound(step *weirv1.Step) uint32 { return max(proc.RoundOf(step), step.SkippedRounds+1) }
-
-// waitingGangSlots returns the slots that a command gang needs, or none while the current round is placed or a
-// process of an earlier round or attempt is alive.
-func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
-	for _, task := range step.Tasks {
-		if id, err := taskid.Parse(task.Id); err == nil && (proc.IsLive(task) || proc.IsCurrentSlot(step, id)) {
-			return nil
-		}
-	}
-	return commandSlots(run, step, nextRound(step), 0, step.Groups[0].Count)
-}
-
-// StartRound records that a round of a command gang is being placed. It pins the checkpoint version, so that all
-// processes resume from the same one.
-func StartRound(step *weirv1.Step, id taskid.ID) {
-	if step.Gang != nil && (step.Gang.Attempt != id.Attempt || step.Gang.Round != id.Incarnation || id.Index == 0) {
-		step.Gang = &weirv1.CommandGang{Attempt: id.Attempt, Round: id.Incarnation, Saved: step.Checkpoint.GetVersion()}
-	}
-}
-
-// BackoffChecker returns a function that reports whether until is still in the future. It stores the earliest such time
-// in nextExpiry.
-func BackoffChecker(now time.Time, nextExpiry *time.Time) func(until time.Time) bool {
-	return func(until time.Time) bool {
-		if !until.After(now) {
-			return false
-		}
-		if nextExpiry.IsZero() || until.Before(*nextExpiry) {
-			*nextExpiry = until
-		}
-		return true
-	}
-}
-
 // WaitingGang is a gang of a step that needs nodes, now or after a backoff.
 type WaitingGang struct {
 	NotBefore time.Time // zero without a backoff
 	Gang      schedule.Gang
-	// predecessors are the steps whose processes must exit first.
+	// Predecessors are the steps whose processes must exit first.
 	Predecessors []string
 }
 
@@ -82,17 +46,6 @@ func WaitingGangs(run *weirv1.Run) (gangs []WaitingGang) {
 		}
 	}
 	return gangs
-}
-
-// LiveLocations returns the role and node of each live task.
-func LiveLocations(tasks []*weirv1.Task) []schedule.Location {
-	var locations []schedule.Location
-	for _, task := range tasks {
-		if proc.IsLive(task) {
-			locations = append(locations, schedule.Location{Role: task.Role, Node: task.Node})
-		}
-	}
-	return locations
 }
 
 // waitingSlots returns the empty slots of a step. A new attempt, or a preempted step, gets none until all its previous
@@ -142,6 +95,58 @@ func waitingSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
 	return slots
 }
 
+// waitingGangSlots returns the slots that a command gang needs, or none while the current round is placed or a
+// process of an earlier round or attempt is alive.
+func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
+	for _, task := range step.Tasks {
+		if id, err := taskid.Parse(task.Id); err == nil && (proc.IsLive(task) || proc.IsCurrentSlot(step, id)) {
+			return nil
+		}
+	}
+	return commandSlots(run, step, nextRound(step), 0, step.Groups[0].Count)
+}
+
+// slotOf returns the scheduler's task for a process that is to be started.
+func slotOf(id taskid.ID, resources *weirv1.Resources) schedule.Task {
+	return schedule.Task{TaskID: id.String(), Role: id.Role, Resources: schedule.FromProto(resources)}
+}
+
+// nextRound returns the round in which a command gang that has no processes is placed.
+func nextRound(step *weirv1.Step) uint32 { return max(proc.RoundOf(step), step.SkippedRounds+1) }
+
+// StartRound records that a round of a command gang is being placed. It pins the checkpoint version, so that all
+// processes resume from the same one.
+func StartRound(step *weirv1.Step, id taskid.ID) {
+	if step.Gang != nil && (step.Gang.Attempt != id.Attempt || step.Gang.Round != id.Incarnation || id.Index == 0) {
+		step.Gang = &weirv1.CommandGang{Attempt: id.Attempt, Round: id.Incarnation, Saved: step.Checkpoint.GetVersion()}
+	}
+}
+
+// BackoffChecker returns a function that reports whether until is still in the future. It stores the earliest such time
+// in nextExpiry.
+func BackoffChecker(now time.Time, nextExpiry *time.Time) func(until time.Time) bool {
+	return func(until time.Time) bool {
+		if !until.After(now) {
+			return false
+		}
+		if nextExpiry.IsZero() || until.Before(*nextExpiry) {
+			*nextExpiry = until
+		}
+		return true
+	}
+}
+
+// LiveLocations returns the role and node of each live task.
+func LiveLocations(tasks []*weirv1.Task) []schedule.Location {
+	var locations []schedule.Location
+	for _, task := range tasks {
+		if proc.IsLive(task) {
+			locations = append(locations, schedule.Location{Role: task.Role, Node: task.Node})
+		}
+	}
+	return locations
+}
+
 // OpenSlot is a slot that waits for a process, with its node selector.
 type OpenSlot struct {
 	schedule.Task
@@ -153,11 +158,6 @@ type PlannedGang struct {
 	Run          *weirv1.Run
 	Step         *weirv1.Step
 	PreviousSize int
-	// size counts its placements, and end is one more than their highest rank.
+	// Size counts its placements, and End is one more than their highest rank.
 	Size, End uint32
-}
-
-// slotOf returns the scheduler's task for a process that is to be started.
-func slotOf(id taskid.ID, resources *weirv1.Resources) schedule.Task {
-	return schedule.Task{TaskID: id.String(), Role: id.Role, Resources: schedule.FromProto(resources)}
 }

@@ -15,6 +15,45 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
+// QueueUpdate is an incremental update for a schedule.Queue. It shares no mutable memory with the state.
+type QueueUpdate struct {
+	// Nodes lists all schedulable nodes if NewNodes is set.
+	Nodes    []schedule.Node
+	NewNodes bool
+	// Quarantined lists the nodes that are missing from Nodes because of a fault.
+	Quarantined []schedule.Node
+	Sources     []Source
+	// Later is when state.Feed.Read must be called again even without a new entry, or zero.
+	Later time.Time
+
+	Settings    *weirv1.QueueSettings
+	NewSettings bool
+	Usage       *weirv1.Usage
+	Heads       *weirv1.Heads
+}
+
+// Source holds the waiting gangs and the allocations of one run, deployment or pool.
+type Source struct {
+	// Name identifies the source. For a run it is the run id.
+	Name    string
+	Gangs   []schedule.Gang
+	Holders []schedule.Allocation
+}
+
+// Apply passes everything except Nodes to q.
+func (d *QueueUpdate) Apply(q *schedule.Queue) {
+	if d.NewNodes {
+		q.SetQuarantined(d.Quarantined)
+	}
+	if d.NewSettings {
+		q.Configure(d.Settings)
+	}
+	for _, s := range d.Sources {
+		q.Put(s.Name, s.Gangs, s.Holders)
+	}
+	q.Restore(d.Usage, d.Heads)
+}
+
 // siblingGap is the virtual delay between the arrival times of sibling gangs.
 const siblingGap = time.Hour
 
@@ -78,45 +117,6 @@ func NewAllocation(key string, preemptibility schedule.Preemptibility, tasks []*
 
 // WorkName returns the display name of a step of a run.
 func WorkName(run *weirv1.Run, step string) string { return fmt.Sprintf("run %d %s", run.Number, step) }
-
-// QueueUpdate is an incremental update for a schedule.Queue. It shares no mutable memory with the state.
-type QueueUpdate struct {
-	// Nodes lists all schedulable nodes if NewNodes is set.
-	Nodes    []schedule.Node
-	NewNodes bool
-	// quarantined lists the nodes that are missing from Nodes because of a fault.
-	Quarantined []schedule.Node
-	Sources     []Source
-	// Later is when Read must be called again even without a new entry, or zero.
-	Later time.Time
-
-	Settings    *weirv1.QueueSettings
-	NewSettings bool
-	Usage       *weirv1.Usage
-	Heads       *weirv1.Heads
-}
-
-// Source holds the waiting gangs and the allocations of one run, deployment or pool.
-type Source struct {
-	// Name identifies the source. For a run it is the run id.
-	Name    string
-	Gangs   []schedule.Gang
-	Holders []schedule.Allocation
-}
-
-// Apply passes everything except Nodes to q.
-func (d *QueueUpdate) Apply(q *schedule.Queue) {
-	if d.NewNodes {
-		q.SetQuarantined(d.Quarantined)
-	}
-	if d.NewSettings {
-		q.Configure(d.Settings)
-	}
-	for _, s := range d.Sources {
-		q.Put(s.Name, s.Gangs, s.Holders)
-	}
-	q.Restore(d.Usage, d.Heads)
-}
 
 // Preemptions returns the entry that applies the preemptions of a plan.
 func Preemptions(plan *schedule.Plan) *weirv1.Entry {

@@ -13,7 +13,7 @@ import (
 // Crowding describes a training job with too many servers on one node to keep its copies apart.
 type Crowding struct {
 	Step string
-	// surplus lists the slots that should move, and fullNodes lists the nodes that must not receive them.
+	// Surplus lists the slots that should move, and FullNodes lists the nodes that must not receive them.
 	Surplus   []schedule.Task
 	FullNodes []string
 }

@@ -29,9 +29,6 @@ const (
 	maxPassed = 10_000
 )
 
-// IsStopped reports whether a schedule is paused or suspended.
-func IsStopped(s *weirv1.Schedule) bool { return s.Paused || s.Suspended != "" }
-
 // Next returns the entry that processes the scheduled times up to now according to the schedule's catch_up, or nil if
 // none has passed. It may leave times for a further entry.
 func Next(s *weirv1.Schedule, table timetable.Timetable, now time.Time) *weirv1.ScheduleInstant {
@@ -134,30 +131,6 @@ func Resolve(table timetable.Timetable, given *weirv1.LogicalTime) *weirv1.Logic
 	logical := table.At(timetable.Instant(given))
 	logical.Backfill = given.Backfill
 	return logical
-}
-
-// DroppedTriggers returns the logical times in (after, through] of the dropped triggers that are not scheduled times, by
-// Unix time.
-func DroppedTriggers(s *weirv1.Schedule, after, through time.Time) map[int64]*weirv1.LogicalTime {
-	dropped := make(map[int64]*weirv1.LogicalTime)
-	for _, drop := range s.Drops {
-		if at := drop.First.AsTime(); drop.LogicalTime != nil && at.After(after) && !at.After(through) {
-			dropped[at.Unix()] = drop.LogicalTime
-		}
-	}
-	return dropped
-}
-
-// Backfillable returns the first limit times in (after, through] that a backfill covers: the scheduled times, and those
-// of dropped triggers.
-func Backfillable(s *weirv1.Schedule, table timetable.Timetable, after, through time.Time, limit int) []time.Time {
-	times := table.First(after, through, limit)
-	for at := range DroppedTriggers(s, after, through) {
-		times = append(times, time.Unix(at, 0))
-	}
-	slices.SortFunc(times, time.Time.Compare)
-	times = slices.CompactFunc(times, time.Time.Equal)
-	return times[:min(len(times), limit)]
 }
 
 var explanations = map[weirv1.DropReason]string{

@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	// maxLoggedBytes limits the size of a logged run, which is stored as a single record.
-	maxLoggedBytes = 4 << 20
-	// MaxLoggedText limits the name and the value of a parameter or tag.
-	MaxLoggedText = 64 << 10
+	// maxRunBytes limits the size of a logged run, which is stored as a single record.
+	maxRunBytes = 4 << 20
+	// MaxText limits the name and the value of a parameter or tag.
+	MaxText = 64 << 10
 )
 
 // Check validates a new run that an external program logs without a workflow.
@@ -28,8 +28,8 @@ func Check(run *weirv1.Run) error {
 	if len(run.Steps) > 0 || run.Schedule != "" || workflow.RunEnded(run.State) {
 		return fmt.Errorf("%w: externally logged run %s cannot be created with steps, with a schedule or in a finished state", rules.ErrInvalid, run.Id)
 	}
-	if max(len(run.User), len(run.Workflow), len(run.Note)) > MaxLoggedText {
-		return fmt.Errorf("%w: the user, workflow name and note of a run are each limited to %d bytes", rules.ErrInvalid, MaxLoggedText)
+	if max(len(run.User), len(run.Workflow), len(run.Note)) > MaxText {
+		return fmt.Errorf("%w: the user, workflow name and note of a run are each limited to %d bytes", rules.ErrInvalid, MaxText)
 	}
 	return CheckLog(run.Inputs, run.Tags, run.Logged)
 }
@@ -38,13 +38,13 @@ func Check(run *weirv1.Run) error {
 func CheckLog(settings, tags map[string]string, logged *weirv1.Logged) error {
 	for _, values := range []map[string]string{settings, tags} {
 		for name, value := range values {
-			if name == "" || len(name) > MaxLoggedText || len(value) > MaxLoggedText || !utf8.ValidString(name) || !utf8.ValidString(value) {
-				return fmt.Errorf("%w: %.50q: the name must not be empty, and the limit is %d bytes", rules.ErrInvalid, name, MaxLoggedText)
+			if name == "" || len(name) > MaxText || len(value) > MaxText || !utf8.ValidString(name) || !utf8.ValidString(value) {
+				return fmt.Errorf("%w: %.50q: the name must not be empty, and the limit is %d bytes", rules.ErrInvalid, name, MaxText)
 			}
 		}
 	}
-	if size := proto.Size(&weirv1.Run{Inputs: settings, Tags: tags, Logged: logged}); size > maxLoggedBytes {
-		return fmt.Errorf("%w: a run can have at most %d bytes of parameters, tags and names, got %d", rules.ErrInvalid, maxLoggedBytes, size)
+	if size := proto.Size(&weirv1.Run{Inputs: settings, Tags: tags, Logged: logged}); size > maxRunBytes {
+		return fmt.Errorf("%w: a run can have at most %d bytes of parameters, tags and names, got %d", rules.ErrInvalid, maxRunBytes, size)
 	}
 	return nil
 }

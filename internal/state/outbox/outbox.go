@@ -22,17 +22,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// RunNotification returns a notification about a run. predicate completes the title.
-func RunNotification(run *weirv1.Run, event, predicate, cause string) *weirv1.Notification {
-	if t := run.LogicalTime; t.GetIntervalStart() != t.GetIntervalEnd() { // It distinguishes the runs of a backfill.
-		predicate = timetable.Instant(t).Format("for 2006-01-02 15:04 ") + predicate
-	}
-	return &weirv1.Notification{
-		Event: event, Title: fmt.Sprintf("Run %d of %s %s", run.Number, run.Workflow, predicate), Cause: cause,
-		Team: run.Team, Workflow: run.Workflow, Run: run.Number, RunId: run.Id, Schedule: run.Schedule, ScheduledAt: run.FiredAt,
-	}
-}
-
 // Outboxes reads the destinations and their notifications. It shares memory with the state.
 type Outboxes struct {
 	state *weirv1.ClusterState
@@ -81,6 +70,17 @@ func (c Change) edit() *weirv1.Outboxes {
 	}
 	*c.Changed = true
 	return c.state.Outboxes
+}
+
+// RunNotification returns a notification about a run. predicate completes the title.
+func RunNotification(run *weirv1.Run, event, predicate, cause string) *weirv1.Notification {
+	if t := run.LogicalTime; t.GetIntervalStart() != t.GetIntervalEnd() { // It distinguishes the runs of a backfill.
+		predicate = timetable.Instant(t).Format("for 2006-01-02 15:04 ") + predicate
+	}
+	return &weirv1.Notification{
+		Event: event, Title: fmt.Sprintf("Run %d of %s %s", run.Number, run.Workflow, predicate), Cause: cause,
+		Team: run.Team, Workflow: run.Workflow, Run: run.Number, RunId: run.Id, Schedule: run.Schedule, ScheduledAt: run.FiredAt,
+	}
 }
 
 // Enqueue adds a copy of event to the outbox of each destination that subscribes to it.

@@ -1,12 +1,13 @@
 package proc
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/training"
-	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 )
 
 // DisconnectedAt returns when a node disconnected. It falls back to the connection time for a node that disconnected
@@ -16,99 +17,6 @@ func DisconnectedAt(node *weirv1.Node) time.Time {
 		return node.AwaySince.AsTime()
 	}
 	return node.ConnectedAt.AsTime()
-}
-
-// EvictionExit returns the exit status for a process that is evicted from a disconnected or drained node.
-func EvictionExit(node *weirv1.Node) *weirv1.Exit {
-	message := "was given up: its node was silent"
-	switch {
-	case node.GetConnected():
-		message = "goes on elsewhere: its node is drained"
-	case node.GetStopped():
-		message = "was given up: the agent of its node was stopped"
-	}
-	return &weirv1.Exit{Message: message, WithNode: true}
-}
-
-// IsLate reports whether a process is marked as unresponsive.
-func IsLate(task *weirv1.Task) bool { return task.GetLateSince() != nil }
-
-// IsAssignedTraining reports whether a step is a running training job that has an assignment.
-func IsAssignedTraining(step *weirv1.Step) bool {
-	return step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Assignment != nil && IsTraining(step)
-}
-
-// A training job without a grace setting gets baseYieldTimeout for its last checkpoint, plus the time that a slow blob
-// store needs to write it (PR4).
-const (
-	baseYieldTimeout        = 30 * time.Second
-	slowStoreBytesPerSecond = 50 << 20
-)
-
-// ReasonPreempted is the Step.reason of a command that the scheduler has preempted. It is part of the replicated state.
-const ReasonPreempted = "it was preempted"
-
-// SupportsCopies reports whether all joined processes of a training job support replication. Older releases, which do
-// not, cannot yield either.
-func SupportsCopies(step *weirv1.Step) bool {
-	return !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return IsLive(t) && t.CpuClass != "" && !t.Copies })
-}
-
-// IsYielding reports whether a live task is already stopping, so that its resources will be freed without another
-// preemption.
-func IsYielding(step *weirv1.Step, task *weirv1.Task) bool {
-	return IsLive(task) && (step.Yield != nil || !IsActive(step) || IsDeparting(step, task))
-}
-
-// SavedAt returns the time since which a step's work would be lost if it stopped now: that of its newest checkpoint, or
-// its start. It is zero for a step that has not started and has no processes.
-func SavedAt(step *weirv1.Step) (at time.Time) {
-	if step.StartedAt != nil {
-		at = step.StartedAt.AsTime()
-	} else if i := slices.IndexFunc(step.Tasks, IsLive); i >= 0 {
-		at = step.Tasks[i].PlacedAt.AsTime()
-	} else {
-		return time.Time{}
-	}
-	if saved := step.Checkpoint.GetCommittedAt(); saved != nil && saved.AsTime().After(at) {
-		return saved.AsTime()
-	}
-	return at
-}
-
-// HoldsResources reports whether a step has a live process that holds a slot.
-func HoldsResources(step *weirv1.Step) bool {
-	return slices.ContainsFunc(step.Tasks, func(task *weirv1.Task) bool { return IsLive(task) && !IsDeparting(step, task) })
-}
-
-// YieldTimeout returns how long a preempted training job may take for its last checkpoint.
-func YieldTimeout(step *weirv1.Step) time.Duration {
-	if step.GraceMs > 0 {
-		return time.Duration(step.GraceMs) * time.Millisecond
-	}
-	return baseYieldTimeout + time.Duration(step.Checkpoint.GetRawBytes()/slowStoreBytesPerSecond)*time.Second
-}
-
-// DeadlineOf returns the earliest timeout or yield deadline of a run, or zero if it has none.
-func DeadlineOf(run *weirv1.Run) time.Time {
-	earliest := workflow.Deadline(run)
-	for _, step := range run.Steps {
-		if until := step.Yield.GetUntil(); until != nil && (earliest.IsZero() || until.AsTime().Before(earliest)) {
-			earliest = until.AsTime()
-		}
-	}
-	return earliest
-}
-
-// KeepsVersions reports whether the loss of a process causes no rollback, even if the job must wait for its
-// replacement.
-func KeepsVersions(o Ref) bool {
-	return len(o.Step.Assignment.GetCopies()) > 0 && o.ID.Role == weirv1.Role_ROLE_WORKER
-}
-
-// SameExit reports whether two processes ended in the same way.
-func SameExit(a, b *weirv1.Exit) bool {
-	return a.GetCode() == b.GetCode() && a.GetSignal() == b.GetSignal() && a.GetOutOfMemory() == b.GetOutOfMemory() && a.GetMessage() == b.GetMessage()
 }
 
 // IsEvacuating reports whether a node is disconnected or drained, so its tasks should move.
@@ -124,6 +32,39 @@ func DrainDeadline(node *weirv1.Node, task *weirv1.Task) (deadline time.Time, un
 		return time.Time{}, true
 	}
 	return node.DrainedUntil.AsTime(), false
+}
+
+// EvictionExit returns the exit status for a process that is evicted from a disconnected or drained node.
+func EvictionExit(node *weirv1.Node) *weirv1.Exit {
+	message := "was given up: its node was silent"
+	switch {
+	case node.GetConnected():
+		message = "goes on elsewhere: its node is drained"
+	case node.GetStopped():
+		message = "was given up: the agent of its node was stopped"
+	}
+	return &weirv1.Exit{Message: message, WithNode: true}
+}
+
+// MergeExits combines the failure that a task reported before it exited with the exit that its agent observed.
+func MergeExits(reported, seen *weirv1.Exit) *weirv1.Exit {
+	exit := cmp.Or(proto.CloneOf(seen), new(weirv1.Exit))
+	exit.Message = cmp.Or(reported.GetMessage(), exit.Message)
+	exit.Permanent = exit.Permanent || reported.GetPermanent()
+	exit.Rejected = exit.Rejected || reported.GetRejected()
+	exit.NeededMemoryBytes = max(exit.NeededMemoryBytes, reported.GetNeededMemoryBytes())
+	return exit
+}
+
+// SameExit reports whether two processes ended in the same way.
+func SameExit(a, b *weirv1.Exit) bool {
+	return a.GetCode() == b.GetCode() && a.GetSignal() == b.GetSignal() && a.GetOutOfMemory() == b.GetOutOfMemory() && a.GetMessage() == b.GetMessage()
+}
+
+// KeepsVersions reports whether the loss of a process causes no rollback, even if the job must wait for its
+// replacement.
+func KeepsVersions(o Ref) bool {
+	return len(o.Step.Assignment.GetCopies()) > 0 && o.ID.Role == weirv1.Role_ROLE_WORKER
 }
 
 // LastCopies returns the servers without which some partition has no working copy. The assignment alone does not show
@@ -164,19 +105,6 @@ func RepeatsScript(o Ref) bool {
 	job := o.Step.GetJob()
 	return job != nil && job.Requeue != nil && !*job.Requeue &&
 		slices.ContainsFunc(o.Peers(), func(t *weirv1.Task) bool { return t.Index == 0 && t.StartedAt != nil })
-}
-
-// Peers returns the tasks of the same deployment, or of the same attempt of the step, including this one.
-func (o Ref) Peers() []*weirv1.Task {
-	if o.Deployment != nil {
-		return o.Deployment.Tasks
-	}
-	return CurrentTasks(o.Step)
-}
-
-// CurrentTasks returns the tasks of a step's current attempt.
-func CurrentTasks(step *weirv1.Step) []*weirv1.Task {
-	return slices.DeleteFunc(slices.Clone(step.Tasks), func(task *weirv1.Task) bool { return !IsOfAttempt(task, step.Attempt) })
 }
 
 // Rejections returns the sorted nodes that have rejected any of these tasks, and the error of one of them if it is

@@ -3,7 +3,7 @@
 package rules
 
 // Rule is a feature gate for state transitions. Its value is the format that introduced the behavior. A transition
-// tests it with Machine.Has, and keeps the old behavior if the rule is not in force (F2).
+// tests it with Entry.Has or state.Machine.Has, and keeps the old behavior if the rule is not in force (F2).
 type Rule uint32
 
 // First is always in force.

@@ -14,11 +14,6 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// fieldOf returns the number of a ClusterState field.
-func fieldOf(name protoreflect.Name) protowire.Number {
-	return new(weirv1.ClusterState).ProtoReflect().Descriptor().Fields().ByName(name).Number()
-}
-
 // Frozen is a point-in-time snapshot of the state. It can be written while further entries are applied (K4).
 type Frozen struct {
 	rest []byte // the encoded state without runs and deployments
@@ -68,6 +63,11 @@ func (f *Frozen) WriteTo(w io.Writer) (written int64, err error) {
 		part(deploymentsField, deployment.Name, deployment)
 	}
 	return written, errors.Join(err, buffered.Flush())
+}
+
+// fieldOf returns the number of a ClusterState field.
+func fieldOf(name protoreflect.Name) protowire.Number {
+	return new(weirv1.ClusterState).ProtoReflect().Descriptor().Fields().ByName(name).Number()
 }
 
 // maxPart limits one field of a snapshot, such as a run. No log entry is that large.

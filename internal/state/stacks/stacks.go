@@ -39,7 +39,7 @@ func FormatDuration(d time.Duration) string {
 	return strings.Replace(strings.Replace(d.String(), "m0s", "m", 1), "h0m", "h", 1)
 }
 
-// Group is a set of ranks that are blocked in the same place. stack and task belong to the first of them.
+// Group is a set of ranks that are blocked in the same place. stack and Task belong to the first of them.
 type Group struct {
 	stack *weirv1.RankStack
 	Task  *weirv1.Task

@@ -20,7 +20,7 @@ import (
 
 // FollowerUpdates returns a check for each deployment whose followed alias has moved, or whose followed training job
 // has a new checkpoint. Deployments in an A/B test are skipped until it ends; hasMore reports whether any were.
-func FollowerUpdates(m *state.Machine) (checks []deploy.DeployCheck, hasMore bool) {
+func FollowerUpdates(m *state.Machine) (checks []deploy.Check, hasMore bool) {
 	for _, d := range m.VisibleDeployments() {
 		if d.Settings.GetTraining() != "" {
 			if check := checkpointUpdate(m, d); check != nil {
@@ -32,7 +32,7 @@ func FollowerUpdates(m *state.Machine) (checks []deploy.DeployCheck, hasMore boo
 		if d.Settings.GetFollow() == "" {
 			continue
 		}
-		check := deploy.DeployCheck{Alias: d.Settings.Follow}
+		check := deploy.Check{Alias: d.Settings.Follow}
 		if json.Unmarshal([]byte(d.Settings.Config), &check.Config) != nil {
 			continue
 		}
@@ -51,6 +51,17 @@ func FollowerUpdates(m *state.Machine) (checks []deploy.DeployCheck, hasMore boo
 	return checks, hasMore
 }
 
+// followerSettings makes an automatic deploy keep all settings, so that it does not undo a later `deployment scale`.
+func followerSettings(m *state.Machine, config *workflow.DeployConfig) {
+	if m.Has(rules.KeptSettings) {
+		config.Keep, config.Drift = workflow.UnnamedSettings("{}"), nil
+		m.KeepSettings(config)
+	}
+	if d := m.DeploymentByName(cmp.Or(config.Name, config.Model.Name)); d.GetShards() > 0 {
+		config.Shards = max(config.Shards, int(d.Shards)) // The table may have outgrown the setting.
+	}
+}
+
 // LatestCheckpoint returns, as a model with the given name, the checkpoint that a deployment following a training job
 // should serve. Its version is 0 if there is no checkpoint yet. ok is false if the job is no longer in the state.
 func LatestCheckpoint(m *state.Machine, trainingID, name string) (found model.Exported, ok bool) {
@@ -59,7 +70,7 @@ func LatestCheckpoint(m *state.Machine, trainingID, name string) (found model.Ex
 
 // checkpointUpdate returns the check for the next checkpoint that a following deployment should serve, or nil. Only one
 // checkpoint loads at a time, so some are skipped if the job produces them faster.
-func checkpointUpdate(m *state.Machine, d *weirv1.Deployment) *deploy.DeployCheck {
+func checkpointUpdate(m *state.Machine, d *weirv1.Deployment) *deploy.Check {
 	isBusy := d.Trial != nil && !(m.CandidateFollows(d) && d.Trial.Ready && d.Trial.Next == nil)
 	if d.Next != nil || isBusy {
 		return nil
@@ -68,7 +79,7 @@ func checkpointUpdate(m *state.Machine, d *weirv1.Deployment) *deploy.DeployChec
 	if !ok {
 		return nil
 	}
-	check := deploy.DeployCheck{Config: config}
+	check := deploy.Check{Config: config}
 	limit, _ := holdLimit(m, &config)
 	found, ok := m.CheckpointUpTo(d.Settings.Training, config.Model.Name, limit)
 	if !ok || found.Version == 0 || found.Point == d.Settings.Point || keepsNewer(m, d, found) {

@@ -1,6 +1,7 @@
 package stateview
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,10 +10,56 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
+
+// Runs returns the newest runs, newest first, without specs and events.
+func Runs(m *state.Machine, limit int) []*weirv1.Run {
+	var runs []*weirv1.Run
+	for _, run := range slices.Backward(m.VisibleRuns()) {
+		if len(runs) == limit {
+			break
+		}
+		runs = append(runs, summaryOf(run))
+	}
+	return runs
+}
+
+// TopRuns returns up to limit of the runs with the given ids, without specs and events: top-level runs first, and
+// newest first.
+func TopRuns(m *state.Machine, ids map[string]bool, limit int) []*weirv1.Run {
+	var found []*weirv1.Run
+	for id := range ids {
+		if run := m.RunByID(id); run != nil {
+			found = append(found, run)
+		}
+	}
+	slices.SortFunc(found, func(a, b *weirv1.Run) int {
+		if (a.Parent == "") != (b.Parent == "") {
+			return cmp.Compare(a.Parent, b.Parent)
+		}
+		return cmp.Compare(b.Number, a.Number)
+	})
+	found = found[:min(len(found), limit)]
+	for i, run := range found {
+		found[i] = summaryOf(run)
+	}
+	return found
+}
+
+// summaryOf returns a copy of a run without its spec and events, which are large.
+func summaryOf(run *weirv1.Run) *weirv1.Run {
+	return proto.CloneOf(rules.ShallowCopy(run, "spec", "events"))
+}
+
+// IsBusy reports whether a run has tasks whose processes may still be alive.
+func IsBusy(m *state.Machine, runID string) bool {
+	run := m.RunByID(runID)
+	return run != nil && proc.HasLiveTasks(run)
+}
 
 // ChangedRuns returns up to limit runs, without specs and events, whose revision differs from the one in seen or that
 // are listed in forced. It also returns the ids in seen that no longer exist. Both maps are keyed by run id.
@@ -89,9 +136,4 @@ func EndedBetween(m *state.Machine, from, until time.Time) (ids []string) {
 		}
 	}
 	return ids
-}
-
-// summaryOf returns a copy of a run without its spec and events, which are large.
-func summaryOf(run *weirv1.Run) *weirv1.Run {
-	return proto.CloneOf(rules.ShallowCopy(run, "spec", "events"))
 }

@@ -4,136 +4,17 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/deploy"
-	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/serve/traffic"
-	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
-
-// Decision is the end of a rollout.
-type Decision struct {
-	Deployment string
-	// Version is the candidate, which was promoted or else rolled back.
-	Version  uint64
-	Promoted bool
-	Reason   string
-	Time     time.Time
-	// Change identifies the decision within its deployment.
-	Change uint64
-}
-
-// Decisions returns the last decision of each visible deployment, if it was made after since.
-func Decisions(m *state.Machine, since time.Time) (decisions []Decision) {
-	for _, d := range m.VisibleDeployments() {
-		for _, note := range slices.Backward(d.Notes) {
-			if reason, promoted, ok := decisionOf(note); ok {
-				// A version that was rolled back can be the candidate again, as when a shadow gets traffic.
-				isRetried := !promoted && d.Trial != nil && d.Trial.Version.GetVersion() == note.Version
-				if at := note.Time.AsTime(); at.After(since) && !isRetried {
-					decisions = append(decisions, Decision{d.Name, note.Version, promoted, reason, at, note.Change})
-				}
-				break
-			}
-		}
-	}
-	return decisions
-}
-
-// decisionOf interprets a history note.
-func decisionOf(note *weirv1.DeploymentNote) (reason string, promoted, ok bool) {
-	if note.What == deploy.NoteRolledBack {
-		return wording.Sentence(note.Text), false, true
-	}
-	if args := wording.Promoted.Find(note.Text); args != nil && (note.What == deploy.NoteDeploying || note.What == deploy.NoteServing) {
-		return args[0], true, true
-	}
-	return "", false, false
-}
-
-// followerSettings makes an automatic deploy keep all settings, so that it does not undo a later `deployment scale`.
-func followerSettings(m *state.Machine, config *workflow.DeployConfig) {
-	if m.Has(rules.KeptSettings) {
-		config.Keep, config.Drift = workflow.UnnamedSettings("{}"), nil
-		m.KeepSettings(config)
-	}
-	if d := m.DeploymentByName(cmp.Or(config.Name, config.Model.Name)); d.GetShards() > 0 {
-		config.Shards = max(config.Shards, int(d.Shards)) // The table may have outgrown the setting.
-	}
-}
-
-// measuresOf returns what the processes of a deployment measure, or nil for the defaults.
-func measuresOf(d *weirv1.Deployment) *weirv1.Measures {
-	measures := proto.CloneOf(d.Settings.GetMeasures())
-	if drift := d.Settings.GetDrift(); drift != nil {
-		measures = cmp.Or(measures, new(weirv1.Measures))
-		measures.Drift = proto.CloneOf(drift)
-	}
-	return measures
-}
-
-// SupportsLayout reports whether the version that replaces current may have a layout. Any node may be running the
-// deployment's processes, unless current has a layout too; see editionOf.
-// outdated are the serving processes that do not announce support. An upgraded agent has yet to replace those on its
-// node, which may be of any earlier release.
-func SupportsLayout(m *state.Machine, current *weirv1.ServedVersion, outdated ...string) bool {
-	awaitsReplacement := func(taskID string) bool {
-		o, err := m.FindTask(taskID)
-		return err == nil && edition.Edition(m.Node(o.Task.Node).GetEdition()) > edition.Third
-	}
-	return m.Has(rules.Layouts) &&
-		(current.GetLayout() != nil || m.Edition().Has(edition.ImportedModels) && !slices.ContainsFunc(outdated, awaitsReplacement))
-}
-
-// candidateVersions returns the versions that processes must keep loaded in addition to the current one.
-func candidateVersions(d *weirv1.Deployment) []*weirv1.ServedVersion {
-	if d.Trial == nil {
-		return nil
-	}
-	if d.Trial.Next != nil {
-		return []*weirv1.ServedVersion{d.Trial.Version, d.Trial.Next}
-	}
-	return []*weirv1.ServedVersion{d.Trial.Version}
-}
-
-// Deployer identifies the step that last configured a deployment.
-type Deployer struct {
-	Deployment string
-	Resources  *weirv1.Resources
-	Run        *weirv1.Run
-	Step       string
-}
-
-// PossiblyIdle returns the deployments that reserve exactly LegacyCPUMillis, and so may hold CPU that was never
-// requested. A spec can also request that amount explicitly, so the caller must check it. isExplicit reports the
-// deployments for which that is already known.
-func PossiblyIdle(m *state.Machine, isExplicit func(runID, deployment string) bool) []Deployer {
-	var found []Deployer
-	for deployment := range m.Servers() {
-		if deployment.Resources.GetCpuMillis() != deploy.LegacyCPUMillis || isExplicit(deployment.RunId, deployment.Name) {
-			continue
-		}
-		run := m.RunByID(deployment.RunId)
-		for _, step := range run.GetSteps() {
-			if !proc.IsDeploy(step) {
-				continue
-			}
-			if config, err := deploy.ConfigOf(step); err == nil && config.Name == deployment.Name {
-				found = append(found, Deployer{deployment.Name, proto.CloneOf(deployment.Resources), proto.CloneOf(run), step.Name})
-			}
-		}
-	}
-	return found
-}
 
 // Served is the serving configuration of a deployment, from which the leader derives routes and model placement.
 type Served struct {
@@ -211,22 +92,65 @@ func ServedOf(m *state.Machine, name string) (Served, bool) {
 	return s, true
 }
 
+// applyShards adapts the route and the load request of a deployment's current processes to its shards. r may be nil.
+func applyShards(shards uint32, r *weirv1.Route, request *LoadRequest) {
+	if shards == 0 {
+		return
+	}
+	request.Processes *= int(shards)
+	versions := slices.Concat(request.Versions, request.Awaited)
+	if r != nil {
+		r.Replicas, r.MostReplicas = r.Replicas*shards, r.MostReplicas*shards
+		versions = append(versions, r.Version, r.Previous, r.Trial.GetVersion())
+	}
+	for _, v := range versions {
+		if v != nil {
+			v.Shards = shards
+		}
+	}
+}
+
+// candidateVersions returns the versions that processes must keep loaded in addition to the current one.
+func candidateVersions(d *weirv1.Deployment) []*weirv1.ServedVersion {
+	if d.Trial == nil {
+		return nil
+	}
+	if d.Trial.Next != nil {
+		return []*weirv1.ServedVersion{d.Trial.Version, d.Trial.Next}
+	}
+	return []*weirv1.ServedVersion{d.Trial.Version}
+}
+
+// measuresOf returns what the processes of a deployment measure, or nil for the defaults.
+func measuresOf(d *weirv1.Deployment) *weirv1.Measures {
+	measures := proto.CloneOf(d.Settings.GetMeasures())
+	if drift := d.Settings.GetDrift(); drift != nil {
+		measures = cmp.Or(measures, new(weirv1.Measures))
+		measures.Drift = proto.CloneOf(drift)
+	}
+	return measures
+}
+
+// SupportsLayout reports whether the version that replaces current may have a layout. Any node may be running the
+// deployment's processes, unless current has a layout too; see editionOf in package state.
+//
+// outdated are the serving processes that do not announce support. An upgraded agent has yet to replace those on its
+// node, which may be of any earlier release.
+func SupportsLayout(m *state.Machine, current *weirv1.ServedVersion, outdated ...string) bool {
+	awaitsReplacement := func(taskID string) bool {
+		o, err := m.FindTask(taskID)
+		return err == nil && edition.Edition(m.Node(o.Task.Node).GetEdition()) > edition.Third
+	}
+	return m.Has(rules.Layouts) &&
+		(current.GetLayout() != nil || m.Edition().Has(edition.ImportedModels) && !slices.ContainsFunc(outdated, awaitsReplacement))
+}
+
 // poolOf returns the name of the pool that serves a deployment.
 func poolOf(d *weirv1.Deployment) string {
 	if d.Pool != "" {
 		return d.Pool
 	}
 	return route.DedicatedPool(d.Name)
-}
-
-// DeploymentNames returns the sorted names of all deployments.
-func DeploymentNames(m *state.Machine) []string {
-	all := m.VisibleDeployments()
-	names := make([]string, len(all))
-	for i, d := range all {
-		names[i] = d.Name
-	}
-	return names
 }
 
 // ServedModel returns the versions of a model that gateways route to, or nil if it has none.
@@ -339,24 +263,6 @@ func ServingTask(m *state.Machine, id string) *weirv1.Task {
 		return proto.CloneOf(o.Task)
 	}
 	return nil
-}
-
-// applyShards adapts the route and the load request of a deployment's current processes to its shards. r may be nil.
-func applyShards(shards uint32, r *weirv1.Route, request *LoadRequest) {
-	if shards == 0 {
-		return
-	}
-	request.Processes *= int(shards)
-	versions := slices.Concat(request.Versions, request.Awaited)
-	if r != nil {
-		r.Replicas, r.MostReplicas = r.Replicas*shards, r.MostReplicas*shards
-		versions = append(versions, r.Version, r.Previous, r.Trial.GetVersion())
-	}
-	for _, v := range versions {
-		if v != nil {
-			v.Shards = shards
-		}
-	}
 }
 
 // ShardNeed describes a version with a large embedding table that does not fit in its processes.

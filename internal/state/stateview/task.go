@@ -1,8 +1,3 @@
-// Package stateview derives from the replicated state what the leader's loops and the API need: task specs, serving
-// tables, due schedules, wait reasons and Slurm jobs.
-//
-// Its functions only read, through the methods of state.Machine, so they see no more than the machine's teams. They run
-// between entries and are not part of the log format.
 package stateview
 
 import (
@@ -25,195 +20,87 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// gangPosition returns the rank of a process within its command gang and node, or nil for other steps.
-func gangPosition(m *state.Machine, step *weirv1.Step, id taskid.ID) *weirv1.GangPlace {
-	if step.Gang == nil {
-		return nil
+// Task is the current configuration of a task, as the leader sends it.
+type Task struct {
+	Spec *weirv1.TaskSpec
+	Node string // set with Spec
+	// Assignment and Checkpoint belong to the task's training job. Either may be nil. Assignment is shared, and must
+	// not be modified.
+	Assignment *weirv1.Assignment
+	Checkpoint *weirv1.Checkpoint
+	// Yield is set for the workers of a training job that is being preempted.
+	Yield *weirv1.Yield
+	// Stream is set for the workers of a streaming training job.
+	Stream *weirv1.Stream
+	// Deployment is set for a process that can serve only one deployment, like those of the first release. Other
+	// processes get their models through routes; see Served.
+	Deployment *weirv1.Deployment
+	// Secrets lists the secrets of Team that the task passes to user code.
+	Secrets []*weirv1.SecretUse
+	Team    string
+}
+
+// TaskOf returns the configuration of the task with the given id, or an error if the task is no longer needed.
+func TaskOf(m *state.Machine, taskID string) (Task, error) {
+	o, err := m.CurrentTask(taskID)
+	if err != nil {
+		return Task{}, err
 	}
-	position := &weirv1.GangPlace{Rank: id.Index, Size: uint32(len(step.Tasks))}
-	self := step.Tasks[slices.IndexFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Index == id.Index })].Node
-	if m.Node(self).GetEngine() != "" { // The engine decides later which processes share a machine.
-		position.LocalSize, position.NodeRank, position.Nodes = 1, position.Rank, position.Size
-		return position
-	}
-	var nodes []string // in rank order
-	for _, task := range step.Tasks {
-		if !slices.Contains(nodes, task.Node) {
-			nodes = append(nodes, task.Node)
+	task := updatesOf(m, o)
+	task.Spec, task.Node = specOf(o), o.Task.Node
+	task.Spec.RequiresHealthyNode = m.RequiresHealth(o.Task.Node)
+	if o.Step != nil {
+		task.Spec.Gang, task.Spec.Job = gangPosition(m, o.Step, o.ID), jobInfo(o)
+		task.Spec.SoftwareCheck, task.Spec.StallCheck = softwareCheck(o), m.StallCheck(o.Step)
+		task.Spec.ReportsTiming = proc.IsTraining(o.Step) && m.Has(rules.Stragglers)
+		if o.Run.Packs && o.Run.Parent != "" {
+			task.Spec.WholeOutputs = inlineOutputs(m, o.Run)
 		}
-		if task.Node == self {
-			if position.LocalSize++; task.Index < id.Index {
-				position.LocalRank++
+	}
+	if o.Run != nil && m.Has(rules.Rollouts) { // Earlier formats do not delete the files that a task writes when these are set.
+		task.Spec.RunNumber, task.Spec.Workflow = o.Run.Number, o.Run.Workflow
+	}
+	if o.Deployment != nil {
+		return task, nil
+	}
+	if o.ID.Role != weirv1.Role_ROLE_PS {
+		task.Secrets, task.Team = o.Step.Secrets, access.TeamName(o.Run.Team)
+	}
+	if o.ID.Role == weirv1.Role_ROLE_COMMAND {
+		for _, saved := range slices.Backward(m.CheckpointsFor(o.Run.Id + "/" + o.Step.Name)) {
+			if o.Step.Gang != nil && saved.Version > o.Step.Gang.Saved {
+				continue // Process 0 saved it after this round started.
 			}
+			task.Spec.Saved = append(task.Spec.Saved, proto.CloneOf(saved))
 		}
+		task.Spec.SkippedCheckpoint = o.Step.CommandProgress.GetSkipped()
 	}
-	position.NodeRank, position.Nodes = uint32(slices.Index(nodes, self)), uint32(len(nodes))
-	return position
+	return task, nil
 }
 
-// PlannedFault validates an injected fault and converts it to the form that package fault uses.
-func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
-	planned := fault.Fault{
-		Kind: cmp.Or(fault.Kind(f.GetKind()), fault.Kill), Point: cmp.Or(fault.Point(f.GetPoint()), fault.Published),
-		Version: f.GetVersion(), For: time.Duration(f.GetForMs()) * time.Millisecond, Peer: f.GetPeer(),
+// TaskUpdates is like TaskOf, but omits Spec, Secrets and Team, which a process receives only once. Its cost does not
+// depend on the size of the task's job.
+func TaskUpdates(m *state.Machine, taskID string) (Task, error) {
+	o, err := m.CurrentTask(taskID)
+	if err != nil {
+		return Task{}, err
 	}
-	const maxDuration = time.Hour
-	if f.GetForMs() > uint64(maxDuration/time.Millisecond) {
-		return planned, fmt.Errorf("%w: the fault duration is too long: got %d ms, the limit is one hour", rules.ErrInvalid, f.GetForMs())
-	}
-	role := fault.Role(taskid.RoleName(f.GetRole()))
-	if slot, known := fault.Find(planned.Point); !known || !slot.HasRole(role) {
-		return planned, fmt.Errorf("%w: role %s has no fault point %q; 'weir drill points' lists them", rules.ErrInvalid, role, planned.Point)
-	}
-	if role == fault.Command && planned.Kind != fault.Kill && planned.Kind != fault.Stop {
-		return planned, fmt.Errorf("%w: a command does not support faults of kind %s; use kill or stop", rules.ErrInvalid, planned.Kind)
-	}
-	if read, err := fault.Parse(planned.String()); err != nil || len(read) != 1 {
-		return planned, fmt.Errorf("%w: %w", rules.ErrInvalid, err)
-	}
-	return planned, nil
+	return updatesOf(m, o), nil
 }
 
-// plannedFaults returns the encoded faults to inject into a task's process. Except for fault.Trace, they apply only to the
-// first attempt, so that a retry succeeds. A fault that names no process applies to the first that is not requeued.
-func plannedFaults(o proc.Ref) string {
-	var values []string
-	for _, f := range o.Step.Faults {
-		planned, err := PlannedFault(f)
-		isTarget := o.ID.Attempt == 1 && f.GetIndex() == o.ID.Index && o.ID.Incarnation == cmp.Or(f.GetProcess(), 1+o.Task.Requeues)
-		if err == nil && f.Role == o.ID.Role && (isTarget || planned.Kind == fault.Trace) {
-			values = append(values, planned.String())
+func updatesOf(m *state.Machine, o proc.Ref) (task Task) {
+	switch {
+	case o.Deployment != nil:
+		if !o.Task.Frames {
+			task.Deployment = legacyDeployment(o.Deployment)
+		}
+	case o.ID.Role != weirv1.Role_ROLE_COMMAND:
+		task.Assignment, task.Checkpoint = m.AssignmentOf(o), proto.CloneOf(o.Step.Checkpoint)
+		if o.ID.Role == weirv1.Role_ROLE_WORKER {
+			task.Yield, task.Stream = proto.CloneOf(o.Step.Yield), proto.CloneOf(o.Step.Stream)
 		}
 	}
-	return strings.Join(values, ",")
-}
-
-// StackRequests returns a request for each desired task on a node that has stall detection. Its number is 0 unless the
-// task's stacks are needed.
-func StackRequests(m *state.Machine, node string, now time.Time) (requests []*weirv1.StackRequest) {
-	for o := range m.CommandsOn(node) {
-		if !o.IsCurrent() || m.StallCheck(o.Step) == nil {
-			continue
-		}
-		request := &weirv1.StackRequest{TaskId: o.Task.Id, Number: o.Task.StackRequest}
-		for _, peer := range o.Step.Tasks {
-			// An exit is activity: a silent rank may outlive the one that logs.
-			if request.Number != 0 && peer.EndedAt != nil {
-				due := peer.EndedAt.AsTime().Add(rules.Milliseconds(m.StallCheck(o.Step).AfterMs))
-				request.DelayMs = max(request.DelayMs, uint64(max(due.Sub(now).Milliseconds(), 0)))
-			}
-		}
-		requests = append(requests, request)
-	}
-	return requests
-}
-
-// StepSpec returns the spec of the first process of a step, whether or not it is running. Its secrets have no values.
-// The step must have processes.
-func StepSpec(run *weirv1.Run, step *weirv1.Step) *weirv1.TaskSpec {
-	role := step.Groups[0].Role
-	task := &weirv1.Task{Id: run.Id + "/" + step.Name, Role: role, Resources: new(weirv1.Resources)}
-	spec := specOf(proc.Ref{Run: run, Step: step, Task: task, ID: taskid.ID{Role: role}})
-	spec.Fault, spec.RunNumber = "", run.Number
-	for _, use := range step.Secrets {
-		spec.Secrets = append(spec.Secrets, &weirv1.TaskSecret{Variable: use.Variable})
-	}
-	if step.Gang != nil {
-		spec.Gang = &weirv1.GangPlace{Size: step.Groups[0].Count}
-	}
-	if step.Checkpoint != nil {
-		spec.Saved = []*weirv1.Checkpoint{step.Checkpoint}
-	}
-	return spec
-}
-
-// LoggingCaller returns the identity with which a live task logs to its run, and the id of that run.
-func LoggingCaller(m *state.Machine, taskID string) (caller rbac.Caller, run string, ok bool) {
-	o, err := m.FindTask(taskID)
-	if err != nil || o.Run == nil || !proc.IsLive(o.Task) {
-		return caller, "", false
-	}
-	return rbac.Caller{Name: o.Run.User, Roles: map[string]rbac.Role{access.TeamName(o.Run.Team): rbac.Submitter}}, o.Run.Id, true
-}
-
-// Runs returns the newest runs, newest first, without specs and events.
-func Runs(m *state.Machine, limit int) []*weirv1.Run {
-	var runs []*weirv1.Run
-	for _, run := range slices.Backward(m.VisibleRuns()) {
-		if len(runs) == limit {
-			break
-		}
-		runs = append(runs, summaryOf(run))
-	}
-	return runs
-}
-
-// TopRuns returns up to limit of the runs with the given ids, without specs and events: top-level runs first, and
-// newest first.
-func TopRuns(m *state.Machine, ids map[string]bool, limit int) []*weirv1.Run {
-	var found []*weirv1.Run
-	for id := range ids {
-		if run := m.RunByID(id); run != nil {
-			found = append(found, run)
-		}
-	}
-	slices.SortFunc(found, func(a, b *weirv1.Run) int {
-		if (a.Parent == "") != (b.Parent == "") {
-			return cmp.Compare(a.Parent, b.Parent)
-		}
-		return cmp.Compare(b.Number, a.Number)
-	})
-	found = found[:min(len(found), limit)]
-	for i, run := range found {
-		found[i] = summaryOf(run)
-	}
-	return found
-}
-
-// Deployments returns the named deployment, or all deployments if name is empty.
-func Deployments(m *state.Machine, name string) []*weirv1.Deployment {
-	if d := m.DeploymentByName(name); d != nil {
-		return []*weirv1.Deployment{proto.CloneOf(d)}
-	}
-	return rules.CloneMatching(m.VisibleDeployments(), func(d *weirv1.Deployment) bool { return name == "" })
-}
-
-// maxListed is how many deployments fit into one response.
-const maxListed = 5000
-
-// ListDeployments returns one page of the deployments that match a request, sorted by name, and the total number of
-// matches.
-func ListDeployments(m *state.Machine, request *weirv1.ListDeploymentsRequest) (found []*weirv1.Deployment, total uint64) {
-	all := m.VisibleDeployments()
-	if name := request.GetName(); name != "" {
-		all = nil
-		if d := m.DeploymentByName(name); d != nil {
-			all = []*weirv1.Deployment{d}
-		}
-	}
-	pageSize := maxListed
-	if limit := int(request.GetLimit()); limit > 0 {
-		pageSize = min(pageSize, limit)
-	}
-	for _, d := range all {
-		if request.GetChange() != 0 && !slices.ContainsFunc(d.Notes, func(n *weirv1.DeploymentNote) bool {
-			return n.Change == request.Change && (request.What == "" || n.What == request.What)
-		}) {
-			continue
-		}
-		if total++; d.Name > request.GetAfter() && len(found) < pageSize {
-			found = append(found, proto.CloneOf(d))
-		}
-	}
-	return found, total
-}
-
-// FindDeployment returns the named deployment. If it does not exist, the error suggests alternatives.
-func FindDeployment(m *state.Machine, name string) (*weirv1.Deployment, error) {
-	if d := m.DeploymentByName(name); d != nil {
-		return proto.CloneOf(d), nil
-	}
-	return nil, fmt.Errorf("%w: there is no deployment %q%s", rules.ErrNotFound, name, rules.Suggest(name, DeploymentNames(m)))
+	return task
 }
 
 // Desired returns the specs of all processes that should be running. The specs do not include tokens.
@@ -281,133 +168,49 @@ func specOf(o proc.Ref) *weirv1.TaskSpec {
 	return spec
 }
 
-// Task is the current configuration of a task, as the leader sends it.
-type Task struct {
-	Spec *weirv1.TaskSpec
-	Node string // set with Spec
-	// Assignment and Checkpoint belong to the task's training job. Either may be nil. Assignment is shared, and must
-	// not be modified.
-	Assignment *weirv1.Assignment
-	Checkpoint *weirv1.Checkpoint
-	// Yield is set for the workers of a training job that is being preempted.
-	Yield *weirv1.Yield
-	// Stream is set for the workers of a streaming training job.
-	Stream *weirv1.Stream
-	// Deployment is set for a process that can serve only one deployment, like those of the first release. Other
-	// processes get their models through routes; see Served.
-	Deployment *weirv1.Deployment
-	// Secrets lists the secrets of Team that the task passes to user code.
-	Secrets []*weirv1.SecretUse
-	Team    string
+// StepSpec returns the spec of the first process of a step, whether or not it is running. Its secrets have no values.
+// The step must have processes.
+func StepSpec(run *weirv1.Run, step *weirv1.Step) *weirv1.TaskSpec {
+	role := step.Groups[0].Role
+	task := &weirv1.Task{Id: run.Id + "/" + step.Name, Role: role, Resources: new(weirv1.Resources)}
+	spec := specOf(proc.Ref{Run: run, Step: step, Task: task, ID: taskid.ID{Role: role}})
+	spec.Fault, spec.RunNumber = "", run.Number
+	for _, use := range step.Secrets {
+		spec.Secrets = append(spec.Secrets, &weirv1.TaskSecret{Variable: use.Variable})
+	}
+	if step.Gang != nil {
+		spec.Gang = &weirv1.GangPlace{Size: step.Groups[0].Count}
+	}
+	if step.Checkpoint != nil {
+		spec.Saved = []*weirv1.Checkpoint{step.Checkpoint}
+	}
+	return spec
 }
 
-// TaskOf returns the configuration of the task with the given id, or an error if the task is no longer needed.
-func TaskOf(m *state.Machine, taskID string) (Task, error) {
-	o, err := m.CurrentTask(taskID)
-	if err != nil {
-		return Task{}, err
+// gangPosition returns the rank of a process within its command gang and node, or nil for other steps.
+func gangPosition(m *state.Machine, step *weirv1.Step, id taskid.ID) *weirv1.GangPlace {
+	if step.Gang == nil {
+		return nil
 	}
-	task := updatesOf(m, o)
-	task.Spec, task.Node = specOf(o), o.Task.Node
-	task.Spec.RequiresHealthyNode = m.RequiresHealth(o.Task.Node)
-	if o.Step != nil {
-		task.Spec.Gang, task.Spec.Job = gangPosition(m, o.Step, o.ID), jobInfo(o)
-		task.Spec.SoftwareCheck, task.Spec.StallCheck = softwareCheck(o), m.StallCheck(o.Step)
-		task.Spec.ReportsTiming = proc.IsTraining(o.Step) && m.Has(rules.Stragglers)
-		if o.Run.Packs && o.Run.Parent != "" {
-			task.Spec.WholeOutputs = inlineOutputs(m, o.Run)
+	position := &weirv1.GangPlace{Rank: id.Index, Size: uint32(len(step.Tasks))}
+	self := step.Tasks[slices.IndexFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Index == id.Index })].Node
+	if m.Node(self).GetEngine() != "" { // The engine decides later which processes share a machine.
+		position.LocalSize, position.NodeRank, position.Nodes = 1, position.Rank, position.Size
+		return position
+	}
+	var nodes []string // in rank order
+	for _, task := range step.Tasks {
+		if !slices.Contains(nodes, task.Node) {
+			nodes = append(nodes, task.Node)
 		}
-	}
-	if o.Run != nil && m.Has(rules.Rollouts) { // Earlier formats do not delete the files that a task writes when these are set.
-		task.Spec.RunNumber, task.Spec.Workflow = o.Run.Number, o.Run.Workflow
-	}
-	if o.Deployment != nil {
-		return task, nil
-	}
-	if o.ID.Role != weirv1.Role_ROLE_PS {
-		task.Secrets, task.Team = o.Step.Secrets, access.TeamName(o.Run.Team)
-	}
-	if o.ID.Role == weirv1.Role_ROLE_COMMAND {
-		for _, saved := range slices.Backward(m.CheckpointsFor(o.Run.Id + "/" + o.Step.Name)) {
-			if o.Step.Gang != nil && saved.Version > o.Step.Gang.Saved {
-				continue // Process 0 saved it after this round started.
-			}
-			task.Spec.Saved = append(task.Spec.Saved, proto.CloneOf(saved))
-		}
-		task.Spec.SkippedCheckpoint = o.Step.CommandProgress.GetSkipped()
-	}
-	return task, nil
-}
-
-// TaskUpdates is like Task, but omits Spec, Secrets and Team, which a process receives only once. Its cost does not
-// depend on the size of the task's job.
-func TaskUpdates(m *state.Machine, taskID string) (Task, error) {
-	o, err := m.CurrentTask(taskID)
-	if err != nil {
-		return Task{}, err
-	}
-	return updatesOf(m, o), nil
-}
-
-func updatesOf(m *state.Machine, o proc.Ref) (task Task) {
-	switch {
-	case o.Deployment != nil:
-		if !o.Task.Frames {
-			task.Deployment = legacyDeployment(o.Deployment)
-		}
-	case o.ID.Role != weirv1.Role_ROLE_COMMAND:
-		task.Assignment, task.Checkpoint = m.AssignmentOf(o), proto.CloneOf(o.Step.Checkpoint)
-		if o.ID.Role == weirv1.Role_ROLE_WORKER {
-			task.Yield, task.Stream = proto.CloneOf(o.Step.Yield), proto.CloneOf(o.Step.Stream)
-		}
-	}
-	return task
-}
-
-// Joined reports whether the state already records the contents of a task's hello.
-func Joined(m *state.Machine, hello *weirv1.TaskHello) bool {
-	o, err := m.FindTask(hello.GetTaskId())
-	return err == nil && o.Task.State == weirv1.TaskState_TASK_STATE_RUNNING && o.Task.CpuClass != "" &&
-		o.Task.Address == hello.Address && o.Task.Pid == hello.Pid && (o.Task.Frames == hello.Frames || !m.Has(rules.Pools))
-}
-
-// Busy reports whether a run has tasks whose processes may still be alive.
-func Busy(m *state.Machine, runID string) bool {
-	run := m.RunByID(runID)
-	return run != nil && proc.HasLiveTasks(run)
-}
-
-// SessionTask is a task that is expected to keep a session with the leader.
-type SessionTask struct {
-	// Step is "<run>/<step>", or empty for a serving replica.
-	Step string
-	// Started is when the process was first seen. Joined is set if it has ever connected.
-	Started time.Time
-	Joined  bool
-	Node    string
-}
-
-// SessionTasks returns all running, desired tasks except commands, by id.
-func SessionTasks(m *state.Machine) map[string]SessionTask {
-	tasks := make(map[string]SessionTask)
-	for deployment := range m.Servers() {
-		for _, task := range deployment.Tasks {
-			if task.State == weirv1.TaskState_TASK_STATE_RUNNING {
-				tasks[task.Id] = SessionTask{Started: task.StartedAt.AsTime(), Joined: task.CpuClass != "", Node: task.Node}
+		if task.Node == self {
+			if position.LocalSize++; task.Index < id.Index {
+				position.LocalRank++
 			}
 		}
 	}
-	for run := range m.UnfinishedRuns() {
-		for t := range proc.DesiredTasks(run) {
-			if t.Task.Role == weirv1.Role_ROLE_COMMAND || t.Task.State != weirv1.TaskState_TASK_STATE_RUNNING {
-				continue
-			}
-			tasks[t.Task.Id] = SessionTask{
-				Step: run.Id + "/" + t.Step.Name, Started: t.Task.StartedAt.AsTime(), Joined: t.Task.CpuClass != "", Node: t.Task.Node,
-			}
-		}
-	}
-	return tasks
+	position.NodeRank, position.Nodes = uint32(slices.Index(nodes, self)), uint32(len(nodes))
+	return position
 }
 
 // workDirOf returns the work directory of a command, or nil if it runs in its agent's directory. code names the code
@@ -465,4 +268,110 @@ func inlineOutputs(m *state.Machine, run *weirv1.Run) []string {
 		slices.Sort(names)
 	}
 	return slices.Compact(names)
+}
+
+// PlannedFault validates an injected fault and converts it to the form that package fault uses.
+func PlannedFault(f *weirv1.Fault) (fault.Fault, error) {
+	planned := fault.Fault{
+		Kind: cmp.Or(fault.Kind(f.GetKind()), fault.Kill), Point: cmp.Or(fault.Point(f.GetPoint()), fault.Published),
+		Version: f.GetVersion(), For: time.Duration(f.GetForMs()) * time.Millisecond, Peer: f.GetPeer(),
+	}
+	const maxDuration = time.Hour
+	if f.GetForMs() > uint64(maxDuration/time.Millisecond) {
+		return planned, fmt.Errorf("%w: the fault duration is too long: got %d ms, the limit is one hour", rules.ErrInvalid, f.GetForMs())
+	}
+	role := fault.Role(taskid.RoleName(f.GetRole()))
+	if slot, known := fault.Find(planned.Point); !known || !slot.HasRole(role) {
+		return planned, fmt.Errorf("%w: role %s has no fault point %q; 'weir drill points' lists them", rules.ErrInvalid, role, planned.Point)
+	}
+	if role == fault.Command && planned.Kind != fault.Kill && planned.Kind != fault.Stop {
+		return planned, fmt.Errorf("%w: a command does not support faults of kind %s; use kill or stop", rules.ErrInvalid, planned.Kind)
+	}
+	if read, err := fault.Parse(planned.String()); err != nil || len(read) != 1 {
+		return planned, fmt.Errorf("%w: %w", rules.ErrInvalid, err)
+	}
+	return planned, nil
+}
+
+// plannedFaults returns the encoded faults to inject into a task's process. Except for fault.Trace, they apply only to the
+// first attempt, so that a retry succeeds. A fault that names no process applies to the first that is not requeued.
+func plannedFaults(o proc.Ref) string {
+	var values []string
+	for _, f := range o.Step.Faults {
+		planned, err := PlannedFault(f)
+		isTarget := o.ID.Attempt == 1 && f.GetIndex() == o.ID.Index && o.ID.Incarnation == cmp.Or(f.GetProcess(), 1+o.Task.Requeues)
+		if err == nil && f.Role == o.ID.Role && (isTarget || planned.Kind == fault.Trace) {
+			values = append(values, planned.String())
+		}
+	}
+	return strings.Join(values, ",")
+}
+
+// StackRequests returns a request for each desired task on a node that has stall detection. Its number is 0 unless the
+// task's stacks are needed.
+func StackRequests(m *state.Machine, node string, now time.Time) (requests []*weirv1.StackRequest) {
+	for o := range m.CommandsOn(node) {
+		if !o.IsCurrent() || m.StallCheck(o.Step) == nil {
+			continue
+		}
+		request := &weirv1.StackRequest{TaskId: o.Task.Id, Number: o.Task.StackRequest}
+		for _, peer := range o.Step.Tasks {
+			// An exit is activity: a silent rank may outlive the one that logs.
+			if request.Number != 0 && peer.EndedAt != nil {
+				due := peer.EndedAt.AsTime().Add(rules.Milliseconds(m.StallCheck(o.Step).AfterMs))
+				request.DelayMs = max(request.DelayMs, uint64(max(due.Sub(now).Milliseconds(), 0)))
+			}
+		}
+		requests = append(requests, request)
+	}
+	return requests
+}
+
+// LoggingCaller returns the identity with which a live task logs to its run, and the id of that run.
+func LoggingCaller(m *state.Machine, taskID string) (caller rbac.Caller, run string, ok bool) {
+	o, err := m.FindTask(taskID)
+	if err != nil || o.Run == nil || !proc.IsLive(o.Task) {
+		return caller, "", false
+	}
+	return rbac.Caller{Name: o.Run.User, Roles: map[string]rbac.Role{access.TeamName(o.Run.Team): rbac.Submitter}}, o.Run.Id, true
+}
+
+// HasJoined reports whether the state already records the contents of a task's hello.
+func HasJoined(m *state.Machine, hello *weirv1.TaskHello) bool {
+	o, err := m.FindTask(hello.GetTaskId())
+	return err == nil && o.Task.State == weirv1.TaskState_TASK_STATE_RUNNING && o.Task.CpuClass != "" &&
+		o.Task.Address == hello.Address && o.Task.Pid == hello.Pid && (o.Task.Frames == hello.Frames || !m.Has(rules.Pools))
+}
+
+// SessionTask is a task that is expected to keep a session with the leader.
+type SessionTask struct {
+	// Step is "<run>/<step>", or empty for a serving replica.
+	Step string
+	// Started is when the process was first seen. Joined is set if it has ever connected.
+	Started time.Time
+	Joined  bool
+	Node    string
+}
+
+// SessionTasks returns all running, desired tasks except commands, by id.
+func SessionTasks(m *state.Machine) map[string]SessionTask {
+	tasks := make(map[string]SessionTask)
+	for deployment := range m.Servers() {
+		for _, task := range deployment.Tasks {
+			if task.State == weirv1.TaskState_TASK_STATE_RUNNING {
+				tasks[task.Id] = SessionTask{Started: task.StartedAt.AsTime(), Joined: task.CpuClass != "", Node: task.Node}
+			}
+		}
+	}
+	for run := range m.UnfinishedRuns() {
+		for t := range proc.DesiredTasks(run) {
+			if t.Task.Role == weirv1.Role_ROLE_COMMAND || t.Task.State != weirv1.TaskState_TASK_STATE_RUNNING {
+				continue
+			}
+			tasks[t.Task.Id] = SessionTask{
+				Step: run.Id + "/" + t.Step.Name, Started: t.Task.StartedAt.AsTime(), Joined: t.Task.CpuClass != "", Node: t.Task.Node,
+			}
+		}
+	}
+	return tasks
 }

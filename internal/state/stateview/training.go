@@ -45,8 +45,8 @@ type TrainingTask struct {
 	LastCopy bool
 }
 
-// StatusOf returns the status of a training job. ok is false unless the job is running and has an assignment.
-func StatusOf(m *state.Machine, trainingID string) (status TrainingStatus, ok bool) {
+// TrainingStatusOf returns the status of a training job. ok is false unless the job is running and has an assignment.
+func TrainingStatusOf(m *state.Machine, trainingID string) (status TrainingStatus, ok bool) {
 	_, step, err := m.FindTraining(trainingID)
 	if err != nil || step.State != weirv1.StepState_STEP_STATE_RUNNING || step.Assignment == nil {
 		return status, false
@@ -87,9 +87,9 @@ func StatusOf(m *state.Machine, trainingID string) (status TrainingStatus, ok bo
 	return status, true
 }
 
-// Training returns what a checkpoint of a training job must match: the number of partitions, which is 0 before the
+// CheckpointShape returns what a checkpoint of a training job must match: the number of partitions, which is 0 before the
 // first assignment, and the numerics class.
-func Training(m *state.Machine, id string) (partitions uint32, numerics string) {
+func CheckpointShape(m *state.Machine, id string) (partitions uint32, numerics string) {
 	run, step, err := m.FindTraining(id)
 	if err != nil {
 		return 0, ""
@@ -108,9 +108,9 @@ func CheckpointSettled(m *state.Machine, trainingID string, lineage uint32, vers
 }
 
 // Processes returns the tasks of a job for package linkfail. responsive reports whether a task responds to the leader.
-func (w TrainingStatus) Processes(responsive func(task string) bool) []linkfail.Process {
-	processes := make([]linkfail.Process, len(w.Tasks))
-	for i, task := range w.Tasks {
+func (s TrainingStatus) Processes(responsive func(task string) bool) []linkfail.Process {
+	processes := make([]linkfail.Process, len(s.Tasks))
+	for i, task := range s.Tasks {
 		processes[i] = linkfail.Process{
 			ID: task.ID, Node: task.Node, Server: task.Role == weirv1.Role_ROLE_PS, SetAside: !task.LateSince.IsZero(),
 			Responsive: responsive(task.ID), Redundant: task.Redundant, LastCopy: task.LastCopy,
@@ -121,11 +121,9 @@ func (w TrainingStatus) Processes(responsive func(task string) bool) []linkfail.
 
 // DescribeProcess names a process as events do, such as "ps 1 on n2".
 func DescribeProcess(p linkfail.Process) string {
-	id, _ := taskid.Parse(p.ID) // Watch returns only valid ids.
+	id, _ := taskid.Parse(p.ID) // TrainingStatusOf returns only valid ids.
 	return taskid.DescribeSlot(id) + " on " + p.Node
 }
-
-// The timing of a training job stays out of the log. Only the leader's decisions about stragglers enter it (TM6).
 
 // ProfileJob returns the settings of a training step that its profile depends on.
 func ProfileJob(step *weirv1.Step) profile.Job {
@@ -146,6 +144,7 @@ func ProfileJob(step *weirv1.Step) profile.Job {
 }
 
 // ProfileMembers returns the settings and the assigned processes of a running training job. ok is false otherwise.
+// The job's timing stays out of the log, which only the leader's decisions about stragglers enter (TM6).
 func ProfileMembers(m *state.Machine, trainingID string) (job profile.Job, members []profile.Member, ok bool) {
 	_, step, err := m.FindTraining(trainingID)
 	if err != nil || !proc.IsAssignedTraining(step) {

@@ -80,7 +80,7 @@ type WaitReasons struct {
 	Store string
 }
 
-// Explain sets the Reason of each blocked step of run. The run must be a copy, such as FindRun returns.
+// Explain sets the Reason of each blocked step of run. The run must be a copy, such as Machine.FindRun returns.
 func Explain(m *state.Machine, run *weirv1.Run, o WaitReasons) {
 	if workflow.RunEnded(run.State) {
 		return
@@ -176,8 +176,8 @@ func firstReason(reasons map[string]string, gang string) string {
 	return reasons[first]
 }
 
-// OfDeployment reports whether a gang key or task id belongs to a deployment or pool rather than a run.
-func OfDeployment(name string) bool {
+// IsServing reports whether a gang key or task id belongs to a deployment or pool rather than a run.
+func IsServing(name string) bool {
 	return strings.HasPrefix(name, taskid.DeploymentOwner+"/") || strings.HasPrefix(name, taskid.PoolOwner+"/")
 }
 

@@ -11,20 +11,13 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// RemoveReplaced removes a task that has handed its slot over to a replacement.
-func RemoveReplaced(o proc.Ref) {
-	if o.Step != nil && o.Task.Leaving {
-		o.Step.Tasks = slices.DeleteFunc(o.Step.Tasks, func(t *weirv1.Task) bool { return t == o.Task })
-	}
-}
-
 // Roster lists the processes of a training job that can be assigned work now.
 type Roster struct {
 	Workers, Servers []*weirv1.Task
-	// complete is set if every slot except the spares has a joined, responsive process. Processes without a slot can
+	// Complete is set if every slot except the spares has a joined, responsive process. Processes without a slot can
 	// then leave.
 	Complete bool
-	// serverPending is set if a server is placed but has not joined yet.
+	// ServerPending is set if a server is placed but has not joined yet.
 	ServerPending bool
 }
 
@@ -166,5 +159,12 @@ func AdoptSingly(numUnits uint32, owned [][]uint32) {
 	}
 	for _, units := range owned {
 		slices.Sort(units)
+	}
+}
+
+// RemoveReplaced removes a task that has handed its slot over to a replacement.
+func RemoveReplaced(o proc.Ref) {
+	if o.Step != nil && o.Task.Leaving {
+		o.Step.Tasks = slices.DeleteFunc(o.Step.Tasks, func(t *weirv1.Task) bool { return t == o.Task })
 	}
 }

@@ -25,6 +25,18 @@ type Config struct {
 	Mode   string
 }
 
+// Of parses and validates the topology in the settings of a training step.
+func Of(step *weirv1.Step) (Config, error) {
+	var c Config
+	if err := json.Unmarshal([]byte(step.Config), &c); err != nil {
+		return Config{}, fmt.Errorf("%w: settings of step %s: %w", rules.ErrInvalid, step.Name, err)
+	}
+	if max(c.Replicas, c.Partitions, c.Parallel.Shards) > proc.MaxGang || uint64(c.Replicas)*uint64(c.Parallel.Shards) > proc.MaxGang {
+		return Config{}, fmt.Errorf("%w: step %s has %d replicas and %d partitions", rules.ErrInvalid, step.Name, c.Replicas, c.Partitions)
+	}
+	return c, nil
+}
+
 // NumUnits returns the number of units that are assigned to workers: replicas, or replica shards under model
 // parallelism. Shard m of replica r has the index m·Replicas + r, so a worker with several units usually holds only one
 // shard of the model.
@@ -39,18 +51,6 @@ func (c Config) Describe(phrase wording.Writer, a *weirv1.Assignment) string {
 		return phrase(wording.AssignedShards, a.Replicas, c.Parallel.Shards, len(a.Workers), a.Partitions, len(a.Servers))
 	}
 	return phrase(wording.AssignedOnce, a.Replicas, len(a.Workers), a.Partitions, len(a.Servers))
-}
-
-// Of parses and validates the topology in the settings of a training step.
-func Of(step *weirv1.Step) (Config, error) {
-	var c Config
-	if err := json.Unmarshal([]byte(step.Config), &c); err != nil {
-		return Config{}, fmt.Errorf("%w: settings of step %s: %w", rules.ErrInvalid, step.Name, err)
-	}
-	if max(c.Replicas, c.Partitions, c.Parallel.Shards) > proc.MaxGang || uint64(c.Replicas)*uint64(c.Parallel.Shards) > proc.MaxGang {
-		return Config{}, fmt.Errorf("%w: step %s has %d replicas and %d partitions", rules.ErrInvalid, step.Name, c.Replicas, c.Partitions)
-	}
-	return c, nil
 }
 
 // DivideRanges assigns each member a contiguous range of 0 to n−1. The ranges differ in length by at most one.

@@ -59,7 +59,7 @@ func (c *ServingChanges) Add(changes state.Changes, events []state.RunEvent) {
 	maps.Copy(c.Deployments, changes.Deployments)
 	maps.Copy(c.Pools, changes.Pools)
 	for _, event := range events {
-		if event.Event.GetExit() != nil && stateview.OfDeployment(event.Event.TaskId) {
+		if event.Event.GetExit() != nil && stateview.IsServing(event.Event.TaskId) {
 			c.Exits[event.Event.TaskId] = event.Event.Exit
 		}
 	}

@@ -73,7 +73,7 @@ func NodeTopic(name string) Topic { return Topic{"node", name} }
 // TaskTopic returns the topic of the configuration of a task. All tasks of a run, deployment or pool share it.
 func TaskTopic(id string) Topic {
 	run, rest, _ := strings.Cut(id, "/")
-	if stateview.OfDeployment(id) {
+	if stateview.IsServing(id) {
 		name, _, _ := strings.Cut(rest, "/")
 		return Topic{run, name}
 	}

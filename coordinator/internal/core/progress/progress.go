@@ -227,7 +227,7 @@ func (b *BlockedReasons) SetTask(taskID, reason string) {
 // may be waiting for it.
 func (b *BlockedReasons) Notify(name string) {
 	b.feed.NoteQueue()
-	if stateview.OfDeployment(name) {
+	if stateview.IsServing(name) {
 		b.progress.notifyAll()
 		return
 	}

@@ -65,7 +65,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 	}
 	deploys = new(weirv1.Deploys)
 	var problems []string
-	var checks []deploy.DeployCheck
+	var checks []deploy.Check
 	known := make(map[string]int)
 	followed := make([]followedJob, len(settings))
 	settings = slices.Clone(settings)
@@ -92,7 +92,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 				}
 				return use.Value, nil
 			})
-			check := deploy.DeployCheck{Config: workflow.DeployConfig{Replicas: workflow.Replicas{Least: 1, Most: 1}}}
+			check := deploy.Check{Config: workflow.DeployConfig{Replicas: workflow.Replicas{Least: 1, Most: 1}}}
 			if err == nil {
 				err = json.Unmarshal([]byte(config), &check.Config)
 			}

@@ -187,7 +187,7 @@ func (c *call) logState(runID string) (complete, busy bool, changed <-chan struc
 	}
 	poll := false
 	changed = c.Watch(fsm.RunTopic(runID), func(m *state.Machine) {
-		if busy = stateview.Busy(m, runID); !busy {
+		if busy = stateview.IsBusy(m, runID); !busy {
 			run, err := m.FindRun(runID)
 			complete = err != nil || workflow.RunEnded(run.State)
 			busy = !complete && slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return len(s.GetChildren().GetList()) > 0 })
