@@ -125,7 +125,8 @@ func (d *docGenerator) operation(c call) object {
 	} else {
 		for i := range in.Fields().Len() {
 			field := in.Fields().Get(i)
-			if name := string(field.Name()); !inPath[name] && !field.IsMap() && (field.Kind() != protoreflect.MessageKind || isTime(field.Message())) {
+			fitsQuery := !field.IsMap() && (field.Kind() != protoreflect.MessageKind || isTime(field.Message()))
+			if name := string(field.Name()); !inPath[name] && fitsQuery {
 				parameters = append(parameters, object{
 					"name": name, "in": "query", "required": slices.Contains(required, name),
 					"schema": d.field(field), "description": d.comments[string(in.Name())+"."+name],

@@ -84,7 +84,9 @@ func (l *log) view(ctx context.Context, from Source, now time.Time) (view *View,
 		return nil, 0, context.Cause(ctx)
 	}
 	if l.last != nil {
-		if !from.Ended.IsZero() && l.last.ended.Equal(from.Ended) || from.Ended.IsZero() && l.last.ended.IsZero() && now.Sub(l.refreshedAt) < minPollInterval {
+		isFinal := !from.Ended.IsZero() && l.last.ended.Equal(from.Ended)
+		isRecent := from.Ended.IsZero() && l.last.ended.IsZero() && now.Sub(l.refreshedAt) < minPollInterval
+		if isFinal || isRecent {
 			return l.last, l.size(), nil
 		}
 	}

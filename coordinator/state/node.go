@@ -214,7 +214,8 @@ func (m *Machine) LegacyPorts(node string) map[string]uint32 {
 // changeNode drains, undrains, labels or removes a node, or records its health.
 func (c change) changeNode(request *weirv1.NodeChange) error {
 	node := c.Node(request.GetNode())
-	if c.Has(rules.Access) && (request.Expelled || request.Removed && node == nil) && c.editAccess().RemoveMember(access.RoleNode, request.GetNode()) {
+	onlyMember := request.GetExpelled() || request.GetRemoved() && node == nil
+	if c.Has(rules.Access) && onlyMember && c.editAccess().RemoveMember(access.RoleNode, request.GetNode()) {
 		return nil
 	}
 	if node == nil {

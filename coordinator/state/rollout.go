@@ -183,7 +183,8 @@ func (c change) continueRollout(d *weirv1.Deployment, req *deployRequest) (bool,
 		return false, err
 	}
 	isPlanned := req.config.Canary != nil || req.config.Test != nil // The plan changes the traffic share over time.
-	if current.Plan != desired.Plan || current.Shadow != desired.Shadow || current.By != desired.By || !isPlanned && current.Share != desired.Share {
+	sameShare := isPlanned || current.Share == desired.Share
+	if current.Plan != desired.Plan || current.Shadow != desired.Shadow || current.By != desired.By || !sameShare {
 		return false, nil
 	}
 	if err := c.configure(d, req, false); err != nil {

@@ -375,14 +375,14 @@ var mutants = map[string][]mutant{
 		},
 		{
 			"a version is promoted before it is loaded", "coordinator/state/deploycheck.go",
-			"if !trial.Ready {",
-			"if trial == nil {",
+			"if !rollout.Ready {",
+			"if rollout == nil {",
 			"TestVersionCannotBePromotedBeforeItIsLoaded",
 		},
 		{
 			"a decision for an earlier share is applied", "coordinator/state/deploycheck.go",
-			"(trial.GetId() != request.Trial || trial.GetShare() != request.TrialShare)",
-			"trial.GetId() != request.Trial",
+			"(rollout.GetId() != request.Trial || rollout.GetShare() != request.TrialShare)",
+			"rollout.GetId() != request.Trial",
 			"TestRolloutIsRolledBack",
 		},
 		{

@@ -126,7 +126,7 @@ func sumResources(job *weirv1.Job, spec *weirv1.JobSpec, resources []*weirv1.Res
 func StartedAt(run *weirv1.Run) (earliest *timestamppb.Timestamp) {
 	for _, step := range run.Steps {
 		at := step.StartedAt
-		if at == nil && len(step.Tasks) > 0 && (proc.HoldsResources(step) && proc.IsActive(step) || step.State == weirv1.StepState_STEP_STATE_FAILED) {
+		if at == nil && wasPlaced(step) {
 			at = step.Tasks[0].PlacedAt
 		}
 		if at != nil && (earliest == nil || at.AsTime().Before(earliest.AsTime())) {
@@ -134,6 +134,11 @@ func StartedAt(run *weirv1.Run) (earliest *timestamppb.Timestamp) {
 		}
 	}
 	return proto.CloneOf(earliest)
+}
+
+// wasPlaced reports whether a step holds its nodes, or failed on them.
+func wasPlaced(step *weirv1.Step) bool {
+	return len(step.Tasks) > 0 && (proc.HoldsResources(step) && proc.IsActive(step) || step.State == weirv1.StepState_STEP_STATE_FAILED)
 }
 
 func outcomeOf(run *weirv1.Run) weirv1.JobState {
