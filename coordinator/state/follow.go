@@ -14,7 +14,9 @@ import (
 // as a new model version. When the job finishes, the deployment keeps the checkpoint that the job outputs: the last or
 // the best.
 
-// CheckpointUpTo is LatestCheckpoint for the checkpoints up to a version.
+// CheckpointUpTo returns, as a model with the given name, the checkpoint that a deployment following a training job
+// should serve, among those up to version limit. Its version is 0 if there is none yet. ok is false if the job is no
+// longer in the state.
 func (m *Machine) CheckpointUpTo(trainingID, name string, limit uint64) (found model.Exported, ok bool) {
 	found.Name = name
 	run, step, err := m.FindTraining(trainingID)

@@ -2,8 +2,17 @@
 package deploy
 
 import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"slices"
+	"time"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/notify"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/serve/traffic"
+	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -96,4 +105,63 @@ func ReasonSuffix(reason string) string {
 		return ""
 	}
 	return ": " + reason
+}
+
+// Check asks the leader to validate a version before it is deployed.
+type Check struct {
+	RunID, Step string
+	Attempt     uint32
+	Config      workflow.DeployConfig
+	// Current is the version that would be replaced, or nil if there is nothing to compare with.
+	Current *weirv1.ServedVersion
+	// Alias is set, instead of a run, for a deployment that follows an alias.
+	Alias string
+}
+
+// ConfigOf parses the settings of a deploy step.
+func ConfigOf(step *weirv1.Step) (workflow.DeployConfig, error) {
+	config := workflow.DeployConfig{Replicas: workflow.Replicas{Least: 1, Most: 1}}
+	if err := json.Unmarshal([]byte(step.Config), &config); err != nil {
+		return config, err
+	}
+	config.Name = cmp.Or(config.Name, config.Model.Name)
+	if config.Name == "" || config.Model.Version == 0 {
+		return config, errors.New("it needs a registered model version and a number of replicas")
+	}
+	return config, nil
+}
+
+// IsQueued reports whether a step is a deploy step that has not started.
+func IsQueued(step *weirv1.Step) bool {
+	return proc.IsDeploy(step) && step.State == weirv1.StepState_STEP_STATE_QUEUED
+}
+
+// IsSwitching reports whether a deploy step has committed its change and waits for the gateways. Such a step is running
+// and already has its outputs. See rules.GatewayWait.
+func IsSwitching(step *weirv1.Step) bool {
+	return proc.IsDeploy(step) && step.State == weirv1.StepState_STEP_STATE_RUNNING && len(step.Outputs) > 0
+}
+
+// Verdicts maps the verdicts of an A/B test to the outcome and the predicate of their notifications.
+var Verdicts = map[traffic.Outcome]struct{ Outcome, Predicate string }{
+	traffic.Better:     {"better", "won its A/B test"},
+	traffic.Worse:      {"worse", "lost its A/B test"},
+	traffic.Equal:      {"equal", "is equivalent to the current version in its A/B test"},
+	traffic.WrongSplit: {"sample_ratio_mismatch", "has a sample ratio mismatch in its A/B test"},
+}
+
+// alertInterval is the minimum time between two notifications of the drift of one version, or of different verdicts of
+// one A/B test. Both can come and go with every request.
+const alertInterval = 24 * time.Hour
+
+// IsNewAlert reports whether an alert about a deployment would be sent now. The leader proposes only those (NT5).
+func IsNewAlert(d *weirv1.Deployment, alert *weirv1.DeploymentCondition, now time.Time) bool {
+	_, isVerdict := Verdicts[traffic.Outcome(alert.GetOutcome())]
+	isCurrent := alert.GetEvent() == notify.Drift && d.Version != 0 && alert.Subject == d.Digest ||
+		alert.GetEvent() == notify.Rollout && isVerdict && d.Trial != nil && alert.Subject == d.Trial.Id
+	repeats := func(last *weirv1.DeploymentCondition) bool {
+		return last.Event == alert.Event && last.Subject == alert.Subject &&
+			(now.Sub(last.Time.AsTime()) < alertInterval || isVerdict && last.Outcome == alert.Outcome)
+	}
+	return isCurrent && len(notify.Matches(d.Settings.GetNotify(), alert.Event)) > 0 && !slices.ContainsFunc(d.Settings.Alerts, repeats)
 }

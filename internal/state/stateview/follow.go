@@ -62,12 +62,6 @@ func followerSettings(m *state.Machine, config *workflow.DeployConfig) {
 	}
 }
 
-// LatestCheckpoint returns, as a model with the given name, the checkpoint that a deployment following a training job
-// should serve. Its version is 0 if there is no checkpoint yet. ok is false if the job is no longer in the state.
-func LatestCheckpoint(m *state.Machine, trainingID, name string) (found model.Exported, ok bool) {
-	return m.CheckpointUpTo(trainingID, name, math.MaxUint64)
-}
-
 // checkpointUpdate returns the check for the next checkpoint that a following deployment should serve, or nil. Only one
 // checkpoint loads at a time, so some are skipped if the job produces them faster.
 func checkpointUpdate(m *state.Machine, d *weirv1.Deployment) *deploy.Check {

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -284,7 +285,7 @@ func (c *call) followedTraining(ctx context.Context, text string) (settings stri
 
 // latestCheckpoint returns the newest checkpoint of a training job as a model value.
 func latestCheckpoint(m *state.Machine, training, name string) (value string, err error) {
-	found, ok := stateview.LatestCheckpoint(m, training, name)
+	found, ok := m.CheckpointUpTo(training, name, math.MaxUint64)
 	if !ok {
 		return "", errors.New("cannot follow the run's checkpoints, because the run finished too long ago; " +
 			"deploy its exported model, or specify a checkpoint by name in each prediction request")
