@@ -6,8 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/state/loggedrun"
 	"github.com/weir-ml/weir/internal/state/proc"
@@ -15,8 +19,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
-	"slices"
-	"strings"
 )
 
 // submit validates a new run, assigns its number and team, and queues its first steps.
@@ -93,12 +95,7 @@ func (c change) dropOldRuns() {
 	if c.Has(rules.Archive) {
 		return
 	}
-	ended := 0
-	for _, run := range c.state.Runs {
-		if workflow.RunEnded(run.State) {
-			ended++
-		}
-	}
+	ended := rules.CountFunc(c.state.Runs, func(run *weirv1.Run) bool { return workflow.RunEnded(run.State) })
 	dropped := make(map[string]bool)
 	for _, run := range c.state.Runs {
 		if ended > maxEndedRuns && workflow.RunEnded(run.State) && !proc.HasLiveTasks(run) {
@@ -221,7 +218,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 		c.notifyOutcome(run)
 	}
 	if run.State != runBefore && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.Fraction == 0 && !workflow.IsJob(run) {
-		c.fire(intervals.Trigger{Kind: intervals.KindRun, Name: run.Workflow, Version: run.Number}, run)
+		c.fire(intervals.Trigger{Kind: access.KindRun, Name: run.Workflow, Version: run.Number}, run)
 	}
 	c.reportToSchedule(run)
 	c.touch(run)

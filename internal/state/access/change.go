@@ -55,9 +55,8 @@ func (c Change) grant(grant *weirv1.TokenGrant) error {
 	if user == nil && !c.HasUser(token.Person) || user != nil && user.Name != token.Person {
 		return fmt.Errorf("%w: user %q", rules.ErrNotFound, token.Person)
 	}
-	if isOwnToken := func(t *weirv1.PersonToken) bool {
-		return t.Person == token.Person && !isExpired(t, c.Now)
-	}; rules.CountFunc(c.state.GetAccess().GetTokens(), isOwnToken) >= maxTokens {
+	isOwnToken := func(t *weirv1.PersonToken) bool { return t.Person == token.Person && !isExpired(t, c.Now) }
+	if rules.CountFunc(c.state.GetAccess().GetTokens(), isOwnToken) >= maxTokens {
 		return fmt.Errorf("%w: user %s has reached the limit of %d tokens; revoke unused ones", rules.ErrInvalid, token.Person, maxTokens)
 	}
 	if user != nil {
@@ -209,13 +208,4 @@ func (c Change) removeUser(name string) error {
 		delete(team.Members, name)
 	}
 	return nil
-}
-
-// edit returns the access control state for modification, and sets Changes.Access for the current entry.
-func (c Change) edit() *weirv1.Access {
-	*c.Changed = true
-	if c.state.Access == nil {
-		c.state.Access = new(weirv1.Access)
-	}
-	return c.state.Access
 }

@@ -56,7 +56,8 @@ func (c Change) ChangeSecrets(request *weirv1.SecretsChange) error {
 	}
 	for _, s := range request.Set {
 		isInternal := s.GetName() == JobsKey && c.Has(rules.Jobs) || isDestinationSecret(s.GetName()) && c.Has(rules.Notify)
-		if s.GetTeam() == "" || !workflow.IsSecretName(s.GetName()) && !isInternal || len(s.Sealed) > maxSealed || len(s.Sealed) == 0 && !s.Lost {
+		hasValidName := isInternal || workflow.IsSecretName(s.GetName())
+		if s.GetTeam() == "" || !hasValidName || len(s.Sealed) > maxSealed || len(s.Sealed) == 0 && !s.Lost {
 			return fmt.Errorf("%w: a secret needs a team, a valid name (letters, digits and underscores) and a value of at most %d bytes",
 				rules.ErrInvalid, maxSealed)
 		}
@@ -105,10 +106,8 @@ func isDestinationSecret(name string) bool { return strings.HasPrefix(name, dest
 // OnlyTLS reports whether calls from other machines must be encrypted.
 func (dir Directory) OnlyTLS() bool { return dir.state.Access.GetTlsOnly() }
 
-// Rotation returns the last rotation of the cluster secret, which may be in progress, or nil if there was none.
-func (dir Directory) Rotation() *weirv1.SecretRotation {
-	return proto.CloneOf(dir.state.GetAccess().GetRotation())
-}
+// RequireTLS makes encryption mandatory for calls from other machines.
+func (c Change) RequireTLS() { c.edit().TlsOnly = true }
 
 // The phases of a rotation of the cluster secret; see weirv1.SecretRotation. ForgetSecret completes it.
 const (
@@ -117,19 +116,24 @@ const (
 	ForgetSecret
 )
 
+// Rotation returns the last rotation of the cluster secret, which may be in progress, or nil if there was none.
+func (dir Directory) Rotation() *weirv1.SecretRotation {
+	return proto.CloneOf(dir.state.GetAccess().GetRotation())
+}
+
 // ChangeTrust makes TLS mandatory, or advances the rotation of the cluster secret by one phase.
 func (c Change) ChangeTrust(request *weirv1.TrustChange) error {
 	if request.GetTlsOnly() {
-		c.edit().TlsOnly = true
+		c.RequireTLS()
 	}
 	next := request.GetRotation()
 	if next == nil {
 		return nil
 	}
 	current := c.state.GetAccess().GetRotation()
+	mayBegin := current == nil || current.Step == ForgetSecret && current.To == next.From
 	switch {
-	case next.Step == LearnSecret && (current == nil || current.Step == ForgetSecret && current.To == next.From) &&
-		next.To != next.From && len(next.Sealed) > 0:
+	case next.Step == LearnSecret && mayBegin && next.To != next.From && len(next.Sealed) > 0:
 		next.BeganAt, next.LastRunNumber = c.Timestamp(), 0
 		c.edit().Rotation = next
 	case current != nil && next.To == current.To && next.Step == current.Step+1 && next.Step <= ForgetSecret:

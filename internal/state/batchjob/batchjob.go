@@ -2,6 +2,7 @@
 package batchjob
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/base32"
 	"fmt"
@@ -12,6 +13,69 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/workflow"
 )
+
+// Name returns the job name of a run, which defaults to its workflow name.
+func Name(run *weirv1.Run) string { return cmp.Or(run.Job.GetName(), run.Workflow) }
+
+// TimeLimit returns the time limit of a job in milliseconds, or 0 if it has none.
+func TimeLimit(run *weirv1.Run) uint64 {
+	if workflow.IsJob(run) {
+		return run.Steps[0].Job.TimeLimitMs
+	}
+	return run.TimeoutMs
+}
+
+// LayoutOf returns the resources that a job has, or had, on each node.
+func LayoutOf(step *weirv1.Step) *weirv1.JobLayout {
+	nodes, resources := make([]string, len(step.Tasks)), make([]*weirv1.Resources, len(step.Tasks))
+	for i, task := range step.Tasks {
+		nodes[i], resources[i] = task.Node, task.Resources
+	}
+	return batch.Layout(step.Job, nodes, resources)
+}
+
+// ReportOf returns the report of a job's first node for the current start, or nil.
+func ReportOf(run *weirv1.Run) *weirv1.JobReport {
+	if report := run.Job.GetReport(); report != nil && report.Restarts == run.Steps[0].Preemptions {
+		return report
+	}
+	return nil
+}
+
+// IsNewReport reports whether a task's job report is newer than the one in the state.
+func IsNewReport(o proc.Ref, report *weirv1.JobReport) bool {
+	return report != nil && workflow.IsJob(o.Run) && proc.IsLive(o.Task) && report.Restarts == o.Step.Preemptions && report.Number > ReportOf(o.Run).GetNumber()
+}
+
+// HasStarted reports whether a run has started or has been placed on nodes.
+func HasStarted(run *weirv1.Run) bool {
+	return HasStartedStep(run) || slices.ContainsFunc(run.Steps, proc.HoldsResources)
+}
+
+// HasStartedStep reports whether a step of a run has started, and has not been queued again since.
+func HasStartedStep(run *weirv1.Run) bool {
+	return run.Logged.GetAlone() || slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return step.StartedAt != nil })
+}
+
+// IsDone reports whether a run has finished and has no live processes or array tasks.
+func IsDone(run *weirv1.Run) bool {
+	return workflow.RunEnded(run.State) && !proc.HasLiveTasks(run) && len(run.Job.GetArray().GetGoing()) == 0
+}
+
+// IsRequeuing reports whether a job has been queued again while processes of its last start are still running.
+func IsRequeuing(run *weirv1.Run) bool {
+	return workflow.IsJob(run) && !workflow.RunEnded(run.State) && !HasStarted(run) && proc.HasLiveTasks(run)
+}
+
+// MayRequeue reports whether a job may be requeued.
+func MayRequeue(run *weirv1.Run) bool {
+	return run.Job.GetKind() == weirv1.JobKind_JOB_KIND_BATCH && (run.Steps[0].Job.Requeue == nil || *run.Steps[0].Job.Requeue)
+}
+
+// StaysOutOfQueue reports whether a run currently requests no nodes. An array never does; its tasks do.
+func StaysOutOfQueue(run *weirv1.Run) bool {
+	return run.Job != nil && (workflow.Withheld(run) || run.Job.Array != nil || run.Job.Task.GetParked())
+}
 
 // ulidDigits is the base32 alphabet of run ids.
 var ulidDigits = base32.NewEncoding("0123456789ABCDEFGHJKMNPQRSTVWXYZ")
@@ -29,58 +93,6 @@ func IsFolded(run *weirv1.Run) bool {
 	return run.GetJob().GetTask() != nil && !run.Job.Task.Apart && len(run.Steps[0].Tasks) == 0
 }
 
-// IsDone reports whether a run has finished and has no live processes or array tasks.
-func IsDone(run *weirv1.Run) bool {
-	return workflow.RunEnded(run.State) && !proc.HasLiveTasks(run) && len(run.Job.GetArray().GetGoing()) == 0
-}
-
-// IsRequeuing reports whether a job has been queued again while processes of its last start are still running.
-func IsRequeuing(run *weirv1.Run) bool {
-	return workflow.IsJob(run) && !workflow.RunEnded(run.State) && !HasStarted(run) && proc.HasLiveTasks(run)
-}
-
-// HasStartedStep reports whether a step of a run has started, and has not been queued again since.
-func HasStartedStep(run *weirv1.Run) bool {
-	return run.Logged.GetAlone() || slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return step.StartedAt != nil })
-}
-
-// StaysOutOfQueue reports whether a run currently requests no nodes. An array never does; its tasks do.
-func StaysOutOfQueue(run *weirv1.Run) bool {
-	return run.Job != nil && (workflow.Withheld(run) || run.Job.Array != nil || run.Job.Task.GetParked())
-}
-
-// MayRequeue reports whether a job may be requeued.
-func MayRequeue(run *weirv1.Run) bool {
-	return run.Job.GetKind() == weirv1.JobKind_JOB_KIND_BATCH && (run.Steps[0].Job.Requeue == nil || *run.Steps[0].Job.Requeue)
-}
-
-// ReportOf returns the report of a job's first node for the current start, or nil.
-func ReportOf(run *weirv1.Run) *weirv1.JobReport {
-	if report := run.Job.GetReport(); report != nil && report.Restarts == run.Steps[0].Preemptions {
-		return report
-	}
-	return nil
-}
-
-// IsNewReport reports whether a task's job report is newer than the one in the state.
-func IsNewReport(o proc.Ref, report *weirv1.JobReport) bool {
-	return report != nil && workflow.IsJob(o.Run) && proc.IsLive(o.Task) && report.Restarts == o.Step.Preemptions && report.Number > ReportOf(o.Run).GetNumber()
-}
-
-// LayoutOf returns the resources that a job has, or had, on each node.
-func LayoutOf(step *weirv1.Step) *weirv1.JobLayout {
-	nodes, resources := make([]string, len(step.Tasks)), make([]*weirv1.Resources, len(step.Tasks))
-	for i, task := range step.Tasks {
-		nodes[i], resources[i] = task.Node, task.Resources
-	}
-	return batch.Layout(step.Job, nodes, resources)
-}
-
-// HasStarted reports whether a run has started or has been placed on nodes.
-func HasStarted(run *weirv1.Run) bool {
-	return HasStartedStep(run) || slices.ContainsFunc(run.Steps, proc.HoldsResources)
-}
-
 // CheckChange returns why a change does not apply to a job in its current state, or 0 if it does. A change to a
 // whole array affects only the tasks to which it applies.
 func CheckChange(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Cause {
@@ -88,6 +100,8 @@ func CheckChange(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Ca
 	isRequeue := verb == weirv1.JobChange_VERB_REQUEUE || verb == weirv1.JobChange_VERB_REQUEUE_HOLD
 	needsProcess := verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND
 	started, changesLimit := HasStarted(run), change.TimeLimitMs != nil || change.MoreTimeMs != 0
+	needsJob := needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil
+	hasTimeout := func(s *weirv1.Step) bool { return s.TimeoutMs > 0 && !workflow.StepEnded(s.State) }
 	switch {
 	case isRequeue && !MayRequeue(run):
 		return weirv1.JobRefusal_CAUSE_DISABLED
@@ -95,11 +109,9 @@ func CheckChange(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Ca
 		return 0
 	case workflow.RunEnded(run.State):
 		return weirv1.JobRefusal_CAUSE_ENDED
-	case !workflow.IsJob(run) && (needsProcess || verb == weirv1.JobChange_VERB_RESUME || change.Requeue != nil),
-		run.Logged.GetAlone() && verb != weirv1.JobChange_VERB_CANCEL:
+	case needsJob && !workflow.IsJob(run), run.Logged.GetAlone() && verb != weirv1.JobChange_VERB_CANCEL:
 		return weirv1.JobRefusal_CAUSE_DISABLED
-	case changesLimit && !workflow.IsJob(run) &&
-		slices.ContainsFunc(run.Steps, func(s *weirv1.Step) bool { return s.TimeoutMs > 0 && !workflow.StepEnded(s.State) }):
+	case changesLimit && !workflow.IsJob(run) && slices.ContainsFunc(run.Steps, hasTimeout):
 		return weirv1.JobRefusal_CAUSE_DISABLED // The step's own timeout would still apply.
 	case job.GetArray() != nil:
 		return 0
@@ -120,14 +132,6 @@ func CheckChange(run *weirv1.Run, change *weirv1.JobChange) weirv1.JobRefusal_Ca
 func EndsGrace(run *weirv1.Run, change *weirv1.JobChange) bool {
 	return change.GetVerb() == weirv1.JobChange_VERB_CANCEL && change.Signal.GetName() == "SIGKILL" &&
 		workflow.IsJob(run) && workflow.RunEnded(run.State) && !IsDone(run)
-}
-
-// TimeLimit returns the time limit of a job in milliseconds, or 0 if it has none.
-func TimeLimit(run *weirv1.Run) uint64 {
-	if workflow.IsJob(run) {
-		return run.Steps[0].Job.TimeLimitMs
-	}
-	return run.TimeoutMs
 }
 
 // LimitAfter returns the time limit that a job would have after a change.

@@ -1,7 +1,6 @@
 package batchjob
 
 import (
-	"cmp"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -9,9 +8,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 )
-
-// Name returns the job name of a run, which defaults to its workflow name.
-func Name(run *weirv1.Run) string { return cmp.Or(run.Job.GetName(), run.Workflow) }
 
 // DependenciesOf returns the unmet dependencies of a job.
 func DependenciesOf(run *weirv1.Run) []*weirv1.JobDependency {
@@ -43,8 +39,8 @@ func DependencyResult(d *weirv1.JobDependency, target *weirv1.Run) (met, failed 
 	started := HasStartedStep(target) || workflow.RunEnded(target.State)
 	if array := target.Job.GetArray(); array != nil && d.Index != nil {
 		contains := func(set batch.Indices) bool { return set.Has(*d.Index) }
-		done, succeeded, started = !contains(array.Waiting) && !contains(array.Going),
-			contains(array.Succeeded), !contains(array.Waiting) && !contains(array.Queued)
+		done, succeeded = !contains(array.Waiting) && !contains(array.Going), contains(array.Succeeded)
+		started = !contains(array.Waiting) && !contains(array.Queued)
 	} else if array != nil {
 		started = len(array.Waiting)+len(array.Queued) == 0
 	}

@@ -5,54 +5,16 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/batchjob"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/taskid"
 )
 
-// nextRound returns the round in which a command gang that has no processes is placed.
-func nextRound(step *weirv1.Step) uint32 { return max(proc.RoundOf(step), step.SkippedRounds+1) }
-
-// waitingGangSlots returns the slots that a command gang needs, or none while the current round is placed or a
-// process of an earlier round or attempt is alive.
-func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
-	for _, task := range step.Tasks {
-		if id, err := taskid.Parse(task.Id); err == nil && (proc.IsLive(task) || proc.IsCurrentSlot(step, id)) {
-			return nil
-		}
-	}
-	return commandSlots(run, step, nextRound(step), 0, step.Groups[0].Count)
-}
-
-// StartRound records that a round of a command gang is being placed. It pins the checkpoint version, so that all
-// processes resume from the same one.
-func StartRound(step *weirv1.Step, id taskid.ID) {
-	if step.Gang != nil && (step.Gang.Attempt != id.Attempt || step.Gang.Round != id.Incarnation || id.Index == 0) {
-		step.Gang = &weirv1.CommandGang{Attempt: id.Attempt, Round: id.Incarnation, Saved: step.Checkpoint.GetVersion()}
-	}
-}
-
-// BackoffChecker returns a function that reports whether until is still in the future. It stores the earliest such time
-// in nextExpiry.
-func BackoffChecker(now time.Time, nextExpiry *time.Time) func(until time.Time) bool {
-	return func(until time.Time) bool {
-		if !until.After(now) {
-			return false
-		}
-		if nextExpiry.IsZero() || until.Before(*nextExpiry) {
-			*nextExpiry = until
-		}
-		return true
-	}
-}
-
 // WaitingGang is a gang of a step that needs nodes, now or after a backoff.
 type WaitingGang struct {
 	NotBefore time.Time // zero without a backoff
 	Gang      schedule.Gang
-	// predecessors are the steps whose processes must exit first.
+	// Predecessors are the steps whose processes must exit first.
 	Predecessors []string
 }
 
@@ -84,25 +46,6 @@ func WaitingGangs(run *weirv1.Run) (gangs []WaitingGang) {
 		}
 	}
 	return gangs
-}
-
-// newGang returns a scheduler gang for the given slots of a step.
-func newGang(run *weirv1.Run, step *weirv1.Step, slots []schedule.Task) schedule.Gang {
-	return schedule.Gang{
-		Key: run.Id + "/" + step.Name, Tasks: slots, Peers: LiveLocations(step.Tasks), Numerics: run.Numerics, Edition: edition.Edition(run.Edition),
-		Where: schedule.WhereOf(step), Team: access.TeamName(run.Team), Avoid: proc.AvoidedNodes(step),
-	}
-}
-
-// LiveLocations returns the role and node of each live task.
-func LiveLocations(tasks []*weirv1.Task) []schedule.Location {
-	var locations []schedule.Location
-	for _, task := range tasks {
-		if proc.IsLive(task) {
-			locations = append(locations, schedule.Location{Role: task.Role, Node: task.Node})
-		}
-	}
-	return locations
 }
 
 // waitingSlots returns the empty slots of a step. A new attempt, or a preempted step, gets none until all its previous
@@ -146,12 +89,62 @@ func waitingSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
 				Run: run.Id, Step: step.Name, Attempt: step.Attempt,
 				Role: group.Role, Index: index, Incarnation: max(last[slot], step.SkippedIncarnations) + 1,
 			}
-			slots = append(slots, schedule.Task{
-				TaskID: id.String(), Role: group.Role, Resources: schedule.FromProto(group.Resources),
-			})
+			slots = append(slots, slotOf(id, group.Resources))
 		}
 	}
 	return slots
+}
+
+// waitingGangSlots returns the slots that a command gang needs, or none while the current round is placed or a
+// process of an earlier round or attempt is alive.
+func waitingGangSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
+	for _, task := range step.Tasks {
+		if id, err := taskid.Parse(task.Id); err == nil && (proc.IsLive(task) || proc.IsCurrentSlot(step, id)) {
+			return nil
+		}
+	}
+	return commandSlots(run, step, nextRound(step), 0, step.Groups[0].Count)
+}
+
+// slotOf returns the scheduler's task for a process that is to be started.
+func slotOf(id taskid.ID, resources *weirv1.Resources) schedule.Task {
+	return schedule.Task{TaskID: id.String(), Role: id.Role, Resources: schedule.FromProto(resources)}
+}
+
+// nextRound returns the round in which a command gang that has no processes is placed.
+func nextRound(step *weirv1.Step) uint32 { return max(proc.RoundOf(step), step.SkippedRounds+1) }
+
+// StartRound records that a round of a command gang is being placed. It pins the checkpoint version, so that all
+// processes resume from the same one.
+func StartRound(step *weirv1.Step, id taskid.ID) {
+	if step.Gang != nil && (step.Gang.Attempt != id.Attempt || step.Gang.Round != id.Incarnation || id.Index == 0) {
+		step.Gang = &weirv1.CommandGang{Attempt: id.Attempt, Round: id.Incarnation, Saved: step.Checkpoint.GetVersion()}
+	}
+}
+
+// BackoffChecker returns a function that reports whether until is still in the future. It stores the earliest such time
+// in nextExpiry.
+func BackoffChecker(now time.Time, nextExpiry *time.Time) func(until time.Time) bool {
+	return func(until time.Time) bool {
+		if !until.After(now) {
+			return false
+		}
+		if nextExpiry.IsZero() || until.Before(*nextExpiry) {
+			*nextExpiry = until
+		}
+		return true
+	}
+}
+
+// LiveLocations returns the role and node of each live task.
+func LiveLocations(tasks []*weirv1.Task) []schedule.Location {
+	var locations []schedule.Location
+	for _, task := range tasks {
+		if proc.IsLive(task) {
+			locations = append(locations, schedule.Location{Role: task.Role, Node: task.Node})
+		}
+	}
+	return locations
 }
 
 // OpenSlot is a slot that waits for a process, with its node selector.
@@ -165,12 +158,6 @@ type PlannedGang struct {
 	Run          *weirv1.Run
 	Step         *weirv1.Step
 	PreviousSize int
-	// size counts its placements, and end is one more than their highest rank.
+	// Size counts its placements, and End is one more than their highest rank.
 	Size, End uint32
-}
-
-// IsOfAttempt reports whether a task belongs to the given attempt of its step.
-func IsOfAttempt(task *weirv1.Task, attempt uint32) bool {
-	id, err := taskid.Parse(task.Id)
-	return err == nil && id.Attempt == attempt
 }

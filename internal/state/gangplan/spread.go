@@ -13,7 +13,7 @@ import (
 // Crowding describes a training job with too many servers on one node to keep its copies apart.
 type Crowding struct {
 	Step string
-	// surplus lists the slots that should move, and fullNodes lists the nodes that must not receive them.
+	// Surplus lists the slots that should move, and FullNodes lists the nodes that must not receive them.
 	Surplus   []schedule.Task
 	FullNodes []string
 }
@@ -52,9 +52,7 @@ func crowdingOf(step *weirv1.Step) Crowding {
 			c.FullNodes = append(c.FullNodes, task.Node)
 		} else if onNode[task.Node] > maxPerNode && err == nil {
 			id.Incarnation++
-			c.Surplus = append(c.Surplus, schedule.Task{
-				TaskID: id.String(), Role: task.Role, Resources: schedule.FromProto(proc.GroupOf(step, task.Role).GetResources()),
-			})
+			c.Surplus = append(c.Surplus, slotOf(id, proc.GroupOf(step, task.Role).GetResources()))
 		}
 	}
 	return c
@@ -63,11 +61,12 @@ func crowdingOf(step *weirv1.Step) Crowding {
 // isSteady reports whether a training job is running with all its processes, and no process or copy is joining or
 // leaving.
 func isSteady(step *weirv1.Step) bool {
-	return step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Yield == nil && topology.AllMembersLive(step) && topology.RosterOf(step).Complete &&
-		!slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool {
-			return t.Role == weirv1.Role_ROLE_PS && proc.IsLive(t) && proc.IsDeparting(step, t)
-		}) &&
-		!slices.ContainsFunc(step.Assignment.Copies, func(c *weirv1.Copies) bool { return c.Joining != nil })
+	isLeavingServer := func(t *weirv1.Task) bool {
+		return t.Role == weirv1.Role_ROLE_PS && proc.IsLive(t) && proc.IsDeparting(step, t)
+	}
+	isJoining := func(c *weirv1.Copies) bool { return c.Joining != nil }
+	isWhole := step.State == weirv1.StepState_STEP_STATE_RUNNING && step.Yield == nil && topology.AllMembersLive(step) && topology.RosterOf(step).Complete
+	return isWhole && !slices.ContainsFunc(step.Tasks, isLeavingServer) && !slices.ContainsFunc(step.Assignment.Copies, isJoining)
 }
 
 // movingStragglers returns the workers of a steady job that should leave their nodes.
@@ -76,7 +75,7 @@ func movingStragglers(step *weirv1.Step) Crowding {
 	for _, task := range step.Tasks {
 		if id, err := taskid.Parse(task.Id); err == nil && task.Straggler.GetMoves() && proc.IsLive(task) && !proc.IsDeparting(step, task) && isSteady(step) {
 			id.Incarnation++
-			c.Surplus = append(c.Surplus, schedule.Task{TaskID: id.String(), Role: task.Role, Resources: schedule.FromProto(task.Resources)})
+			c.Surplus = append(c.Surplus, slotOf(id, task.Resources))
 			c.FullNodes = append(c.FullNodes, task.Node)
 		}
 	}

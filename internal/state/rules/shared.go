@@ -9,8 +9,21 @@ import (
 
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
+
+// Entry is what a transition knows about the entry that it applies, besides its command.
+type Entry struct {
+	Now    time.Time
+	Format uint32 // the format in force
+}
+
+// Has reports whether a rule is in force.
+func (e Entry) Has(rule Rule) bool { return e.Format >= uint32(rule) }
+
+// Timestamp returns the time of the entry.
+func (e Entry) Timestamp() *timestamppb.Timestamp { return timestamppb.New(e.Now) }
 
 // Milliseconds converts a stored duration, which it limits to avoid an overflow.
 func Milliseconds(n uint64) time.Duration { return time.Duration(min(n, 1<<42)) * time.Millisecond }
@@ -23,7 +36,7 @@ func Later(a *timestamppb.Timestamp, b time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(b)
 }
 
-// Reasons for rejecting an entry. Result.Err wraps one of them and adds details.
+// Reasons for rejecting an entry. state.Result.Err wraps one of them and adds details.
 var (
 	// ErrInvalid marks an entry that is malformed or not allowed.
 	ErrInvalid = errors.New("invalid entry")
@@ -33,14 +46,6 @@ var (
 	// replaced.
 	ErrStale = errors.New("out of date")
 )
-
-// KeepLast drops elements from the front of list until at most limit remain.
-func KeepLast[T any](list []T, limit int) []T {
-	if excess := len(list) - limit; excess > 0 {
-		return slices.Delete(list, 0, excess)
-	}
-	return list
-}
 
 // Suggest returns the suffix of a not-found message: the closest known name, or a list of known names.
 func Suggest(name string, known []string) string {
@@ -56,6 +61,27 @@ func Suggest(name string, known []string) string {
 		return fmt.Sprintf(" (available: %s, …)", strings.Join(known[:limit], ", "))
 	}
 	return fmt.Sprintf(" (available: %s)", strings.Join(known, ", "))
+}
+
+// Limits on the tags and the note of a run.
+const (
+	MaxTags     = 100
+	MaxTagName  = 250
+	MaxTagValue = 5000
+	MaxNote     = 10000
+)
+
+// Last returns the last element of a list, or nil.
+func Last[T any](list []*T) *T {
+	if len(list) == 0 {
+		return nil
+	}
+	return list[len(list)-1]
+}
+
+// KeepLast drops elements from the front of list until at most limit remain.
+func KeepLast[T any](list []T, limit int) []T {
+	return slices.Delete(list, 0, max(len(list)-limit, 0))
 }
 
 // CountFunc returns the number of elements that match.
@@ -88,30 +114,13 @@ func CloneMatching[M proto.Message](list []M, match func(M) bool) []M {
 	return found
 }
 
-// Limits on the tags and the note of a run.
-const (
-	MaxTags     = 100
-	MaxTagName  = 250
-	MaxTagValue = 5000
-	MaxNote     = 10000
-)
-
-// Entry is what a transition knows about the entry that it applies, besides its command.
-type Entry struct {
-	Now    time.Time
-	Format uint32 // the format in force
-}
-
-// Has reports whether a rule is in force.
-func (e Entry) Has(rule Rule) bool { return e.Format >= uint32(rule) }
-
-// Timestamp returns the time of the entry.
-func (e Entry) Timestamp() *timestamppb.Timestamp { return timestamppb.New(e.Now) }
-
-// Last returns the last element of a list, or nil.
-func Last[T any](list []*T) *T {
-	if len(list) == 0 {
-		return nil
+// ShallowCopy returns a copy of a message without the omitted fields. It shares the values of the others.
+func ShallowCopy[M proto.Message](message M, omitted ...protoreflect.Name) M {
+	copied := message.ProtoReflect().New()
+	for field, value := range message.ProtoReflect().Range {
+		if !slices.Contains(omitted, field.Name()) {
+			copied.Set(field, value)
+		}
 	}
-	return list[len(list)-1]
+	return copied.Interface().(M)
 }

@@ -80,7 +80,7 @@ type WaitReasons struct {
 	Store string
 }
 
-// Explain sets the Reason of each blocked step of run. The run must be a copy, such as FindRun returns.
+// Explain sets the Reason of each blocked step of run. The run must be a copy, such as Machine.FindRun returns.
 func Explain(m *state.Machine, run *weirv1.Run, o WaitReasons) {
 	if workflow.RunEnded(run.State) {
 		return
@@ -125,7 +125,7 @@ func servingGang(name string, d *weirv1.Deployment) string {
 
 // ExplainDeployment returns why a deployment's pending version is not loaded yet, or "" if none is pending or the
 // reason is unknown.
-func ExplainDeployment(m *state.Machine, d *weirv1.Deployment, o WaitReasons) string {
+func ExplainDeployment(d *weirv1.Deployment, o WaitReasons) string {
 	if !deploy.IsLoading(d) {
 		return ""
 	}
@@ -176,8 +176,8 @@ func firstReason(reasons map[string]string, gang string) string {
 	return reasons[first]
 }
 
-// OfDeployment reports whether a gang key or task id belongs to a deployment or pool rather than a run.
-func OfDeployment(name string) bool {
+// IsServing reports whether a gang key or task id belongs to a deployment or pool rather than a run.
+func IsServing(name string) bool {
 	return strings.HasPrefix(name, taskid.DeploymentOwner+"/") || strings.HasPrefix(name, taskid.PoolOwner+"/")
 }
 
@@ -280,14 +280,10 @@ func waitingWork(m *state.Machine, key string) *weirv1.WaitingWork {
 		return &weirv1.WaitingWork{Name: "deployments", Since: pool.UpdatedAt}
 	}
 	run := m.RunByID(first)
-	for _, step := range run.GetSteps() {
-		if step.Name != second {
-			continue
-		}
-		since := cmp.Or(step.QueuedAt, run.SubmittedAt)
-		return &weirv1.WaitingWork{
-			Name: gangplan.WorkName(run, second), Run: run.Number, Step: second, Since: timestamppb.New(since.AsTime()), Team: access.TeamName(run.Team),
-		}
+	step := proc.FindStep(run, second)
+	if step == nil {
+		return nil
 	}
-	return nil
+	since := timestamppb.New(cmp.Or(step.QueuedAt, run.SubmittedAt).AsTime())
+	return &weirv1.WaitingWork{Name: gangplan.WorkName(run, second), Run: run.Number, Step: second, Since: since, Team: access.TeamName(run.Team)}
 }

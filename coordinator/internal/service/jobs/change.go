@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/batchjob"
 	"github.com/weir-ml/weir/internal/state/loggedrun"
 	"github.com/weir-ml/weir/internal/state/rules"
@@ -138,12 +139,12 @@ func (c *jobChanges) resolve(ctx context.Context, id *weirv1.JobID) error {
 			c.refuse(id, weirv1.JobRefusal_CAUSE_UNKNOWN_JOB)
 			return
 		}
-		if array == nil || len(id.Indices) == 0 && !c.isRequeue() || !c.Caller().CanModify(run.Team, run.User) ||
-			batchjob.CheckChange(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
+		isSingleTarget := array == nil || len(id.Indices) == 0 && !c.isRequeue()
+		if isSingleTarget || !c.Caller().CanModify(run.Team, run.User) || batchjob.CheckChange(run, c.change) == weirv1.JobRefusal_CAUSE_DISABLED {
 			c.addTarget(m, id, run)
 			return
 		}
-		arrayID, team, waiting = run.Id, cmp.Or(run.Team, rbac.DefaultTeam), slices.Clone(array.Waiting)
+		arrayID, team, waiting = run.Id, access.TeamName(run.Team), slices.Clone(array.Waiting)
 		indices = slices.DeleteFunc(slices.Clone(id.Indices), func(index uint32) bool { return !batch.HasTask(array, index) })
 		if len(id.Indices) == 0 {
 			indices = slices.DeleteFunc(batch.TasksOf(array), func(index uint32) bool { return waiting.Has(index) || batch.Indices(array.Queued).Has(index) })
@@ -177,13 +178,14 @@ func (c *jobChanges) resolveTasks(ctx context.Context, number uint64, arrayID, t
 		return err
 	}
 	var withoutRun []uint32
+	verb := c.change.Verb
+	needsProcess := verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND || verb == weirv1.JobChange_VERB_RESUME
 	for _, index := range slices.DeleteFunc(indices, withRun.Has) {
-		id, verb := &weirv1.JobID{Id: number, Indices: []uint32{index}}, c.change.Verb
+		id := &weirv1.JobID{Id: number, Indices: []uint32{index}}
 		switch {
 		case !waiting.Has(index) && verb != weirv1.JobChange_VERB_REQUEUE:
 			c.refuse(id, weirv1.JobRefusal_CAUSE_ENDED)
-		case waiting.Has(index) &&
-			(c.isRequeue() || verb == weirv1.JobChange_VERB_SIGNAL || verb == weirv1.JobChange_VERB_SUSPEND || verb == weirv1.JobChange_VERB_RESUME):
+		case waiting.Has(index) && (c.isRequeue() || needsProcess):
 			c.refuse(id, weirv1.JobRefusal_CAUSE_PENDING)
 		default:
 			withoutRun = append(withoutRun, index)
@@ -209,7 +211,7 @@ func (c *jobChanges) addTarget(m *state.Machine, id *weirv1.JobID, run *weirv1.R
 	case m.WaitsFor(dependencies, run.Number):
 		c.refuse(id, weirv1.JobRefusal_CAUSE_DEPENDENCY)
 	default:
-		team := cmp.Or(run.Team, rbac.DefaultTeam)
+		team := access.TeamName(run.Team)
 		c.targets[team] = append(c.targets[team], &weirv1.JobTarget{RunId: run.Id})
 	}
 }
@@ -220,8 +222,8 @@ func delaysOthers(run *weirv1.Run, change *weirv1.JobChange) bool {
 	oldLimit, newLimit := batchjob.TimeLimit(run), batchjob.LimitAfter(run, change)
 	isExtended := oldLimit > 0 && (newLimit == 0 || newLimit > oldLimit)
 	disablesRequeue := change.Requeue != nil && !*change.Requeue && slices.ContainsFunc(run.Steps, (*weirv1.Step).GetPreemptible)
-	return change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME ||
-		batchjob.HasStarted(run) && (isExtended || disablesRequeue)
+	changesSuspension := change.Verb == weirv1.JobChange_VERB_SUSPEND || change.Verb == weirv1.JobChange_VERB_RESUME
+	return changesSuspension || batchjob.HasStarted(run) && (isExtended || disablesRequeue)
 }
 
 // commitJobs commits a change. For a requeue, it restores archived jobs and their arrays to the state.
