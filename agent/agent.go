@@ -407,7 +407,8 @@ func (a *Agent) hello() *weirv1.NodeReport {
 	clear(a.unreported)
 	a.fileReplies, a.diagnostics = nil, nil
 	a.goodbyeSent = a.closing && len(a.survivingTasks()) == 0 // otherwise a goodbye must still list the tasks that keep running
-	hello := &weirv1.NodeHello{TakesChanges: true, LooksForFiles: true, Examines: true, InjectsFaults: a.dispatcher == nil, Resizes: a.serving != nil, Node: &weirv1.Node{
+	hello := &weirv1.NodeHello{TakesChanges: true, LooksForFiles: true, Examines: true, InjectsFaults: a.dispatcher == nil, Resizes: a.serving != nil}
+	hello.Node = &weirv1.Node{
 		Name:     a.cfg.Node,
 		Host:     a.cfg.Host,
 		Capacity: a.cfg.Resources,
@@ -417,7 +418,7 @@ func (a *Agent) hello() *weirv1.NodeReport {
 		Edition:  uint32(edition.Newest),
 		Labels:   a.cfg.Labels,
 		Stopped:  a.closing,
-	}}
+	}
 	hello.Fault, a.healthUnreported = a.nodeFault(), false
 	if a.gateway != nil {
 		hello.Gateway = a.gateway.Address()

@@ -37,12 +37,8 @@ func (a *Agent) maintainStream(ctx context.Context) {
 		if registered {
 			attempt, errorLog = 1, connectLogger{}
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.Until(ctx, a.drained, time.Now().Add(retry.Delay(attempt))) {
 			return
-		case <-a.drained:
-			return
-		case <-time.After(retry.Delay(attempt)):
 		}
 		if !errors.Is(err, errCapacityChanged) {
 			errorLog.log(a.logger, err)

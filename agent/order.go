@@ -58,8 +58,8 @@ func (r *runner) encodeOrder(spec *weirv1.TaskSpec, statusPrefix string) ([]byte
 	}
 	for _, variable := range r.cfg.Environment {
 		name, _, _ := strings.Cut(variable, "=")
-		if slices.Contains(nodeVariables, name) ||
-			slices.ContainsFunc(credentialPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+		isCredential := slices.ContainsFunc(credentialPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+		if isCredential || slices.Contains(nodeVariables, name) {
 			settings.Environment = append(settings.Environment, variable)
 		}
 	}

@@ -97,7 +97,8 @@ func (r *runner) inspect(ctx context.Context, launch process.Launch, w *workdir.
 			return record, err
 		}
 	}
-	if software.IsPython(launch.Arguments[0]) || len(launch.Arguments) > 2 && launch.Arguments[1] == "-m" && launch.Arguments[2] == "weir" {
+	runsWeirModule := len(launch.Arguments) > 2 && launch.Arguments[1] == "-m" && launch.Arguments[2] == "weir"
+	if software.IsPython(launch.Arguments[0]) || runsWeirModule {
 		return r.listPackages(ctx, launch, launch.Arguments[0], cacheable)
 	}
 	view := programView{launch.User, launch.Spec.GetDirectory(), launch.Environment}

@@ -201,8 +201,8 @@ func (u *userPool) acquireServing(state processDir) (environment []string, err e
 		return nil, fmt.Errorf("allocate a user id for running model code: %w", err)
 	}
 	source := filepath.Join(t.user.Home, "python")
-	err = errors.Join(os.CopyFS(source, python.Weir), t.user.Chown(source),
-		os.WriteFile(state.user(), []byte(strconv.FormatUint(uint64(t.user.ID), 10)), 0o600))
+	userID := strconv.FormatUint(uint64(t.user.ID), 10)
+	err = errors.Join(os.CopyFS(source, python.Weir), t.user.Chown(source), os.WriteFile(state.user(), []byte(userID), 0o600))
 	environment = []string{uid.EnvVar + "=" + t.user.String(), plugin.PackageVariable + "=" + source}
 	return append(environment, u.sandboxPerProgram()...), err
 }

@@ -129,12 +129,7 @@ func (c *modelCache) acquire(ctx context.Context, version *weirv1.ServedVersion,
 
 // isOutOfMemory reports whether the load failed for lack of memory.
 func (e *cacheEntry) isOutOfMemory() bool {
-	select {
-	case <-e.done:
-		return errors.As(e.err, new(*memoryError))
-	default:
-		return false
-	}
+	return wait.IsClosed(e.done) && errors.As(e.err, new(*memoryError))
 }
 
 // listIndex returns the index of the LRU list to which e belongs.

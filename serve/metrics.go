@@ -117,8 +117,9 @@ func newMetrics(registry prometheus.Registerer, p *Process) *metrics {
 		unknown:       counter("weir_inference_unknown_values_total", "Categorical input values that the model did not see in training."),
 	}
 	m.drift = factory.NewGaugeVec(prometheus.GaugeOpts{
-		Name: "weir_inference_drift", Help: "Drift (PSI) between recent traffic (the last few hours) and the training data, for the input " +
-			"with the most drift and for the predictions. A value above 0.25 indicates drift.",
+		Name: "weir_inference_drift",
+		Help: "Drift (PSI) between recent traffic (the last few hours) and the training data, " +
+			"for the input with the most drift and for the predictions. A value above 0.25 indicates drift.",
 	}, []string{"model", "version", "of"})
 	m.measures = factory.NewSummaryVec(prometheus.SummaryOpts{
 		Name: "weir_inference_metric", Help: "Values of a deployment's custom metric formulas. Divide _sum by _count for the mean.",

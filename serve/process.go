@@ -229,8 +229,8 @@ func (p *Process) errorResponse(r *mux.Request, err error) *mux.Answer {
 	case errors.Is(err, context.Canceled):
 		rejection = protocol.Errorf(protocol.CodeClientGone, "the client disconnected")
 	default:
-		p.cfg.Logger.Error("request failed", "request_id", r.RequestID, "deployment",
-			r.Deployment, "version", r.Version.GetVersion(), "path", r.Path, "error", err)
+		p.cfg.Logger.Error("request failed", "request_id", r.RequestID,
+			"deployment", r.Deployment, "version", r.Version.GetVersion(), "path", r.Path, "error", err)
 		rejection = protocol.Errorf(http.StatusInternalServerError, "internal error; see the log of this serving process")
 	}
 	response := rejection.Response()
@@ -243,7 +243,8 @@ func (p *Process) errorResponse(r *mux.Request, err error) *mux.Answer {
 // wrapLoading adds the version to a load error and gives it status 503. Context errors and 404s are returned unchanged.
 func wrapLoading(version *weirv1.ServedVersion, err error) error {
 	var rejection *protocol.StatusError
-	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.As(err, &rejection) && rejection.Code == http.StatusNotFound {
+	isNotFound := errors.As(err, &rejection) && rejection.Code == http.StatusNotFound
+	if isNotFound || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	return protocol.Errorf(http.StatusServiceUnavailable, "load version %d of model %s: %v", version.GetVersion(), version.GetModel(), err)

@@ -176,8 +176,8 @@ func (l *requestLogger) flush(ctx context.Context, tables map[logKey]*logTable) 
 }
 
 func (l *requestLogger) write(ctx context.Context, key logKey, t *logTable) {
-	name := path.Join(route.RequestLogDir(key.deployment),
-		fmt.Sprintf("%s-%d-%s.parquet", t.startedAt.UTC().Format("20060102T150405Z"), key.version, strings.ToLower(rand.Text()[:8])))
+	base := fmt.Sprintf("%s-%d-%s.parquet", t.startedAt.UTC().Format("20060102T150405Z"), key.version, strings.ToLower(rand.Text()[:8]))
+	name := path.Join(route.RequestLogDir(key.deployment), base)
 	content, err := t.content()
 	if err == nil {
 		err = l.store.Put(ctx, name, content)

@@ -116,7 +116,8 @@ func (c *modelCache) acquireLatest(trainingJob string, part rowserver.Part) (lat
 	defer c.mu.Unlock()
 	var newest model.Point
 	for _, v := range c.entries {
-		if v.key.point == "" || !wait.IsClosed(v.done) || v.err != nil || v.rows == nil || v.trainingJob != trainingJob || v.rows.part != part {
+		isLoadedCheckpoint := v.key.point != "" && wait.IsClosed(v.done) && v.err == nil
+		if !isLoadedCheckpoint || v.rows == nil || v.trainingJob != trainingJob || v.rows.part != part {
 			continue
 		}
 		if point, _ := model.ParsePoint(v.key.point); latest == nil || point.Compare(newest) > 0 {

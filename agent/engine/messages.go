@@ -137,8 +137,8 @@ func (in *Inbox) Poll(ctx context.Context) (stop bool, replacement []byte, err e
 // Close releases the slot. If a replacement has been assigned to it first, Close returns that task's order instead.
 func (in *Inbox) Close(ctx context.Context) (replacement []byte, err error) {
 	for {
-		created, err := in.messages.store.Create(ctx, in.messages.key(in.taskID, in.next),
-			in.messages.gcm.Seal(nil, nil, []byte{messageClosed}, []byte(in.messages.key(in.taskID, in.next))))
+		key := in.messages.key(in.taskID, in.next)
+		created, err := in.messages.store.Create(ctx, key, in.messages.gcm.Seal(nil, nil, []byte{messageClosed}, []byte(key)))
 		if created || err != nil {
 			return nil, err
 		}

@@ -42,14 +42,7 @@ func (c *Client) monitor(ctx context.Context, conn *grpc.ClientConn, address str
 	if suspectTimeout := c.suspectTimeout(address); suspectTimeout > 0 {
 		delay, timeout = 0, suspectTimeout
 	}
-	for {
-		select {
-		case <-time.After(delay):
-		case <-ctx.Done():
-			return
-		case <-c.closing:
-			return
-		}
+	for wait.Until(ctx, c.closing, time.Now().Add(delay)) {
 		start := time.Now()
 		responded := c.isResponsive(ctx, conn, address, timeout+c.slack())
 		if ctx.Err() != nil {

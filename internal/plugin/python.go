@@ -65,8 +65,8 @@ func ModelEnvironment(machine []string) []string {
 	}
 	return slices.DeleteFunc(slices.Clone(machine), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
-		isRuntimeSetting := slices.ContainsFunc([]string{"LC_", "OMP_", "MKL_", "OPENBLAS_", "PYTHON"},
-			func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+		runtimePrefixes := []string{"LC_", "OMP_", "MKL_", "OPENBLAS_", "PYTHON"}
+		isRuntimeSetting := slices.ContainsFunc(runtimePrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 		return !isRuntimeSetting && name != "WEIR_THREADS" && !slices.Contains(inheritedVars, name)
 	})
 }

@@ -69,7 +69,7 @@ func (a *acceptor) handle(conn net.Conn) error {
 	case err != nil:
 		return nil // not a Weir client
 	case isHTTP2:
-		// returns when the connection, and with it every stream, has ended
+		// Serve returns when the connection, and with it every stream, has ended.
 		_ = a.grpcServer.Serve(&http2Conn{Conn: conn, unread: http2Preface, closed: make(chan struct{})})
 		return nil
 	}

@@ -61,7 +61,8 @@ func (h *requestHead) parse(text []byte) bool {
 	method, path, _ := bytes.Cut(line, []byte{' '})
 	path, _, _ = bytes.Cut(path, []byte{'?'})
 	known := methods[string(method)]
-	if !ok || known == "" || len(path) == 0 || path[0] != '/' || bytes.HasPrefix(path, []byte("//")) || !pathBytes.has(path) || !isPrintable(line) {
+	isPlainPath := len(path) > 0 && path[0] == '/' && !bytes.HasPrefix(path, []byte("//")) && pathBytes.has(path)
+	if !ok || known == "" || !isPlainPath || !isPrintable(line) {
 		return false
 	}
 	*h = requestHead{method: known, path: string(path), length: -1}

@@ -98,7 +98,8 @@ func Inherit(dir, address string) (socket *os.File, err error) {
 		boundAddr = net.TCPAddr{IP: name.Addr[:], Port: name.Port}
 	}
 	isWildcard := len(wantAddr.IP) == 0 || wantAddr.IP.IsUnspecified()
-	if boundAddr.Port != wantAddr.Port || boundAddr.IP.IsUnspecified() != isWildcard || !isWildcard && !boundAddr.IP.Equal(wantAddr.IP) {
+	isSameHost := boundAddr.IP.IsUnspecified() == isWildcard && (isWildcard || boundAddr.IP.Equal(wantAddr.IP))
+	if boundAddr.Port != wantAddr.Port || !isSameHost {
 		return nil, errors.Join(fmt.Errorf("the running gateway listens on %v, not on the requested address", &boundAddr), socket.Close())
 	}
 	return socket, nil

@@ -52,8 +52,8 @@ func (b *legacyBackend) Answer(ctx context.Context, r *mux.Request) (*mux.Answer
 		return b.forwardGRPC(ctx, r)
 	}
 	if r.Path != "" && r.Path[0] == ':' {
-		return protocol.Errorf(http.StatusNotFound, "%s is served by a process of an older release, which supports only the V2 protocol",
-			r.Deployment).Response(), nil
+		rejection := protocol.Errorf(http.StatusNotFound, "%s is served by a process of an older release, which supports only the V2 protocol", r.Deployment)
+		return rejection.Response(), nil
 	}
 	path := "/v2/" + r.Path
 	if r.Deployment != "" {

@@ -29,8 +29,8 @@ func assign(rollout *weirv1.Trial, r *mux.Request) *traffic.Prediction {
 
 // isClientError reports whether a response rejects the request as invalid.
 func isClientError(a *mux.Answer) bool {
-	return a.Code >= http.StatusBadRequest && a.Code < http.StatusInternalServerError &&
-		a.Code != http.StatusTooManyRequests && a.Code != protocol.CodeClientGone
+	is4xx := a.Code >= http.StatusBadRequest && a.Code < http.StatusInternalServerError
+	return is4xx && a.Code != http.StatusTooManyRequests && a.Code != protocol.CodeClientGone
 }
 
 // fallBack retries on the current version a request that the candidate rejected as invalid. If that succeeds, the

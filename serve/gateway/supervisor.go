@@ -183,12 +183,8 @@ func (p *childProcess) stop(timeout time.Duration) {
 // failure, with the child that is serving.
 func (s *supervisor) replace(ctx context.Context, old *childProcess) *childProcess {
 	next, err := s.start(ctx)
-	if err == nil {
-		select {
-		case <-next.exited:
-			err = errors.New("exited immediately")
-		default:
-		}
+	if err == nil && wait.IsClosed(next.exited) {
+		err = errors.New("exited immediately")
 	}
 	if err != nil {
 		s.logger.Error("new gateway binary failed to start; the old one keeps serving", "error", err)
@@ -234,8 +230,8 @@ func (s *supervisor) inherit() (*childProcess, error) {
 	for _, fd := range numbers[:3] {
 		syscall.CloseOnExec(fd)
 	}
-	s.socket, s.lifePipeWriter, s.lifePipeReader = os.NewFile(uintptr(numbers[0]), "socket"),
-		os.NewFile(uintptr(numbers[1]), "life"), os.NewFile(uintptr(numbers[2]), "life")
+	s.socket = os.NewFile(uintptr(numbers[0]), "socket")
+	s.lifePipeWriter, s.lifePipeReader = os.NewFile(uintptr(numbers[1]), "life"), os.NewFile(uintptr(numbers[2]), "life")
 	var children [2]*childProcess
 	for i, pid := range numbers[3:] {
 		process, err := os.FindProcess(pid)

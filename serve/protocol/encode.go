@@ -100,7 +100,7 @@ func (q *Query) encodeV2(r *Request, result *Result, outputs []output) (body []b
 			hasRaw = true
 			b = append(strconv.AppendInt(append(b, `,"parameters":{"binary_data_size":`...), int64(o.rawBytes()), 10), '}')
 		} else {
-			b = o.appendList(append(b, `,"data":`...), 0, o.length())
+			b = o.appendList(append(b, `,"data":`...))
 		}
 		b = append(b, '}')
 	}

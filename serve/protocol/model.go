@@ -204,8 +204,8 @@ func (m *Model) describeInputs() string {
 		if n > limit {
 			columns = append(columns, "…")
 		}
-		names, inputs = append(names, fmt.Sprintf("%q with %d numbers per record, or each feature by name: %s",
-			model.FeaturesInput, n, strings.Join(columns, ", "))), inputs[n:]
+		names = append(names, fmt.Sprintf("%q with %d numbers per record, or each feature by name: %s", model.FeaturesInput, n, strings.Join(columns, ", ")))
+		inputs = inputs[n:]
 	}
 	for _, p := range inputs[:min(len(inputs), limit)] {
 		names = append(names, strconv.Quote(p.Name))

@@ -214,11 +214,11 @@ func (o *output) length() int {
 	return n
 }
 
-// appendList appends the values in [start, end) as a flat JSON list.
-func (o *output) appendList(b []byte, start, end int) []byte {
+// appendList appends the values as a flat JSON list.
+func (o *output) appendList(b []byte) []byte {
 	b = append(b, '[')
-	for i := start; i < end; i++ {
-		if i > start {
+	for i := range o.length() {
+		if i > 0 {
 			b = append(b, ',')
 		}
 		b = o.appendValue(b, i)

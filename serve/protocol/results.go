@@ -104,7 +104,8 @@ func appendName(b []byte, name string) []byte { return append(appendString(b, na
 // checkRows returns an error unless the output has the field's value for each record. An imported model need not
 // return the shape that it declares.
 func (o *output) checkRows(f ResultField, records int) error {
-	if len(o.shape) == 0 || o.shape[0] != int64(records) || f.IsScalar && o.length() != records || f.ByClass && o.length() != records*len(o.classes) {
+	hasRows := len(o.shape) > 0 && o.shape[0] == int64(records)
+	if !hasRows || f.IsScalar && o.length() != records || f.ByClass && o.length() != records*len(o.classes) {
 		return Errorf(codeBadRequest, "output %q has shape %s, which cannot be divided into a result for each record; use /v2/models/NAME/infer",
 			o.name, shapeText(o.shape))
 	}

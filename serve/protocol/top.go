@@ -233,8 +233,7 @@ func (m *Model) Rank(r *Request, q *Query, maxBytes int, scores []float32, unsco
 		names = q.Records.Columns[g.first-m.signature.Numbers]
 	} else if names = m.Column(r, t.By, maxBytes); len(names) != len(scores) {
 		return nil, Errorf(codeBadRequest, "parameter top needs a name for each candidate, but the request has no input %q with %d values; "+
-			"set the parameter by to the input that names them",
-			t.By, len(scores))
+			"set the parameter by to the input that names them", t.By, len(scores))
 	}
 	if len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return name != "" }) {
 		return nil, Errorf(codeBadRequest,

@@ -9,49 +9,39 @@ import (
 // encodeV1 encodes the response in the row or column format of the request. A single output is unnamed, and several
 // form an object.
 func (q *Query) encodeV1(outputs []output) []byte {
-	b := []byte(`{"predictions":[`)
+	next := make([]int, len(outputs))
 	if q.options.format == asColumns {
-		b = []byte(`{"outputs":`)
-		if len(outputs) > 1 {
-			b = append(b, '{')
-		}
-		for i := range outputs {
-			if i > 0 {
-				b = append(b, ',')
-			}
-			if len(outputs) > 1 {
-				b = append(appendString(b, outputs[i].name), ':')
-			}
-			n := 0
-			b = outputs[i].appendNested(b, outputs[i].shape, &n)
-		}
-		if len(outputs) > 1 {
-			b = append(b, '}')
-		}
+		b := appendV1Outputs([]byte(`{"outputs":`), outputs, 0, next)
 		return append(q.appendUnused(b), '}')
 	}
-	next := make([]int, len(outputs))
+	b := []byte(`{"predictions":[`)
 	for record := range int(outputs[0].shape[0]) {
 		if record > 0 {
 			b = append(b, ',')
 		}
-		if len(outputs) > 1 {
-			b = append(b, '{')
-		}
-		for i := range outputs {
-			if i > 0 {
-				b = append(b, ',')
-			}
-			if len(outputs) > 1 {
-				b = append(appendString(b, outputs[i].name), ':')
-			}
-			b = outputs[i].appendNested(b, outputs[i].shape[1:], &next[i])
-		}
-		if len(outputs) > 1 {
-			b = append(b, '}')
-		}
+		b = appendV1Outputs(b, outputs, 1, next)
 	}
 	return append(q.appendUnused(append(b, ']')), '}')
+}
+
+// appendV1Outputs appends the next values of each output, with its shape from firstAxis on. next holds their indexes.
+func appendV1Outputs(b []byte, outputs []output, firstAxis int, next []int) []byte {
+	if len(outputs) > 1 {
+		b = append(b, '{')
+	}
+	for i := range outputs {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		if len(outputs) > 1 {
+			b = append(appendString(b, outputs[i].name), ':')
+		}
+		b = outputs[i].appendNested(b, outputs[i].shape[firstAxis:], &next[i])
+	}
+	if len(outputs) > 1 {
+		b = append(b, '}')
+	}
+	return b
 }
 
 // appendNested appends values as nested lists of the given shape. It starts at index *next and advances it.

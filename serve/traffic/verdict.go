@@ -147,7 +147,7 @@ func Evaluate(t Test, share uint32, s Sums) Verdict {
 	v.Text = v.summary(t, radius)
 	if v.isContradicted(t) {
 		v.Text = fmt.Sprintf("No verdict: extreme values make the capped and uncapped means disagree; %s. If the extreme values are valid, "+
-			"rely on the uncapped means. "+"Wait for more users, or promote or roll back manually.", v.describeMeans(t, radius))
+			"rely on the uncapped means. Wait for more users, or promote or roll back manually.", v.describeMeans(t, radius))
 		v.Outcome, v.Interval, v.Low, v.High = NotYet, false, 0, 0
 	}
 	v.Notes = append(v.Notes, v.cappingNotes(t)...)

@@ -125,10 +125,10 @@ func (c *Cluster) addMachine(ctx context.Context, m Machine) error {
 	if err := c.Client.Merge(ctx, path+"/status", map[string]any{"status": map[string]any{
 		"capacity": resources, "allocatable": resources,
 		"conditions": []map[string]any{{"type": "Ready", "status": "True", "reason": "KubeletReady"}},
-	}}, nil); err != nil {
+	}}); err != nil {
 		return err
 	}
-	return c.Client.Merge(ctx, path, map[string]any{"spec": map[string]any{"taints": nil}}, nil) // remove the not-ready taint of new nodes
+	return c.Client.Merge(ctx, path, map[string]any{"spec": map[string]any{"taints": nil}}) // remove the not-ready taint of new nodes
 }
 
 // addStorage creates the default storage class, whose volumes are local directories.
@@ -198,7 +198,7 @@ func Read(t testing.TB, content []byte) []map[string]any {
 func (c *Cluster) Apply(objects ...map[string]any) {
 	c.t.Helper()
 	for _, object := range objects {
-		if err := c.Client.Apply(c.t.Context(), c.Path(object), "test", object, nil); err != nil {
+		if err := c.Client.Apply(c.t.Context(), c.Path(object), "test", object); err != nil {
 			encoded, _ := json.Marshal(object)
 			c.t.Fatalf("%v\n%s", err, encoded)
 		}
@@ -255,9 +255,6 @@ func (c *Cluster) Delete(pod Pod) {
 		c.t.Fatal(err)
 	}
 }
-
-// Evict fails a pod like a node-pressure eviction.
-func (c *Cluster) Evict(pod Pod, message string) { c.kubelet.fail(pod, "Evicted", message) }
 
 func (c *Cluster) command(ctx context.Context, environment, arguments []string) *exec.Cmd {
 	command := exec.CommandContext(ctx, c.Binary, arguments...)

@@ -108,8 +108,8 @@ func execContainer() error {
 	if err := os.Chdir(c.Directory); err != nil {
 		return err
 	}
-	if err := errors.Join(unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0),
-		syscall.Setgroups(c.Groups), syscall.Setgid(c.Group), syscall.Setuid(c.User)); err != nil {
+	prctlErr := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+	if err := errors.Join(prctlErr, syscall.Setgroups(c.Groups), syscall.Setgid(c.Group), syscall.Setuid(c.User)); err != nil {
 		return err
 	}
 	path := c.Command[0]

@@ -120,16 +120,6 @@ func (k *kubelet) syncPods(ctx context.Context, pods map[string]Pod) {
 	}
 }
 
-// fail terminates a pod with a node-level reason, such as an eviction.
-func (k *kubelet) fail(pod Pod, reason, message string) {
-	k.mu.Lock()
-	s := k.pods[pod.Metadata.UID]
-	k.mu.Unlock()
-	if s != nil {
-		s.fail(reason, message)
-	}
-}
-
 // provisioner is the provisioner name in the storage class.
 const provisioner = "test/folder"
 

@@ -32,8 +32,7 @@ func (s *sandbox) prepare(ctx context.Context, c Container) (ready container, re
 	}
 	podSecurity := s.pod.Spec.SecurityContext
 	user := lastSet(image.User, podSecurity.RunAsUser, c.SecurityContext.RunAsUser)
-	if nonRoot := c.SecurityContext.RunAsNonRoot; user == 0 &&
-		(nonRoot != nil && *nonRoot || nonRoot == nil && podSecurity.RunAsNonRoot != nil && *podSecurity.RunAsNonRoot) {
+	if user == 0 && lastSet(false, podSecurity.RunAsNonRoot, c.SecurityContext.RunAsNonRoot) {
 		return container{}, reasonConfigError, errors.New("container has runAsNonRoot and image will run as root")
 	}
 	ready = container{
@@ -92,7 +91,7 @@ func (s *sandbox) prepare(ctx context.Context, c Container) (ready container, re
 var variableRef = regexp.MustCompile(`\$\([A-Za-z_][A-Za-z0-9_]*\)`)
 
 // lastSet returns the last non-nil choice, or fallback if there is none.
-func lastSet(fallback int, choices ...*int) int {
+func lastSet[T any](fallback T, choices ...*T) T {
 	for _, choice := range choices {
 		if choice != nil {
 			fallback = *choice

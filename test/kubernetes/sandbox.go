@@ -28,10 +28,9 @@ type sandbox struct {
 	changed  chan struct{} // holds a value while a status change is unreported
 	deleted  chan struct{} // closed when the pod is deleted through the API
 
-	mu              sync.Mutex // guards the fields below
-	status          PodStatus
-	grace           time.Duration // termination grace period, once ending is closed
-	reason, message string        // node-level cause of termination
+	mu     sync.Mutex // guards the fields below
+	status PodStatus
+	grace  time.Duration // termination grace period, once ending is closed
 }
 
 func newSandbox(k *kubelet, index int, pod Pod) *sandbox {
@@ -65,14 +64,6 @@ func (s *sandbox) delete(grace time.Duration) {
 	if !wait.IsClosed(s.deleted) {
 		close(s.deleted)
 	}
-}
-
-// fail terminates the pod with a node-level reason, such as an eviction.
-func (s *sandbox) fail(reason, message string) {
-	s.mu.Lock()
-	s.reason, s.message = reason, message
-	s.mu.Unlock()
-	s.terminate(0)
 }
 
 // updateStatus modifies the status and schedules a report to the API server.
@@ -128,8 +119,8 @@ func (s *sandbox) reportStatus(ctx context.Context) {
 	}
 	status.Conditions = []Condition{{Type: "Initialized", Status: "True"}, {Type: "ContainersReady", Status: ready}, {Type: "Ready", Status: ready}}
 	s.mu.Unlock()
-	// the pod may already be gone
-	_ = s.kubelet.client.Merge(ctx, s.path()+"/status", map[string]any{"metadata": map[string]any{"uid": s.pod.Metadata.UID}, "status": status}, nil)
+	patch := map[string]any{"metadata": map[string]any{"uid": s.pod.Metadata.UID}, "status": status}
+	_ = s.kubelet.client.Merge(ctx, s.path()+"/status", patch) // the pod may already be gone
 }
 
 // runContainers runs the init containers in order and then the main containers concurrently.
@@ -162,8 +153,8 @@ func (s *sandbox) runContainers(ctx context.Context) {
 		}
 	}
 	s.updateStatus(func(status *PodStatus) {
-		status.Phase, status.Reason, status.Message = "Failed", s.reason, s.message
-		if succeeded && s.reason == "" {
+		status.Phase = "Failed"
+		if succeeded {
 			status.Phase = "Succeeded"
 		}
 	})
@@ -176,12 +167,8 @@ func (s *sandbox) supervise(ctx context.Context, c Container, main bool, status 
 		prepared, reason, err := s.prepare(ctx, c)
 		for err != nil {
 			s.updateStatus(func(p *PodStatus) { status(p).State = ContainerState{Waiting: &Waiting{reason, err.Error()}} })
-			select {
-			case <-s.stopping:
+			if !wait.Until(ctx, s.stopping, time.Now().Add(100*time.Millisecond)) {
 				return false
-			case <-ctx.Done():
-				return false
-			case <-time.After(100 * time.Millisecond):
 			}
 			prepared, reason, err = s.prepare(ctx, c)
 		}
@@ -201,12 +188,9 @@ func (s *sandbox) supervise(ctx context.Context, c Container, main bool, status 
 		if succeeded := terminated.ExitCode == 0; policy == "Never" || succeeded && (policy == "OnFailure" || !main) {
 			return succeeded
 		}
-		select {
-		case <-s.stopping:
+		delay := min(time.Duration(restarts+1)*200*time.Millisecond, 2*time.Second)
+		if !wait.Until(ctx, s.stopping, time.Now().Add(delay)) {
 			return false
-		case <-ctx.Done():
-			return false
-		case <-time.After(min(time.Duration(restarts+1)*200*time.Millisecond, 2*time.Second)):
 		}
 	}
 }

@@ -174,16 +174,13 @@ func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) erro
 		if idlePolls++; slices.ContainsFunc(jobs, func(j job) bool { return !j.hasEnded() }) {
 			idlePolls = 0
 		}
-		timer := time.NewTimer(max(interval.Delay(1+idlePolls), watchFactor*time.Since(start)))
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return ctx.Err()
 		case <-refresh:
 			idlePolls = 0
-		case <-timer.C:
+		case <-time.After(max(interval.Delay(1+idlePolls), watchFactor*time.Since(start))):
 		}
-		timer.Stop()
 	}
 }
 

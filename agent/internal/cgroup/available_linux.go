@@ -22,8 +22,8 @@ func cpuMillis(root fs.FS, cpus int) uint32 {
 		}
 	}
 	for _, directory := range Ancestry(root, "cpu") {
-		millis = min(millis, quotaMillis(procfs.Read(root, path.Join(directory, "cpu.cfs_quota_us")),
-			procfs.Read(root, path.Join(directory, "cpu.cfs_period_us"))))
+		quota, period := procfs.Read(root, path.Join(directory, "cpu.cfs_quota_us")), procfs.Read(root, path.Join(directory, "cpu.cfs_period_us"))
+		millis = min(millis, quotaMillis(quota, period))
 	}
 	return uint32(max(millis, 1))
 }

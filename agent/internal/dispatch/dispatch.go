@@ -202,15 +202,12 @@ func (d *Dispatcher) Run(ctx context.Context) {
 	defer d.calls.Wait()
 	for {
 		next := d.step(ctx, time.Now())
-		timer := time.NewTimer(time.Until(next))
 		select {
 		case <-ctx.Done():
-			timer.Stop()
 			return
 		case <-d.wakeup:
-		case <-timer.C:
+		case <-time.After(time.Until(next)):
 		}
-		timer.Stop()
 	}
 }
 

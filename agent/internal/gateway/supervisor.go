@@ -256,7 +256,8 @@ func (s *Supervisor) get(ctx context.Context, path string, dst proto.Message) er
 // new ones. The gateway keeps its port and finishes its requests (Q5).
 func (s *Supervisor) upgrade() {
 	found := s.info()
-	if !s.isRunning() || found.PID != s.child.PID() || found.PID == s.upgradedPID || found.Version == s.cfg.Version && !s.hasOldTracing {
+	isCurrent := found.Version == s.cfg.Version && !s.hasOldTracing
+	if !s.isRunning() || found.PID != s.child.PID() || found.PID == s.upgradedPID || isCurrent {
 		return
 	}
 	s.upgradedPID, s.hasOldTracing = found.PID, false

@@ -85,8 +85,8 @@ func (j *Job) RunTasks(stream weirv1.JobNodeService_RunTasksServer) error {
 	}
 	start := first.GetStart()
 	nodeIndex := slices.IndexFunc(start.GetStep().GetNodes(), func(n *weirv1.StepNode) bool { return n.GetName() == j.node() })
-	if nodeIndex < 0 || len(start.Command) == 0 || len(start.Step.Nodes[nodeIndex].Ranks) == 0 ||
-		len(start.Step.Nodes[nodeIndex].Ranks) > batch.MaxTasksPerNode {
+	hasTasks := nodeIndex >= 0 && len(start.Step.Nodes[nodeIndex].Ranks) > 0
+	if !hasTasks || len(start.Command) == 0 || len(start.Step.Nodes[nodeIndex].Ranks) > batch.MaxTasksPerNode {
 		return status.Errorf(codes.InvalidArgument, "the step has no command, or no tasks for node %s", j.node())
 	}
 	step := &localStep{

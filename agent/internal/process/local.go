@@ -285,8 +285,7 @@ func exitOf(state *os.ProcessState, err error, memory memoryUse) *weirv1.Exit {
 	if exit.OutOfMemory = memory.oomKilled && (memory.attributed || exit.GetSignal() == "SIGKILL"); exit.OutOfMemory {
 		exit.Message = memory.String()
 	}
-	var failed *exec.ExitError
-	if err != nil && !errors.As(err, &failed) && !errors.Is(err, exec.ErrWaitDelay) {
+	if err != nil && !errors.As(err, new(*exec.ExitError)) && !errors.Is(err, exec.ErrWaitDelay) {
 		exit.Message = err.Error()
 	}
 	return exit

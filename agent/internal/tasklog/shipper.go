@@ -122,10 +122,8 @@ func (s *Shipper) nextChunk(number int) (chunk []byte, offset int64) {
 	case <-s.closed:
 		return s.takePending()
 	}
-	timer := time.NewTimer(min(minBatchDelay*time.Duration(1+number/32), maxBatchDelay))
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(min(minBatchDelay*time.Duration(1+number/32), maxBatchDelay)):
 	case <-s.hasChunk:
 	case <-s.closed:
 	}

@@ -64,11 +64,7 @@ func isPermanent(err error) bool {
 	if errors.Is(err, weirblob.ErrTooLarge) {
 		return true
 	}
-	var response interface{ HTTPStatusCode() int }
-	if !errors.As(err, &response) {
-		return false
-	}
-	switch code := response.HTTPStatusCode(); code {
+	switch code := httpStatus(err); code {
 	case http.StatusRequestTimeout, http.StatusTooManyRequests,
 		http.StatusConflict,           // a concurrent write of the key is in progress
 		http.StatusPreconditionFailed: // Create found no object after the conflict, so it was just deleted
@@ -76,6 +72,15 @@ func isPermanent(err error) bool {
 	default:
 		return 400 <= code && code < 500
 	}
+}
+
+// httpStatus returns the status code of the response that caused err, or 0 if there was none.
+func httpStatus(err error) int {
+	var response interface{ HTTPStatusCode() int }
+	if !errors.As(err, &response) {
+		return 0
+	}
+	return response.HTTPStatusCode()
 }
 
 // friendlyError wraps an io/fs sentinel error with an actionable message.
@@ -102,11 +107,10 @@ func lacksCredentials(err error) bool {
 		Service() string
 	}
 	for errors.As(err, &operation) {
-		if err = errors.Unwrap(operation); operation.Service() != "ec2imds" {
-			continue
+		if err = errors.Unwrap(operation); operation.Service() == "ec2imds" {
+			code := httpStatus(err)
+			return code != http.StatusTooManyRequests && code < 500
 		}
-		var response interface{ HTTPStatusCode() int }
-		return !errors.As(err, &response) || response.HTTPStatusCode() != http.StatusTooManyRequests && response.HTTPStatusCode() < 500
 	}
 	return false
 }
@@ -124,9 +128,6 @@ func IsAccessError(err error) bool {
 	if friendly, ok := errors.AsType[*friendlyError](err); ok {
 		return errors.Is(friendly, fs.ErrPermission)
 	}
-	var response interface{ HTTPStatusCode() int }
-	if !errors.As(err, &response) {
-		return false
-	}
-	return response.HTTPStatusCode() == http.StatusUnauthorized || response.HTTPStatusCode() == http.StatusForbidden
+	code := httpStatus(err)
+	return code == http.StatusUnauthorized || code == http.StatusForbidden
 }

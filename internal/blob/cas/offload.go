@@ -81,7 +81,8 @@ const retryInterval = time.Second
 func retry(ctx context.Context, f func() error) error {
 	for {
 		err := f()
-		if err == nil || ctx.Err() != nil || errors.Is(err, blob.ErrNotFound) || errors.Is(err, ErrDamaged) || errors.Is(err, blob.ErrTooLarge) {
+		isPermanent := errors.Is(err, blob.ErrNotFound) || errors.Is(err, ErrDamaged) || errors.Is(err, blob.ErrTooLarge)
+		if err == nil || ctx.Err() != nil || isPermanent {
 			return err
 		}
 		if !wait.Sleep(ctx, retryInterval) {

@@ -102,9 +102,8 @@ func (p Process) exhaustMemory(limit uint64) {
 		ballast, left = append(ballast, chunk), left-uint64(len(chunk))
 	}
 	runtime.KeepAlive(ballast)
-	p.Write(fmt.Sprintf(failurePrefix+
-		"memory: the process allocated %d MiB and was not killed, so its limit of %d MiB is not enforced; disable swap, or use the kind kill",
-		(limit+memoryMargin)>>20, limit>>20))
+	p.Write(fmt.Sprintf(failurePrefix+"memory: the process allocated %d MiB and was not killed, so its limit of %d MiB is not enforced; "+
+		"disable swap, or use the kind kill", (limit+memoryMargin)>>20, limit>>20))
 }
 
 // failurePrefix starts the log line of a fault that fired but did not have its effect.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
@@ -265,8 +266,6 @@ func (it *item) validate(rollout *weirv1.Trial, values map[string]float64, now t
 	if it.Time != nil && it.Time.Before(now) {
 		now = *it.Time
 	}
-	if now.Before(p.Time) {
-		now = p.Time
-	}
+	now = wait.Later(p.Time, now)
 	return &weirv1.KeyFeedback{Key: p.Key.Hash, Predicted: uint64(p.Time.UnixMicro()), Time: uint64(now.UnixMicro()), Values: values}, nil
 }

@@ -168,13 +168,10 @@ func (j *Journal) commit(ctx context.Context, route *weirv1.Route, feedback []*w
 	case <-group.done:
 		return group.err
 	case <-j.done:
-		// The final write may have included this feedback.
-		select {
-		case <-group.done:
+		if wait.IsClosed(group.done) { // The final write included this feedback.
 			return group.err
-		default:
-			return errors.New("this gateway is shutting down")
 		}
+		return errors.New("this gateway is shutting down")
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -223,8 +223,8 @@ func (c *serverConn) send(id uint32, sc *Answer) {
 // reject responds to a request that is too large or exceeds the memory limit.
 func (c *serverConn) reject(h *header) {
 	if int64(h.total) > int64(c.server.cfg.MaxBodyBytes)+maxChunkBytes {
-		c.send(h.request, protocol.Errorf(http.StatusRequestEntityTooLarge, "the request is larger than %d bytes; send fewer records per request",
-			c.server.cfg.MaxBodyBytes).Response())
+		const tooLarge = "the request is larger than %d bytes; send fewer records per request"
+		c.send(h.request, protocol.Errorf(http.StatusRequestEntityTooLarge, tooLarge, c.server.cfg.MaxBodyBytes).Response())
 		return
 	}
 	sc := protocol.Errorf(http.StatusTooManyRequests, "the memory limit for in-flight requests was reached; retry, or add replicas").Response()

@@ -108,10 +108,8 @@ func resolve(table *weirv1.Routes, target Target, version string) (Target, error
 		case target.Route != nil:
 			return target, &NotFound{fmt.Sprintf("no version of %s is serving yet", name)}
 		case modelOf(table, name) != nil:
-			return target, &NotFound{
-				fmt.Sprintf("model %s is not deployed, or its deployment is still loading; "+
-					"deploy it, wait, or specify a version, as in /v2/models/%s/versions/%s", name, name, Latest),
-			}
+			return target, &NotFound{fmt.Sprintf("model %s is not deployed, or its deployment is still loading; "+
+				"deploy it, wait, or specify a version, as in /v2/models/%s/versions/%s", name, name, Latest)}
 		}
 		return target, &NotFound{fmt.Sprintf("deployment %q not found", name)}
 	}

@@ -46,7 +46,7 @@ func Describe(s *model.Signature, schema *model.Schema, record map[string]string
 		}
 		field, ok := record[port.Name]
 		if in.Example = exampleOf(port, in, field, ok); !ok && isFeature {
-			in.Example = threeDigits(in.Mean)
+			in.Example = humanize.ThreeDigits(in.Mean)
 		}
 		d.Takes = append(d.Takes, in)
 	}
@@ -101,15 +101,6 @@ func exampleOf(port model.Port, in *weirv1.ModelInput, field string, ok bool) st
 		value = "[" + strings.TrimSuffix(strings.Repeat(value+", ", int(max(port.Shape[i], 1))), ", ") + "]"
 	}
 	return value
-}
-
-// threeDigits formats x with three significant digits and no exponent.
-func threeDigits(x float64) string {
-	rounded, err := strconv.ParseFloat(strconv.FormatFloat(x, 'g', 3, 64), 64)
-	if err != nil {
-		return "0"
-	}
-	return strconv.FormatFloat(rounded, 'f', -1, 64)
 }
 
 func quoteJSON(text string) string {

@@ -47,8 +47,8 @@ func (e *StatusError) Error() string { return e.Message }
 
 // HasStatus reports whether err is an error response with one of the given HTTP status codes.
 func HasStatus(err error, codes ...int) bool {
-	var statusErr *StatusError
-	return errors.As(err, &statusErr) && slices.Contains(codes, statusErr.Code)
+	statusErr, ok := errors.AsType[*StatusError](err)
+	return ok && slices.Contains(codes, statusErr.Code)
 }
 
 // Content types of request bodies.
@@ -69,14 +69,14 @@ func (c *Client) Create(ctx context.Context, path string, object, dst any) error
 }
 
 // Merge updates the given fields of an object with a strategic merge patch.
-func (c *Client) Merge(ctx context.Context, path string, fields, dst any) error {
-	return c.do(ctx, http.MethodPatch, path, url.Values{"fieldValidation": {"Strict"}}, contentMergePatch, fields, dst)
+func (c *Client) Merge(ctx context.Context, path string, fields any) error {
+	return c.do(ctx, http.MethodPatch, path, url.Values{"fieldValidation": {"Strict"}}, contentMergePatch, fields, nil)
 }
 
 // Apply creates or updates an object with a forced server-side apply. Unknown fields are rejected.
-func (c *Client) Apply(ctx context.Context, path, manager string, object, dst any) error {
+func (c *Client) Apply(ctx context.Context, path, manager string, object any) error {
 	query := url.Values{"fieldManager": {manager}, "force": {"true"}, "fieldValidation": {"Strict"}}
-	return c.do(ctx, http.MethodPatch, path, query, contentApplyPatch, object, dst)
+	return c.do(ctx, http.MethodPatch, path, query, contentApplyPatch, object, nil)
 }
 
 // Delete deletes an object. options may be nil. A missing object is not an error.

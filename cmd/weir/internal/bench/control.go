@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -21,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/wait"
 )
@@ -151,7 +153,7 @@ type controlPlane struct {
 
 // open connects the clients and the two simulated nodes.
 func (p *controlPlane) open(ctx context.Context) error {
-	dev, err := readContext(p.contextPath)
+	dev, err := login.Read(p.contextPath)
 	if err != nil {
 		return err
 	}
@@ -290,30 +292,25 @@ func (p *controlPlane) submit(ctx context.Context, client *control.Client, spec 
 // throughput calls work in a loop from inFlight goroutines per client, and returns the calls per second.
 func (p *controlPlane) throughput(ctx context.Context, clients, inFlight int, budget time.Duration, work func(client *control.Client) error) (float64, error) {
 	var calls atomic.Int64
-	var workers sync.WaitGroup
-	errs := make(chan error, clients*inFlight)
+	var workers errgroup.Group
 	start := time.Now()
 	for _, client := range p.clients[:clients] {
 		for range inFlight {
-			workers.Go(func() {
+			workers.Go(func() error {
 				for running := true; running; running = time.Since(start) < budget && ctx.Err() == nil {
 					if err := work(client); err != nil {
-						errs <- err
-						return
+						return err
 					}
 					calls.Add(1)
 				}
+				return nil
 			})
 		}
 	}
-	workers.Wait()
-	elapsed := time.Since(start)
-	select {
-	case err := <-errs:
+	if err := workers.Wait(); err != nil {
 		return 0, err
-	default:
-		return float64(calls.Load()) / elapsed.Seconds(), nil
 	}
+	return float64(calls.Load()) / time.Since(start).Seconds(), nil
 }
 
 // submissionRate measures accepted runs per second. The runs stay queued for the busy node.
@@ -332,8 +329,8 @@ func (p *controlPlane) runRate(text string, amount float64) func(context.Context
 	}
 	return func(ctx context.Context, budget time.Duration) (float64, error) {
 		rate, err := p.throughput(ctx, 1, inFlight, budget, func(client *control.Client) error {
-			_, err := submitAndWatch(ctx, client.Control(), p.request(text),
-				func(update *weirv1.WatchRunResponse) bool { return update.GetRun().GetEndedAt() != nil })
+			hasEnded := func(update *weirv1.WatchRunResponse) bool { return update.GetRun().GetEndedAt() != nil }
+			_, err := submitAndWatch(ctx, client.Control(), p.request(text), hasEnded)
 			return err
 		})
 		return rate * amount, err

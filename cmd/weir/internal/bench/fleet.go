@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -48,7 +49,7 @@ func (p *controlPlane) measureFleet(ctx context.Context, s *suite) error {
 	if !s.isSelected("control/agents") {
 		return nil
 	}
-	dev, err := readContext(p.contextPath)
+	dev, err := login.Read(p.contextPath)
 	if err != nil {
 		return err
 	}

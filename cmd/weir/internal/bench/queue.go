@@ -83,8 +83,8 @@ func newCrowdedCluster(numNodes int) *crowdedCluster {
 	c := &crowdedCluster{Machine: state.New(), random: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1e9, 0), feed: new(state.Feed), queue: schedule.New()}
 	for n := range numNodes {
 		capacity := &weirv1.Resources{CpuMillis: 96_000, MemoryBytes: 768 << 30, Gpus: 8}
-		// cannot fail: the node has a name
-		_ = c.apply(&weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: &weirv1.Node{Name: fmt.Sprintf("node%05d", n), Capacity: capacity}}})
+		node := &weirv1.Node{Name: fmt.Sprintf("node%05d", n), Capacity: capacity}
+		_ = c.apply(&weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: node}}) // cannot fail: the node has a name
 	}
 	settings := &weirv1.QueueSettings{Teams: make(map[string]*weirv1.Allowance), People: map[string]*weirv1.Allowance{
 		schedule.Wildcard: {Limit: &weirv1.Amount{Gpus: new(uint64(max(numNodes, 512)))}},

@@ -21,6 +21,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/examples"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/security/login"
 )
 
 const (
@@ -165,25 +166,8 @@ func startCluster(dev *exec.Cmd) (stop func() error, err error) {
 	return nil, fmt.Errorf("the development cluster exited before it was ready: %w", dev.Wait())
 }
 
-// devContext is the connection file that 'weir dev' writes for other commands.
-type devContext struct {
-	Addresses []string `json:"addresses"`
-	Token     string   `json:"token"`
-}
-
-func readContext(path string) (c devContext, err error) {
-	content, err := os.ReadFile(path)
-	if err != nil {
-		return c, err
-	}
-	if err := json.Unmarshal(content, &c); err != nil {
-		return c, fmt.Errorf("%s: %w", path, err)
-	}
-	return c, nil
-}
-
 func connect(contextPath string) (*control.Client, error) {
-	dev, err := readContext(contextPath)
+	dev, err := login.Read(contextPath)
 	if err != nil {
 		return nil, err
 	}

@@ -72,8 +72,8 @@ func (t *torchBench) measure(ctx context.Context, batch int) error {
 		}
 	}
 	for i, r := range references {
-		t.add(benchmark{name: fmt.Sprintf("torch/2x%d/%s", batch, r.kind), unit: "images/s", referenceName: r.description, clock: "wall"},
-			speeds, referenceSpeeds[i])
+		b := benchmark{name: fmt.Sprintf("torch/2x%d/%s", batch, r.kind), unit: "images/s", referenceName: r.description, clock: "wall"}
+		t.add(b, speeds, referenceSpeeds[i])
 	}
 	return nil
 }

@@ -49,8 +49,9 @@ func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig 
 	}
 	node, err := enroll.Join(ctx, nodeConfig)
 	if errors.Is(err, enroll.ErrNotJoined) {
-		return clientConfig, nil, exitcode.Usagef("this machine has not joined a cluster; run 'weir node token' on a machine in the " +
-			"cluster and run the printed command here, or set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage")
+		return clientConfig, nil, exitcode.Usagef("this machine has not joined a cluster; " +
+			"run 'weir node token' on a machine in the cluster and run the printed command here, " +
+			"or set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage")
 	} else if errors.Is(err, enroll.ErrRemoved) {
 		return clientConfig, nil, exitcode.Wrap(exitcode.Removed, err)
 	} else if err != nil {

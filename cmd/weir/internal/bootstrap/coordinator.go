@@ -91,9 +91,8 @@ func (c Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (ne
 	record, err := ReadRecord(dir)
 	switch {
 	case err == nil:
-		// The address has changed.
-		if address, raftAddress := c.addresses(c.Host); c.Host != "" && (address != record.Address || raftAddress != record.RaftAddress) {
-			record.Address, record.RaftAddress = address, raftAddress
+		if c.Host != "" { // The address may have changed.
+			record.Address, record.RaftAddress = c.addresses(c.Host)
 		}
 		record.Storage = cmp.Or(cfg.Storage, record.Storage)
 	case !errors.Is(err, fs.ErrNotExist):
@@ -103,8 +102,9 @@ func (c Coordinator) Configure(ctx context.Context, cfg *coordinator.Config) (ne
 	case c.Host != "":
 		record, err = c.createCluster(ctx, cfg)
 	default:
-		return false, exitcode.Usagef("this coordinator does not belong to a cluster yet; pass one of:\n  --host ADDRESS --storage URL   create a cluster; " +
-			"other machines reach this one at ADDRESS\n  --join TOKEN@HOST:PORT         join a cluster; get the token with 'weir node token --coordinator'")
+		return false, exitcode.Usagef("this coordinator does not belong to a cluster yet; pass one of:\n" +
+			"  --host ADDRESS --storage URL   create a cluster; other machines reach this one at ADDRESS\n" +
+			"  --join TOKEN@HOST:PORT         join a cluster; get the token with 'weir node token --coordinator'")
 	}
 	if err != nil {
 		return false, err

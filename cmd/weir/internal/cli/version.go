@@ -50,8 +50,8 @@ in $MANPATH, 'man weir-submit' shows the page for 'weir submit'.`,
 			}
 			root := cmd.Root()
 			root.DisableAutoGenTag = true
-			if err := doc.GenManTree(root, &doc.GenManHeader{Title: "WEIR", Section: "1", Source: "weir " + cmdline.CurrentVersion().Version},
-				args[0]); err != nil {
+			header := &doc.GenManHeader{Title: "WEIR", Section: "1", Source: "weir " + cmdline.CurrentVersion().Version}
+			if err := doc.GenManTree(root, header, args[0]); err != nil {
 				return err
 			}
 			return output.Printf(cmd.OutOrStdout(), "wrote man pages to %s; view them with: man %s/weir.1\n", args[0], args[0])

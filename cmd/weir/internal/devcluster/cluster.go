@@ -401,22 +401,20 @@ func (c *cluster) children() []*child {
 			"coordinator", "--id", name, "--peers", c.peers(), "--dir", filepath.Join(c.directory, name),
 			"--storage", c.storage(), "--metrics-listen", metrics[i]))
 	}
-	children = append(children, c.child(AgentName(0),
-		"agent", "--coordinators", strings.Join(c.loginContext().Addresses, ","), "--storage", c.storage(),
-		"--serve-port", strconv.Itoa(c.servePort), "--task-ports", "0", "--dir", filepath.Join(c.directory,
-			"agent"), "--serving", filepath.Join(c.directory, "serving"),
-		"--cache", filepath.Join(c.directory, "tables"), "--metrics-listen", metrics[NumCoordinators]))
-	for i := 1; i < c.options.Nodes; i++ {
+	for i := range max(c.options.Nodes, 1) {
 		name := AgentName(i)
-		children = append(children, c.child(name,
-			"agent", "--coordinators", strings.Join(c.loginContext().Addresses, ","), "--storage", c.storage(), "--serve-port", "0", "--task-ports", "0",
-			"--dir", filepath.Join(c.directory, name), "--serving", filepath.Join(c.directory, name+"-serving"),
-			"--cache", filepath.Join(c.directory, name+"-tables"), "--metrics-listen", ""))
-	}
-	if c.options.Nodes > 0 {
-		for _, agent := range children[NumCoordinators:] {
-			agent.args = append(agent.args, "--name", agent.name)
+		dir, prefix, servePort, metricsAddress := name, name+"-", 0, ""
+		if i == 0 {
+			dir, prefix, servePort, metricsAddress = "agent", "", c.servePort, metrics[NumCoordinators]
 		}
+		agent := c.child(name, "agent", "--coordinators", strings.Join(c.loginContext().Addresses, ","), "--storage", c.storage(),
+			"--serve-port", strconv.Itoa(servePort), "--task-ports", "0", "--dir", filepath.Join(c.directory, dir),
+			"--serving", filepath.Join(c.directory, prefix+"serving"), "--cache", filepath.Join(c.directory, prefix+"tables"),
+			"--metrics-listen", metricsAddress)
+		if c.options.Nodes > 0 {
+			agent.args = append(agent.args, "--name", name)
+		}
+		children = append(children, agent)
 	}
 	return children
 }

@@ -93,9 +93,8 @@ func (p *Plan) Draw(seed uint64, shape Shape) (injections []Injection, skipped [
 			injections[last].Faults = append(injections[last].Faults, f)
 			continue
 		}
-		injections = append(injections, Injection{
-			Faults: []Fault{f}, AtStart: f.Process == 1 || slices.Contains(startPoints, f.Point) || slices.Contains(endPoints, f.Point),
-		})
+		atStart := f.Process == 1 || slices.Contains(startPoints, f.Point) || slices.Contains(endPoints, f.Point)
+		injections = append(injections, Injection{Faults: []Fault{f}, AtStart: atStart})
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	if p.Each != "" {

@@ -154,8 +154,8 @@ func Read(file, source string) (*Plan, error) {
 			document.Refuse(fmt.Sprintf("faults[%d]: duration is missing; add one, such as 'for: 5s'", i), "faults", i, "kind")
 		}
 		if points := f.Kind.Points(); points != nil && !slices.Contains(points, f.Point) {
-			document.Refuse(fmt.Sprintf("faults[%d]: %s is possible only at %s, not at %s",
-				i, f.Kind, strings.Join(toStrings(points), " or "), f.Point), "faults", i, "kind")
+			possible := strings.Join(toStrings(points), " or ")
+			document.Refuse(fmt.Sprintf("faults[%d]: %s is possible only at %s, not at %s", i, f.Kind, possible, f.Point), "faults", i, "kind")
 		}
 		plan.Faults = append(plan.Faults, f)
 	}

@@ -134,7 +134,7 @@ func listDestinations(destinations []*weirv1.Destination) output.List {
 		if d.GetLost() {
 			problem = "the URL was lost; add it again"
 		}
-		row := []string{d.GetName(), format, teams, strconv.Itoa(int(d.GetPending())), "-", "-", "-", "-", cmp.Or(problem, "-")}
+		row := []string{d.GetName(), format, teams, strconv.Itoa(int(d.GetPending())), "-", "-", "-", "-", output.OrDash(problem)}
 		if d.GetOrigin() != "" { // Otherwise the caller has no cluster-wide role.
 			copy(row[4:], []string{humanize.Count(d.GetDelivered()), humanize.Count(d.GetFailed()), humanize.Count(d.GetDropped()), d.GetOrigin()})
 		}
@@ -168,7 +168,7 @@ func listNotifications(notifications []*weirv1.Notification, now time.Time) outp
 	for _, n := range notifications {
 		l.Rows = append(l.Rows, []string{
 			output.Age(n.GetTime(), now), n.GetDestination(), n.GetState(), strconv.Itoa(int(n.GetAttempts())),
-			n.GetTitle(), cmp.Or(n.GetError(), "-"), n.GetEvent(), n.GetId(),
+			n.GetTitle(), output.OrDash(n.GetError()), n.GetEvent(), n.GetId(),
 		})
 	}
 	return l
@@ -190,8 +190,8 @@ func newRemoveDestinationCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "rm NAME", Short: "Remove a destination", Example: "  weir notify rm oncall", Args: cobra.ExactArgs(1),
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-			if _, err := client.RemoveDestination(ctx,
-				&weirv1.RemoveDestinationRequest{RequestId: cmdline.NewRequestID(), Name: args[0], Force: force}); err != nil {
+			request := &weirv1.RemoveDestinationRequest{RequestId: cmdline.NewRequestID(), Name: args[0], Force: force}
+			if _, err := client.RemoveDestination(ctx, request); err != nil {
 				return err
 			}
 			return output.Printf(cmd.OutOrStdout(), "removed destination %s\n", args[0])

@@ -20,13 +20,13 @@ import (
 
 // NewSecretCommand returns the command 'weir secret'.
 func NewSecretCommand() *cobra.Command {
+	list := func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
+		response, err := client.ListSecrets(ctx, &weirv1.ListSecretsRequest{})
+		return listSecrets(response.GetSecrets()), err
+	}
 	return cmdline.NewGroup("secret", "Manage your team's secrets, such as API keys and passwords",
 		newSetSecretCommand(),
-		cmdline.WithExamples(cmdline.NewList("ls", "List the names of your team's secrets", cobra.NoArgs,
-			func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
-				response, err := client.ListSecrets(ctx, &weirv1.ListSecretsRequest{})
-				return listSecrets(response.GetSecrets()), err
-			}), "weir secret ls"),
+		cmdline.WithExamples(cmdline.NewList("ls", "List the names of your team's secrets", cobra.NoArgs, list), "weir secret ls"),
 		&cobra.Command{
 			Use:     "rm NAME",
 			Short:   "Remove a secret; steps that reference it will fail",

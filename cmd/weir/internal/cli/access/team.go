@@ -19,12 +19,12 @@ import (
 
 // NewTeamCommand returns the command 'weir team'.
 func NewTeamCommand() *cobra.Command {
+	list := func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
+		response, err := client.ListTeams(ctx, &weirv1.ListTeamsRequest{})
+		return listTeams(response), err
+	}
 	cmd := cmdline.NewGroup("team", "Manage teams, their members and roles (RBAC)",
-		cmdline.WithExamples(cmdline.NewList("ls", "List teams and their members", cobra.NoArgs,
-			func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
-				response, err := client.ListTeams(ctx, &weirv1.ListTeamsRequest{})
-				return listTeams(response), err
-			}), "weir team ls"),
+		cmdline.WithExamples(cmdline.NewList("ls", "List teams and their members", cobra.NoArgs, list), "weir team ls"),
 		newTeamAddCommand(), newTeamSetCommand(), newTeamRemoveCommand())
 	cmd.Long = `Manage teams and role-based access control (RBAC).
 

@@ -178,8 +178,8 @@ func listAudit(records []*weirv1.AuditRecord) output.List {
 
 var bucketModes = map[weirv1.BucketMode]string{
 	weirv1.BucketMode_BUCKET_MODE_RESTRICTED: "restricted: steps use the cluster's credentials only for allowed buckets",
-	weirv1.BucketMode_BUCKET_MODE_OPEN: "open: steps use the cluster's " +
-		"credentials for all buckets at the default endpoint or the blob store's endpoint",
+	weirv1.BucketMode_BUCKET_MODE_OPEN: "open: steps use the cluster's credentials " +
+		"for all buckets at the default endpoint or the blob store's endpoint",
 	weirv1.BucketMode_BUCKET_MODE_ANY_ENDPOINT: "development: steps use your credentials for all buckets at any endpoint",
 }
 

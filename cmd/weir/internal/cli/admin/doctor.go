@@ -155,10 +155,8 @@ func checkFsync(directory string) finding {
 		times[i] = time.Since(start)
 	}
 	slices.Sort(times)
-	f := finding{
-		"fsync", "ok", fmt.Sprintf("median %s, maximum %s over %d writes",
-			times[numWrites/2].Round(time.Microsecond), times[numWrites-1].Round(time.Microsecond), numWrites),
-	}
+	median, maximum := times[numWrites/2].Round(time.Microsecond), times[numWrites-1].Round(time.Microsecond)
+	f := finding{"fsync", "ok", fmt.Sprintf("median %s, maximum %s over %d writes", median, maximum, numWrites)}
 	if times[numWrites/2] > slowThreshold {
 		f.State, f.Detail = "warning", f.Detail+"; this latency is added to every coordinator write"
 	}

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -29,13 +28,13 @@ import (
 
 // NewNodeCommand returns the command 'weir node'.
 func NewNodeCommand() *cobra.Command {
+	list := func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
+		response, err := client.ListNodes(ctx, &weirv1.ListNodesRequest{})
+		return listNodes(response.GetNodes()), err
+	}
 	return cmdline.NewGroup("node", "List, add, label, drain and remove nodes",
-		cmdline.WithExamples(cmdline.NewList("ls", "List nodes with their capacity and usage", cobra.NoArgs,
-			func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
-				response, err := client.ListNodes(ctx, &weirv1.ListNodesRequest{})
-				return listNodes(response.GetNodes()), err
-			}), "weir node ls", "weir node ls -o wide"), newDrainCommand(), newUndrainCommand(),
-		newLabelNodeCommand(), newRemoveNodeCommand(), newNodeTokenCommand())
+		cmdline.WithExamples(cmdline.NewList("ls", "List nodes with their capacity and usage", cobra.NoArgs, list), "weir node ls", "weir node ls -o wide"),
+		newDrainCommand(), newUndrainCommand(), newLabelNodeCommand(), newRemoveNodeCommand(), newNodeTokenCommand())
 }
 
 func listNodes(nodes []*weirv1.Node) output.List {
@@ -54,7 +53,7 @@ func listNodes(nodes []*weirv1.Node) output.List {
 	if slices.ContainsFunc(nodes, func(n *weirv1.Node) bool { return n.GetFault() != nil }) {
 		l.Header = slices.Insert(l.Header, l.DefaultColumns, "REASON")
 		for i, n := range nodes {
-			l.Rows[i] = slices.Insert(l.Rows[i], l.DefaultColumns, cmp.Or(n.GetFault().GetReason(), "-"))
+			l.Rows[i] = slices.Insert(l.Rows[i], l.DefaultColumns, output.OrDash(n.GetFault().GetReason()))
 		}
 		l.DefaultColumns++
 	}
@@ -68,7 +67,7 @@ func usedDevices(n *weirv1.Node) string {
 	for kind, count := range schedule.FromProto(n.GetCapacity()).Devices() {
 		all = append(all, fmt.Sprintf("%d of %s", used.DevicesOf(kind), schedule.FormatDevices(kind, count)))
 	}
-	return cmp.Or(strings.Join(all, ", "), "-")
+	return output.Join(all)
 }
 
 // labelsOf returns a node's labels as sorted NAME=VALUE strings, without the implicit label "name".

@@ -174,13 +174,6 @@ func PrepareWorkflow(ctx context.Context, path string, parameters []string) (*cl
 	return submission, err
 }
 
-// PrintWarnings prints the warnings of a submission.
-func PrintWarnings(out io.Writer, submission *client.Submission) {
-	for _, warning := range submission.Warnings() {
-		fmt.Fprintln(out, "warning:", warning)
-	}
-}
-
 // RunHelp is the help text of an optional RUN argument.
 const RunHelp = "RUN is a run number, an ID or an ID prefix. The default is the last run that you submitted."
 
@@ -193,8 +186,8 @@ func RunOrLast(args []string) string {
 }
 
 // TailLog returns the last n log lines of a task, or all lines if n is 0.
-func TailLog(ctx context.Context, client weirv1.ControlClient, run, task string, n uint32) ([]*weirv1.LogLine, error) {
-	stream, err := client.ReadLogs(ctx, &weirv1.ReadLogsRequest{Run: run, TaskId: task, Tail: n})
+func TailLog(ctx context.Context, client weirv1.ControlClient, task string, n uint32) ([]*weirv1.LogLine, error) {
+	stream, err := client.ReadLogs(ctx, &weirv1.ReadLogsRequest{TaskId: task, Tail: n})
 	if err != nil {
 		return nil, err
 	}

@@ -195,8 +195,8 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
-	stop, err := serveMetrics(ctx, opts.metricsAddress, prometheus.Gatherers{registry, a},
-		a.Checks(), newAgentGuard(client, cfg.Keys, cfg.Certificate), cfg.Logger)
+	guard := newAgentGuard(client, cfg.Keys, cfg.Certificate)
+	stop, err := serveMetrics(ctx, opts.metricsAddress, prometheus.Gatherers{registry, a}, a.Checks(), guard, cfg.Logger)
 	if err != nil {
 		return err
 	}

@@ -96,8 +96,8 @@ func (opts *coordinatorOptions) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	created := false
-	if cmd.Flags().Changed("peers") || os.Getenv("WEIR_TOKEN") != "" && opts.endpoint.Host == "" &&
-		!strings.Contains(opts.endpoint.Join, "@") && !bootstrap.HasRecord(cfg.Directory) {
+	hasOnlySecret := os.Getenv("WEIR_TOKEN") != "" && opts.endpoint.Host == "" && !strings.Contains(opts.endpoint.Join, "@")
+	if cmd.Flags().Changed("peers") || hasOnlySecret && !bootstrap.HasRecord(cfg.Directory) {
 		err = configurePeers(&cfg, opts.peers, opts.endpoint.Join)
 	} else {
 		created, err = opts.endpoint.Configure(ctx, &cfg)
@@ -221,11 +221,11 @@ func (f *oidcFlags) provider() (*oidc.Provider, error) {
 }
 
 func newCoordinatorListCommand() *cobra.Command {
-	return cmdline.WithExamples(cmdline.NewList("ls", "List the coordinators and their Raft roles", cobra.NoArgs,
-		func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
-			response, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{})
-			return listCoordinators(response.GetCoordinators()), err
-		}), "weir coordinator ls")
+	list := func(ctx context.Context, client weirv1.ControlClient, _ []string) (output.List, error) {
+		response, err := client.GetCluster(ctx, &weirv1.GetClusterRequest{})
+		return listCoordinators(response.GetCoordinators()), err
+	}
+	return cmdline.WithExamples(cmdline.NewList("ls", "List the coordinators and their Raft roles", cobra.NoArgs, list), "weir coordinator ls")
 }
 
 func listCoordinators(coordinators []*weirv1.Coordinator) output.List {

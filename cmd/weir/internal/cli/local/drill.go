@@ -50,7 +50,8 @@ type drillPointsOptions struct {
 
 func (opts *drillPointsOptions) run(cmd *cobra.Command, _ []string) error {
 	list := output.List{
-		Header: []string{"POINT", "ROLE", "WHEN THE PROCESS …", "APPLIES TO"}, EmptyMessage: "no fault points for this role; use ps, worker, command, agent or coordinator",
+		Header:       []string{"POINT", "ROLE", "WHEN THE PROCESS …", "APPLIES TO"},
+		EmptyMessage: "no fault points for this role; use ps, worker, command, agent or coordinator",
 	}
 	var points []fault.PointInfo
 	for _, point := range fault.AllPoints() {
@@ -94,8 +95,9 @@ faults occurred.
 
 The drill fails with code 1 at its deadline, which is the sum of --time, the plan's timeout
 (default 24h), and the duration, interval and expected recovery time of each fault.`,
-		Example: "  weir drill run examples/drills/kills.yaml --seed 7\n" +
-			"  weir drill run examples/drills/kills.yaml --local --time 10m\n  weir drill run examples/drills/ddp.yaml --local",
+		Example: `  weir drill run examples/drills/kills.yaml --seed 7
+  weir drill run examples/drills/kills.yaml --local --time 10m
+  weir drill run examples/drills/ddp.yaml --local`,
 		Args: cobra.ExactArgs(1),
 		RunE: opts.run,
 	}

@@ -212,3 +212,10 @@ func Println(w io.Writer, args ...any) error {
 	_, err := fmt.Fprintln(w, args...)
 	return err
 }
+
+// Warnings prints each warning on its own line.
+func Warnings(w io.Writer, warnings []string) {
+	for _, warning := range warnings {
+		fmt.Fprintln(w, "warning:", warning)
+	}
+}

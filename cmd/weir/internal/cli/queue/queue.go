@@ -97,8 +97,8 @@ func listQueue(response *weirv1.ListQueueResponse, wide bool, now time.Time) out
 			reason = g.Reason
 		}
 		l.Rows = append(l.Rows, []string{
-			run, step, strconv.Itoa(int(g.Position)), cmp.Or(output.OneLine(g.Workflow), "-"),
-			cmp.Or(output.OneLine(g.Person), "-"), cmp.Or(g.Team, "-"), workflow.PriorityName(g.Priority),
+			run, step, strconv.Itoa(int(g.Position)), output.OrDash(output.OneLine(g.Workflow)),
+			output.OrDash(output.OneLine(g.Person)), output.OrDash(g.Team), workflow.PriorityName(g.Priority),
 			describeNeeds(g), output.Duration(now.Sub(g.Since.AsTime())), describeStart(g, now), output.OneLine(reason),
 		})
 	}
@@ -265,7 +265,7 @@ func listShares(shares []*weirv1.Share) output.List {
 				used = &weirv1.Amount{CpuMillis: u.CpuMillis, MemoryBytes: u.MemoryBytes, Steps: u.Steps}
 			}
 		}
-		describe := func(a *weirv1.Amount) string { return cmp.Or(schedule.DescribeAmount(a), "-") }
+		describe := func(a *weirv1.Amount) string { return output.OrDash(schedule.DescribeAmount(a)) }
 		l.Rows = append(l.Rows, []string{
 			s.Team, cmp.Or(output.OneLine(s.Person), "(all)"), humanize.ThreeDigits(s.Allowance.GetWeight()),
 			fmt.Sprintf("%.0f %%", 100*s.Now), fmt.Sprintf("%.2f %%", 100*s.Lately),
@@ -334,9 +334,7 @@ func setSettings(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
-		for _, warning := range response.Warnings {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
-		}
+		output.Warnings(cmd.ErrOrStderr(), response.Warnings)
 		return output.Println(cmd.OutOrStdout(), "updated the queue settings; 'weir queue shares' shows the current usage")
 	})
 }

@@ -125,9 +125,7 @@ content of an older version creates a new version, which becomes the latest.`,
 			if err != nil {
 				return exitcode.Wrap(exitcode.Usage, err)
 			}
-			for _, warning := range warnings {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n", warning)
-			}
+			output.Warnings(cmd.ErrOrStderr(), warnings)
 			version.Name = args[0]
 			return register(ctx, control, version, cmd)
 		}),

@@ -144,9 +144,7 @@ func inspectFiles(ctx context.Context, names []string, opts readOptions, out io.
 	if err != nil {
 		return nil, nil, exitcode.Wrap(exitcode.Usage, err)
 	}
-	for _, note := range profile.Notes[len(table.Notes):] {
-		fmt.Fprintf(out, "warning: %s\n", note)
-	}
+	output.Warnings(out, profile.Notes[len(table.Notes):])
 	return files, profile, nil
 }
 

@@ -305,9 +305,7 @@ func (opts *modelPushOptions) writeLock(cmd *cobra.Command, dir string) (string,
 	if err != nil {
 		return "", fmt.Errorf("--requirements: %w", err)
 	}
-	for _, warning := range warnings {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
-	}
+	output.Warnings(cmd.ErrOrStderr(), warnings)
 	path := filepath.Join(dir, model.LockFile)
 	return path, os.WriteFile(path, lock, 0o600)
 }
@@ -352,9 +350,7 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 	for _, note := range found.Notes {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
 	}
-	for _, warning := range found.Warnings {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
-	}
+	output.Warnings(cmd.ErrOrStderr(), found.Warnings)
 	if found.Coupled {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", imported.CoupledNote)
 	}

@@ -223,7 +223,7 @@ machine, as train-clicks@3 or train-clicks@latest. Its inputs become the operato
 			if err != nil {
 				return exitcode.Wrap(exitcode.Usage, err)
 			}
-			cmdline.PrintWarnings(cmd.ErrOrStderr(), submission)
+			output.Warnings(cmd.ErrOrStderr(), submission.Warnings())
 			return login.WithCluster(cmd.Context(), func(ctx context.Context, control weirv1.ControlClient) error {
 				version, err := submission.StoreOperator(ctx, control, transfer.UploadProgress())
 				if err != nil {

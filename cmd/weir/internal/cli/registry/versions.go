@@ -220,8 +220,8 @@ the admin role in the owning team.`,
 		Example: "  weir " + k.Name + " share digits speech\n  weir " + k.Name + " share digits speech --revoke",
 		Args:    cobra.ExactArgs(2),
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-			response, err := client.ShareName(ctx,
-				&weirv1.ShareNameRequest{RequestId: cmdline.NewRequestID(), Kind: k.Name, Name: args[0], Team: args[1], Ended: revoked})
+			request := &weirv1.ShareNameRequest{RequestId: cmdline.NewRequestID(), Kind: k.Name, Name: args[0], Team: args[1], Ended: revoked}
+			response, err := client.ShareName(ctx, request)
 			if err != nil {
 				return err
 			}

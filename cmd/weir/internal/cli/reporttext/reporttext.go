@@ -205,9 +205,8 @@ func (p *page) curves(r *evaluation.Report) {
 		c, reached := r.Curves[0], 0
 		for _, point := range c.Points { // the first point in each tenth of recall
 			if tenths := int(point.Recall * curveRows); tenths > reached {
-				rows, reached = append(rows, []string{
-					number(point.Threshold), number(point.Recall), number(point.Precision), number(point.FalsePositiveRate),
-				}), tenths
+				rows = append(rows, []string{number(point.Threshold), number(point.Recall), number(point.Precision), number(point.FalsePositiveRate)})
+				reached = tenths
 			}
 		}
 		p.table("ROC and precision-recall curves of "+cell(c.Class), []string{"THRESHOLD", "RECALL", "PRECISION", "FALSE POSITIVE RATE"}, rows)

@@ -26,11 +26,7 @@ prints the full message of an approval.`,
   weir run approvals 12 -o json`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-			request := new(weirv1.ListApprovalsRequest)
-			if len(args) > 0 {
-				request.Run = args[0]
-			}
-			response, err := client.ListApprovals(ctx, request)
+			response, err := client.ListApprovals(ctx, &weirv1.ListApprovalsRequest{Run: cmdline.OptionalArg(args)})
 			if err != nil {
 				return err
 			}

@@ -89,9 +89,7 @@ func (opts *backfillOptions) run(ctx context.Context, cmd *cobra.Command, client
 	if err != nil {
 		return err
 	}
-	for _, warning := range response.Warnings {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
-	}
+	output.Warnings(cmd.ErrOrStderr(), response.Warnings)
 	if opts.dryRun {
 		return opts.format.Write(out, response, func(w io.Writer) error { return printBackfillPlan(w, response) })
 	}
@@ -160,16 +158,16 @@ func (opts *backfillOptions) follow(ctx context.Context, out io.Writer, client w
 // describeBackfill formats the progress of a backfill as one line.
 func describeBackfill(b *weirv1.Backfill) string {
 	var parts []string
-	for _, count := range []struct {
-		n    uint32
-		verb string
-	}{
-		{b.GetSucceeded(), "succeeded"}, {b.GetFailed(), "failed"}, {b.GetCancelled(), "cancelled"}, {b.GetSkipped(), "skipped"}, {uint32(len(b.GetActive())), "running"},
-	} {
-		if count.n > 0 {
-			parts = append(parts, fmt.Sprintf("%d %s", count.n, count.verb))
+	add := func(n uint32, verb string) {
+		if n > 0 {
+			parts = append(parts, fmt.Sprintf("%d %s", n, verb))
 		}
 	}
+	add(b.GetSucceeded(), "succeeded")
+	add(b.GetFailed(), "failed")
+	add(b.GetCancelled(), "cancelled")
+	add(b.GetSkipped(), "skipped")
+	add(uint32(len(b.GetActive())), "running")
 	text := fmt.Sprintf("%d/%d done", b.GetSucceeded()+b.GetFailed()+b.GetCancelled()+b.GetSkipped(), b.GetTotal())
 	if len(parts) > 0 {
 		text += " (" + strings.Join(parts, ", ") + ")"

@@ -61,9 +61,7 @@ const (
 )
 
 func printComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
-	for _, warning := range c.GetWarnings() {
-		fmt.Fprintln(w, "warning: "+warning)
-	}
+	output.Warnings(w, c.GetWarnings())
 	fmt.Fprintln(w, c.GetSentence())
 	if len(c.GetRuns()) > 1 && rankingMetric(c).GetDirectionUnknown() {
 		fmt.Fprintln(w, "To rank them, add --best highest or --best lowest.")
@@ -116,11 +114,7 @@ func rankingMetric(c *weirv1.CompareRunsResponse) *weirv1.ComparedMetric {
 }
 
 func comparisonCell(value string) string {
-	value = output.OneLine(value)
-	if value == "" {
-		return "-"
-	}
-	return humanize.Truncate(value, maxCell)
+	return humanize.Truncate(output.OrDash(output.OneLine(value)), maxCell)
 }
 
 // formatMetric formats the value of a metric for the run with the given index, or returns "" if the run has none.
@@ -139,9 +133,7 @@ func printLargeComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 		if s.Explains != nil {
 			importance = fmt.Sprintf("%.0f%%", 100*s.GetExplains())
 		}
-		values := slices.Clone(s.GetValues())
-		slices.Sort(values)
-		values = slices.Compact(values)
+		values := slices.Compact(slices.Sorted(slices.Values(s.GetValues())))
 		listed := strings.Join(values, ", ")
 		if len(values) > maxSideBySide {
 			listed = fmt.Sprintf("%d distinct values", len(values))

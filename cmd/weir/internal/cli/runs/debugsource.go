@@ -47,8 +47,8 @@ func downloadStep(ctx context.Context, client weirv1.ControlClient, run, step, d
 		if err != nil {
 			return err
 		}
-		if err := transfer.Save(&weirv1.ReadFileResponse{Name: f.Name, Bytes: uint64(f.Bytes), Folder: f.Folder, Executable: f.Executable},
-			content, path); err != nil {
+		header := &weirv1.ReadFileResponse{Name: f.Name, Bytes: uint64(f.Bytes), Folder: f.Folder, Executable: f.Executable}
+		if err := transfer.Save(header, content, path); err != nil {
 			return fmt.Errorf("download %s: %w", f.Name, err)
 		}
 		return nil

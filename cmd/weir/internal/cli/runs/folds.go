@@ -1,7 +1,6 @@
 package runs
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -79,7 +78,7 @@ func printFolds(w io.Writer, step *weirv1.Step) {
 	fmt.Fprintf(w, "\n%s: mean ± standard deviation over the folds\n", step.GetName())
 	rows := [][]string{append([]string{"  EACH"}, names...)}
 	for _, c := range candidates {
-		row := []string{"  " + cmp.Or(c.each, "-")}
+		row := []string{"  " + output.OrDash(c.each)}
 		for _, name := range names {
 			row = append(row, c.summarize(name))
 		}

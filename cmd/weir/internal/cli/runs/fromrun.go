@@ -10,6 +10,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/security/login"
@@ -57,14 +58,12 @@ func parseInputOverrides(
 	if err != nil {
 		return nil, nil, err
 	}
-	values, files, warnings, err := client.InputsWithWarnings(ctx,
-		fmt.Sprintf("spec of run %d", response.GetRun().GetNumber()), response.GetRun().GetSpec(), parameters)
+	specName := fmt.Sprintf("spec of run %d", response.GetRun().GetNumber())
+	values, files, warnings, err := client.InputsWithWarnings(ctx, specName, response.GetRun().GetSpec(), parameters)
 	if err != nil {
 		return nil, nil, exitcode.Wrap(exitcode.Usage, err)
 	}
-	for _, warning := range warnings {
-		fmt.Fprintln(stderr, "warning:", warning)
-	}
+	output.Warnings(stderr, warnings)
 	return values, files, nil
 }
 

@@ -137,11 +137,7 @@ func (opts *metricsOptions) filter(list []*weirv1.Point) []*weirv1.Point {
 		return list
 	}
 	for _, p := range list {
-		for name := range p.GetValues() {
-			if !slices.Contains(opts.metrics, name) {
-				delete(p.Values, name)
-			}
-		}
+		maps.DeleteFunc(p.GetValues(), func(name string, _ float64) bool { return !slices.Contains(opts.metrics, name) })
 	}
 	return slices.DeleteFunc(list, func(p *weirv1.Point) bool { return len(p.GetValues()) == 0 })
 }
@@ -337,10 +333,8 @@ func drawCurve(all []*weirv1.Point, name string, width int) []string {
 		}
 		previous = line
 	}
-	lines := []string{
-		fmt.Sprintf("%s%s: %s, minimum %s at step %d",
-			name, note, humanize.ThreeDigits(raw[len(raw)-1]), humanize.ThreeDigits(lowest), steps[slices.Index(raw, lowest)]),
-	}
+	latest, lowestStep := humanize.ThreeDigits(raw[len(raw)-1]), steps[slices.Index(raw, lowest)]
+	lines := []string{fmt.Sprintf("%s%s: %s, minimum %s at step %d", name, note, latest, humanize.ThreeDigits(lowest), lowestStep)}
 	for i, row := range dots {
 		label := ""
 		switch i {

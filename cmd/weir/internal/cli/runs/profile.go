@@ -61,8 +61,7 @@ var profileColumns = []timing.Phase{
 
 func printProfile(w io.Writer, p *weirv1.GetProfileResponse) error {
 	if p.Verdict == nil {
-		_, err := fmt.Fprintf(w, "%s has reported no training step; it has not begun, was too short, or ran on an earlier release\n", p.Step)
-		return err
+		return output.Printf(w, "%s has reported no training step; it has not begun, was too short, or ran on an earlier release\n", p.Step)
 	}
 	period := "whole job"
 	if p.Recent {

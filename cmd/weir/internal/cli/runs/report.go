@@ -252,7 +252,7 @@ func (opts *evaluateOptions) run(ctx context.Context, cmd *cobra.Command, contro
 		return err
 	}
 	status := cmd.ErrOrStderr() // Standard output has only the report.
-	cmdline.PrintWarnings(status, submission)
+	output.Warnings(status, submission.Warnings())
 	if err := submission.Store(ctx, control, transfer.UploadProgress()); err != nil {
 		return err
 	}
@@ -260,9 +260,7 @@ func (opts *evaluateOptions) run(ctx context.Context, cmd *cobra.Command, contro
 	if err != nil {
 		return client.Refusal(ctx, control, err)
 	}
-	for _, warning := range response.GetWarnings() {
-		fmt.Fprintln(status, "warning:", warning)
-	}
+	output.Warnings(status, response.GetWarnings())
 	if err := printSubmitted(status, response.GetRun(), true); err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package runs
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -95,7 +94,7 @@ func printResults(w io.Writer, original, reproduced uint64, results []result) er
 				differences++
 			}
 		}
-		rows = append(rows, []string{output.OneLine(r.name), cmp.Or(r.first, "-"), cmp.Or(r.second, "-"), verdict})
+		rows = append(rows, []string{output.OneLine(r.name), output.OrDash(r.first), output.OrDash(r.second), verdict})
 	}
 	if len(results) > 0 {
 		if err := output.Table(w, rows); err != nil {

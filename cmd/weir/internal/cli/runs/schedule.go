@@ -89,7 +89,7 @@ func (opts *scheduleAddOptions) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	cmdline.PrintWarnings(cmd.ErrOrStderr(), submission)
+	output.Warnings(cmd.ErrOrStderr(), submission.Warnings())
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 		if err := submission.Store(ctx, client, transfer.UploadProgress()); err != nil {
 			return err
@@ -98,9 +98,7 @@ func (opts *scheduleAddOptions) run(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return err
 		}
-		for _, warning := range response.GetWarnings() {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
-		}
+		output.Warnings(cmd.ErrOrStderr(), response.GetWarnings())
 		s, verb := response.GetSchedule(), "is scheduled"
 		if response.GetReplaced() {
 			verb = "replaces its previous schedule"
@@ -172,10 +170,8 @@ func newScheduleChangeCommand(verb, short, done string, action weirv1.ScheduleAc
 			if isTrigger {
 				before = findSchedule(ctx, client, args[0])
 			}
-			_, err := client.ChangeSchedule(ctx, &weirv1.ChangeScheduleRequest{
-				RequestId: cmdline.NewRequestID(), Name: args[0], Action: action, Time: logicalTime,
-			})
-			if err != nil {
+			request := &weirv1.ChangeScheduleRequest{RequestId: cmdline.NewRequestID(), Name: args[0], Action: action, Time: logicalTime}
+			if _, err := client.ChangeSchedule(ctx, request); err != nil {
 				return err
 			}
 			var detail string

@@ -126,8 +126,8 @@ func printProvenance(w io.Writer, run *weirv1.Run, verbose bool) {
 		fmt.Fprintf(w, "spec      sha256 %s\nseed      %d\nnumerics  %s\n", run.GetSpecSha256(), run.GetSeed(), run.GetNumerics())
 	}
 	for _, name := range slices.Sorted(maps.Keys(run.GetInputs())) {
-		fmt.Fprintf(w, "input     %s = %s\n",
-			output.OneLine(name), output.Excerpt(cmp.Or(datasetName(run, run.GetInputs()[name]), summary.Text(run.GetInputs()[name]))))
+		value := run.GetInputs()[name]
+		fmt.Fprintf(w, "input     %s = %s\n", output.OneLine(name), output.Excerpt(cmp.Or(datasetName(run, value), summary.Text(value))))
 	}
 	printOrigin(w, run)
 	if parent, step, ok := strings.Cut(run.GetParent(), "/"); ok && run.GetLogged().GetAlone() {

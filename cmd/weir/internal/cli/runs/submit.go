@@ -43,7 +43,7 @@ This command does not need a cluster.`,
 			if problems := submission.Workflow.UnreachableHandlers(); problems != nil { // 'weir submit' only warns about these.
 				return exitcode.Wrap(exitcode.Usage, problems)
 			}
-			cmdline.PrintWarnings(cmd.ErrOrStderr(), submission)
+			output.Warnings(cmd.ErrOrStderr(), submission.Warnings())
 			return output.Printf(cmd.OutOrStdout(), "%s is valid: workflow %s, %s\n",
 				args[0], submission.Workflow.Name, humanize.Amount(len(submission.Workflow.Steps()), "step"))
 		},
@@ -136,7 +136,7 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 	}
 	w, request := submission.Workflow, submission.Request
 	if w != nil {
-		cmdline.PrintWarnings(cmd.ErrOrStderr(), submission)
+		output.Warnings(cmd.ErrOrStderr(), submission.Warnings())
 	}
 	request.Like, request.Time = opts.fromRun, opts.time
 	if request.Settings, err = parseSettings(opts.settings); err != nil {
@@ -176,9 +176,7 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 		if err != nil {
 			return client.Refusal(ctx, control, err)
 		}
-		for _, warning := range response.GetWarnings() {
-			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
-		}
+		output.Warnings(cmd.ErrOrStderr(), response.GetWarnings())
 		run, out := response.GetRun(), cmd.OutOrStdout()
 		if !opts.watch {
 			return opts.format.Write(out, run, func(w io.Writer) error { return printSubmitted(w, run, false) })

@@ -164,9 +164,7 @@ func (opts *deployOptions) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	for _, warning := range workflow.DeploymentWarnings(specs) {
-		fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
-	}
+	output.Warnings(cmd.ErrOrStderr(), workflow.DeploymentWarnings(specs))
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 		return deploy(ctx, client, specs, !opts.noWait, cmd.OutOrStdout())
 	})

@@ -450,7 +450,7 @@ func (opts *deploymentLogsOptions) run(ctx context.Context, cmd *cobra.Command, 
 	}
 	var lines []*weirv1.LogLine
 	for _, task := range response.GetDeployment().GetTasks() {
-		last, err := cmdline.TailLog(ctx, client, "", task.GetId(), opts.tail)
+		last, err := cmdline.TailLog(ctx, client, task.GetId(), opts.tail)
 		if err != nil {
 			return err
 		}

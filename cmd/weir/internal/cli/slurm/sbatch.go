@@ -16,7 +16,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
-	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/exitcode"
@@ -153,7 +153,7 @@ func sbatchWorkflow(ctx context.Context, inv *invocation) error {
 			return fmt.Errorf("%w\n%s: %s", err, sbatchFailure, batch.BadQOS)
 		}
 	}
-	if cmdline.PrintWarnings(inv.stderr, submission); request.Has("test-only") {
+	if output.Warnings(inv.stderr, submission.Warnings()); request.Has("test-only") {
 		inv.notef("%s is valid", inv.Args[0])
 		return nil
 	}

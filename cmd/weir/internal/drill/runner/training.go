@@ -277,8 +277,9 @@ func (job *trainingJob) isHealthy() bool {
 		assigned[member.GetTaskId()] = len(member.GetIndices()) > 0 || len(a.GetCopies()) > 0
 	}
 	for _, task := range step.GetTasks() {
-		if task.GetState() != weirv1.TaskState_TASK_STATE_RUNNING || task.GetLeaving() ||
-			!assigned[task.GetId()] || job.victims[task.GetId()] && time.Since(job.reachedAt) < missedAfter {
+		isWorking := task.GetState() == weirv1.TaskState_TASK_STATE_RUNNING && !task.GetLeaving() && assigned[task.GetId()]
+		awaitsFault := job.victims[task.GetId()] && time.Since(job.reachedAt) < missedAfter
+		if !isWorking || awaitsFault {
 			return false
 		}
 	}
