@@ -156,21 +156,12 @@ func (p *permutation) at(i int) int {
 	for {
 		upper, low := x>>p.lowBits, x&p.lowMask
 		for r := 0; r < feistelRounds; r += 2 {
-			upper ^= mix(low^p.keys[r]) & p.upperMask
-			low ^= mix(upper^p.keys[r+1]) & p.lowMask
+			upper ^= random.Murmur(low^p.keys[r]) & p.upperMask
+			low ^= random.Murmur(upper^p.keys[r+1]) & p.lowMask
 		}
 		x = upper<<p.lowBits | low
 		if x < p.n {
 			return int(x)
 		}
 	}
-}
-
-// mix is the 64-bit finalizer of MurmurHash3 (Austin Appleby, public domain).
-func mix(x uint64) uint64 {
-	x ^= x >> 33
-	x *= 0xff51afd7ed558ccd
-	x ^= x >> 33
-	x *= 0xc4ceb9fe1a85ec53
-	return x ^ x>>33
 }

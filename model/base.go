@@ -1,8 +1,6 @@
 package model
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"hash"
@@ -42,8 +40,8 @@ func BaseOf(description []byte) Base {
 
 // Verify returns an error unless content is the file that b identifies.
 func (b Base) Verify(content []byte) error {
-	if sum := sha256.Sum256(content); hex.EncodeToString(sum[:]) != b.Digest {
-		return fmt.Errorf("model: digest mismatch: %s has digest %x, but %s specifies %s", BaseFile, sum, DescriptionFile, b.Digest)
+	if sum := hexDigest(content); sum != b.Digest {
+		return fmt.Errorf("model: digest mismatch: %s has digest %s, but %s specifies %s", BaseFile, sum, DescriptionFile, b.Digest)
 	}
 	return nil
 }

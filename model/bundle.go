@@ -171,7 +171,7 @@ func UnmarshalDescription(description []byte) (*Bundle, *Model, error) {
 	if err := json.Unmarshal(description, b); err != nil {
 		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
 	}
-	if b.Format != formatFirst && b.Format != formatEditions && b.Format != formatBase && b.Format != formatTrees && b.Format != formatRanking {
+	if !slices.Contains([]int{formatFirst, formatEditions, formatBase, formatTrees, formatRanking}, b.Format) {
 		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatRanking)
 	}
 	if err := b.checkDecision(); err != nil {

@@ -8,8 +8,6 @@ import (
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
-
-	"github.com/weir-ml/weir/model/internal/lex"
 )
 
 // Category is a categorical feature, such as a city. A record uses one row of the model's embedding table for each
@@ -61,7 +59,7 @@ type crossError struct{ error }
 
 // parseCross parses terms that are joined by *.
 func parseCross(text string) (c Category, err error) {
-	parts := lex.Split(text, '*')
+	parts := splitOutside(text, '*')
 	if len(parts) > maxTerms {
 		return c, crossError{fmt.Errorf("feature cross %q has too many terms: got %d, the limit is %d", text, len(parts), maxTerms)}
 	}
@@ -117,13 +115,4 @@ func (c Category) String() string {
 		text = "(" + text + ")"
 	}
 	return text + " " + asKeyword + " " + c.Shares
-}
-
-// mix64 is a bijective 64-bit mixer: the finalizer of MurmurHash3 (Austin Appleby, public domain).
-func mix64(x uint64) uint64 {
-	x ^= x >> 33
-	x *= 0xff51afd7ed558ccd
-	x ^= x >> 33
-	x *= 0xc4ceb9fe1a85ec53
-	return x ^ x>>33
 }

@@ -3,9 +3,8 @@ package model
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
-
-	"github.com/weir-ml/weir/model/internal/lex"
 )
 
 // The functions that pool a list, and the keyword that shares the rows of another category.
@@ -18,7 +17,7 @@ const (
 // cutShared splits "definition as other". A definition must end in a parenthesis unless isBare is set, because the name
 // of a column may contain " as ".
 func cutShared(text string, isBare bool) (definition, other string, found bool) {
-	words := lex.Split(text, ' ')
+	words := splitOutside(text, ' ')
 	for i, word := range words {
 		if word != asKeyword {
 			continue
@@ -55,10 +54,11 @@ func parseShared(definition, other string) (Category, error) {
 func parsePooled(text string) (Category, error) {
 	function, rest, _ := strings.Cut(strings.TrimSpace(text), "(")
 	inner, isCall := strings.CutSuffix(rest, ")")
-	if function = strings.TrimSpace(function); !isCall || function != sumFunction && function != meanFunction || len(lex.Split(text, '*')) > 1 {
+	function = strings.TrimSpace(function)
+	if isPooling := function == sumFunction || function == meanFunction; !isCall || !isPooling || len(splitOutside(text, '*')) > 1 {
 		return parseCross(text)
 	}
-	arguments := lex.Split(inner, ',')
+	arguments := splitOutside(inner, ',')
 	c, err := parseCross(arguments[0])
 	if err != nil {
 		return c, err
@@ -99,12 +99,41 @@ func ResolveShared(definitions []string, isColumn func(name string) bool) ([]str
 				definitions[i], c.Shares)
 		}
 		definition, other, found := cutShared(definitions[i], true)
-		if owner, err := ParseCategory(other); !found || c.Shares != "" || err != nil || !isOwner(owner.String()) ||
-			!slices.ContainsFunc(c.Terms, func(t Term) bool { return strings.Contains(t.Column, " "+asKeyword+" ") && !isColumn(t.Column) }) {
+		owner, err := ParseCategory(other)
+		namesOwner := found && c.Shares == "" && err == nil && isOwner(owner.String())
+		isMisread := func(t Term) bool { return strings.Contains(t.Column, " "+asKeyword+" ") && !isColumn(t.Column) }
+		if !namesOwner || !slices.ContainsFunc(c.Terms, isMisread) {
 			continue
 		}
 		resolved[i] = fmt.Sprintf("(%s) %s %s", definition, asKeyword, other)
 	}
 	_, err = ParseCategories(resolved)
 	return resolved, err
+}
+
+// splitOutside splits text at the separators outside parentheses and quotes. A quote is recognized only after a comma, so
+// that column names may contain quotes.
+func splitOutside(text string, separator byte) []string {
+	var parts []string
+	depth, from, prev := 0, 0, byte(0)
+	for i := 0; i < len(text); i++ {
+		if prev == ',' {
+			if quoted, err := strconv.QuotedPrefix(text[i:]); err == nil {
+				i += len(quoted) - 1
+			}
+		}
+		switch c := text[i]; {
+		case c == '(':
+			depth++
+		case c == ')':
+			depth--
+		case c == separator && depth <= 0:
+			parts = append(parts, text[from:i])
+			from = i + 1
+		}
+		if text[i] != ' ' {
+			prev = text[i]
+		}
+	}
+	return append(parts, text[from:])
 }

@@ -29,18 +29,13 @@ func ParsePoint(text string) (p Point, ok bool) {
 	if !ok {
 		return Point{}, false
 	}
-	run, err := strconv.ParseUint(parts[0], 10, 64)
-	if err != nil {
+	run, runErr := strconv.ParseUint(parts[0], 10, 64)
+	lineage, lineageErr := strconv.ParseUint(parts[1], 10, 32)
+	version, versionErr := strconv.ParseUint(parts[2], 10, 64)
+	if cmp.Or(runErr, lineageErr, versionErr) != nil {
 		return Point{}, false
 	}
-	lineage, err := strconv.ParseUint(parts[1], 10, 32)
-	if err != nil {
-		return Point{}, false
-	}
-	if p.Version, err = strconv.ParseUint(parts[2], 10, 64); err != nil {
-		return Point{}, false
-	}
-	p.Run, p.Lineage = run, uint32(lineage)
+	p.Run, p.Lineage, p.Version = run, uint32(lineage), version
 	return p, p.String() == text
 }
 

@@ -1,8 +1,6 @@
 package model
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 )
@@ -46,8 +44,7 @@ func (d *Decision) Check(classes int) error {
 // digest returns the digest of the model with this decision. Registries and caches identify models by their digests,
 // so two thresholds must yield two digests.
 func (d *Decision) digest() string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "decision %s %d %x %q", d.Parameters, d.Class, d.Threshold, d.Objective))
-	return hex.EncodeToString(sum[:])
+	return hexDigest(fmt.Appendf(nil, "decision %s %d %x %q", d.Parameters, d.Class, d.Threshold, d.Objective))
 }
 
 // parametersOf returns the digest of the parameters of a model that has the given digest and the decision d.

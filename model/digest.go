@@ -73,3 +73,9 @@ func hashValues(h hash.Hash, buffer []byte, values []float32) {
 		values = values[n:]
 	}
 }
+
+// hexDigest returns the SHA-256 digest of content in hexadecimal.
+func hexDigest(content []byte) string {
+	sum := sha256.Sum256(content)
+	return hex.EncodeToString(sum[:])
+}

@@ -1,6 +1,10 @@
 package model
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/weir-ml/weir/internal/kernel/random"
+)
 
 // AppendRows is Append for a block of records without lists. values[i] holds the results of Values for column i, record
 // after record. It hashes one term at a time across all records, which avoids the dependency chain within each key.
@@ -14,13 +18,13 @@ func (k *Keys) AppendRows(dst []uint64, rows int, values [][]uint64) []uint64 {
 			terms, step := values[column], len(k.columns[column].values)
 			if n == 0 {
 				for pos := i; pos < len(keys); pos += width {
-					keys[pos] = mix64(c.salt ^ terms[from])
+					keys[pos] = random.Murmur(c.salt ^ terms[from])
 					from += step
 				}
 				continue
 			}
 			for pos := i; pos < len(keys); pos += width {
-				keys[pos] = mix64(keys[pos] ^ terms[from])
+				keys[pos] = random.Murmur(keys[pos] ^ terms[from])
 				from += step
 			}
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/text/canonical"
 )
 
@@ -328,7 +329,7 @@ func (k *Keys) Append(dst []uint64) []uint64 {
 func (c *boundCategory) key() uint64 {
 	key := c.salt
 	for _, value := range c.terms {
-		key = mix64(key ^ *value)
+		key = random.Murmur(key ^ *value)
 	}
 	return key
 }

@@ -1,8 +1,6 @@
 package model
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -56,8 +54,7 @@ func (p *Processing) Seal(program Program, code string) error {
 		return nil
 	}
 	content, err := json.Marshal([]any{program.Class, program.Arguments, code, p.Files})
-	sum := sha256.Sum256(content)
-	p.Digest = hex.EncodeToString(sum[:])
+	p.Digest = hexDigest(content)
 	return err
 }
 

@@ -134,7 +134,7 @@ func (l *denseColumns) addInputGrad(p *pass, delta, inputGrad []float32, k int) 
 		p.link.receive(l.owners[l.position-1].shard, l.inputGradPhase+k, inputGrad)
 		multiply = kernel.Gemm
 	}
-	multiply(false, true, len(inputGrad)/l.inputs, l.inputs, l.dense.units, delta,
-		l.dense.units, p.model.slice(p.params, l.weight), l.dense.units, inputGrad, l.inputs)
+	units, weight := l.dense.units, p.model.slice(p.params, l.weight)
+	multiply(false, true, len(inputGrad)/l.inputs, l.inputs, units, delta, units, weight, units, inputGrad, l.inputs)
 	p.link.send(l.inputGradPhase+k, inputGrad)
 }

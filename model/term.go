@@ -16,7 +16,6 @@ import (
 	"github.com/weir-ml/weir/internal/text/canonical"
 	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/model/internal/binning"
-	"github.com/weir-ml/weir/model/internal/lex"
 )
 
 // Term is a column or a function of a column:
@@ -139,7 +138,7 @@ func parseTerm(text string) (Term, error) {
 		return Term{Column: text}, nil
 	}
 	inner, closed := strings.CutSuffix(rest, ")")
-	arguments := lex.Split(inner, ',')
+	arguments := splitOutside(inner, ',')
 	for i := range arguments {
 		arguments[i] = strings.TrimSpace(arguments[i])
 	}

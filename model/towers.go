@@ -197,8 +197,8 @@ func (h *Heir) checkTowers() error {
 		return slices.Equal(a.Categories, b.Categories) && slices.EqualFunc(a.Features, b.Features, func(f, g Feature) bool { return f.Name == g.Name })
 	}
 	difference := h.source.layout().Difference(h.model.layout())
-	if !same(now.Query.Schema, earlier.Query.Schema) || !same(now.Item.Schema, earlier.Item.Schema) ||
-		h.model.rowWidth != h.source.rowWidth || difference != "" {
+	hasSameInputs := same(now.Query.Schema, earlier.Query.Schema) && same(now.Item.Schema, earlier.Item.Schema)
+	if !hasSameInputs || h.model.rowWidth != h.source.rowWidth || difference != "" {
 		return fmt.Errorf("the towers differ from those of the earlier model: %s; use the same columns, 'catalog' and 'model', or train a new model",
 			cmp.Or(difference, "their inputs have changed"))
 	}

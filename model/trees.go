@@ -3,8 +3,6 @@ package model
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -124,10 +122,7 @@ func (m *Model) treeRows(ws *Workspace, b Batch) []float32 {
 }
 
 // TreesDigest returns the model digest of a serialized forest, which is its SHA-256.
-func TreesDigest(encoded []byte) string {
-	sum := sha256.Sum256(encoded)
-	return hex.EncodeToString(sum[:])
-}
+func TreesDigest(encoded []byte) string { return hexDigest(encoded) }
 
 // Trees returns the bundle's forest, or nil for any other kind of model.
 func (b *Bundle) Trees() *forest.Predictor {

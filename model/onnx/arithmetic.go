@@ -250,19 +250,17 @@ func not(*node) opFunc {
 
 func isNaN(*node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		return dispatch(in[0], func(x []float32) tensor.Tensor {
-			return elementwise(in[0], in[0], func(to []bool, x, _ []float32) { markNaN(to, x) })
-		},
-			func(x []float64) tensor.Tensor {
-				return elementwise(in[0], in[0], func(to []bool, x, _ []float64) { markNaN(to, x) })
-			}, nil, nil, nil)
+		marks := dispatch(in[0], markNaN[float32], markNaN[float64], nil, nil, nil)
+		return dense(in[0].Shape(), marks)
 	})
 }
 
-func markNaN[T float32 | float64](to []bool, x []T) {
+func markNaN[T float32 | float64](x []T) []bool {
+	to := make([]bool, len(x))
 	for i := range x {
 		to[i] = x[i] != x[i]
 	}
+	return to
 }
 
 // unary returns an elementwise operator. fast is an optional float32 kernel, slow handles other floats, and intFunc is

@@ -38,7 +38,8 @@ func bindBase(graph *onnxpb.GraphProto, base []byte) error {
 		if !known {
 			return &UnsupportedError{[]string{"values of the type " + string(t.DType)}}
 		}
-		graph.Initializer = append(graph.Initializer, &onnxpb.TensorProto{Name: t.Name, DataType: int32(dataType), Dims: toInt64s(t.Shape), RawData: t.Data})
+		initializer := &onnxpb.TensorProto{Name: t.Name, DataType: int32(dataType), Dims: convert[int64](t.Shape), RawData: t.Data}
+		graph.Initializer = append(graph.Initializer, initializer)
 		delete(unbound, t.Name)
 	}
 	graph.Input = slices.DeleteFunc(graph.Input, func(input *onnxpb.ValueInfoProto) bool { return !unbound[input.GetName()] })

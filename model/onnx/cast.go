@@ -121,28 +121,26 @@ func cast(t tensor.Tensor, to tensor.Dtype) tensor.Tensor {
 	}
 	switch to {
 	case tensor.Float32:
-		return dispatch(t, func([]float32) tensor.Tensor { return t }, func(x []float64) tensor.Tensor { return dense(shape, convert[float32](x)) },
-			func(x []int64) tensor.Tensor { return dense(shape, convert[float32](x)) }, nil, nil)
+		return dense(shape, dispatch(t, keep[float32], convert[float32, float64], convert[float32, int64], nil, nil))
 	case tensor.Float64:
-		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, convert[float64](x)) },
-			func(x []float64) tensor.Tensor { return t }, func(x []int64) tensor.Tensor { return dense(shape, convert[float64](x)) }, nil, nil)
+		return dense(shape, dispatch(t, convert[float64, float32], keep[float64], convert[float64, int64], nil, nil))
 	case tensor.Int64:
-		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, mapSlice(x, truncate)) },
-			func(x []float64) tensor.Tensor { return dense(shape, mapSlice(x, truncate)) }, func(x []int64) tensor.Tensor { return t }, nil, nil)
+		return dense(shape, dispatch(t, truncateAll[float32], truncateAll[float64], keep[int64], nil, nil))
 	case tensor.Bool:
-		return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, toBools(x)) },
-			func(x []float64) tensor.Tensor { return dense(shape, toBools(x)) }, func(x []int64) tensor.Tensor { return dense(shape, toBools(x)) }, nil, nil)
+		return dense(shape, dispatch(t, toBools[float32], toBools[float64], toBools[int64], nil, nil))
 	}
-	return dispatch(t, nil, nil, func(x []int64) tensor.Tensor {
-		strs := make([]string, len(x))
-		for i, v := range x {
-			strs[i] = strconv.FormatInt(v, 10)
-		}
-		return dense(shape, strs)
-	}, nil, nil)
+	return dense(shape, dispatch(t, nil, nil, formatAll, nil, nil))
 }
 
-func convert[R, T number](x []T) []R {
+func keep[T element](x []T) []T { return x }
+
+func truncateAll[T float32 | float64](x []T) []int64 { return mapSlice(x, truncate) }
+
+func formatAll(x []int64) []string {
+	return mapSlice(x, func(v int64) string { return strconv.FormatInt(v, 10) })
+}
+
+func convert[R, T number | int](x []T) []R {
 	to := make([]R, len(x))
 	for i, v := range x {
 		to[i] = R(v)

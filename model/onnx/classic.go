@@ -321,7 +321,7 @@ func linearClassifier(n *node) opFunc {
 
 // bestClasses returns the index of each record's highest score.
 func bestClasses(scores []float32, classes int) []int {
-	return toInts(argExtremes(scores, classes, true, false))
+	return convert[int](argExtremes(scores, classes, true, false))
 }
 
 // postTransform applies a post_transform to scores in place.

@@ -103,8 +103,5 @@ func emptyStack(output *onnxpb.ValueInfoProto, t elementType) tensor.Tensor {
 func stack(list []tensor.Tensor) tensor.Tensor {
 	shape := slices.Clone([]int(list[0].Shape()))
 	shape[0] = len(list)
-	return dispatch(list[0], func([]float32) tensor.Tensor { return join[float32](list, shape, 0) },
-		func([]float64) tensor.Tensor { return join[float64](list, shape, 0) },
-		func([]int64) tensor.Tensor { return join[int64](list, shape, 0) }, func([]bool) tensor.Tensor { return join[bool](list, shape, 0) },
-		func([]string) tensor.Tensor { return join[string](list, shape, 0) })
+	return moverOf(list[0]).join(list, shape, 0)
 }

@@ -133,8 +133,8 @@ func convolution(n *node) opFunc {
 		for r := range shape[0] {
 			for g := range groups {
 				w.im2col(patches, pixels[r*image+g*image/groups:][:image/groups], shape[2], shape[3])
-				kernel.Product(false, false, unitsPerGroup, positions, depth, weight[g*unitsPerGroup*depth:],
-					depth, patches, positions, to[(r*units+g*unitsPerGroup)*positions:], positions)
+				filters, out := weight[g*unitsPerGroup*depth:], to[(r*units+g*unitsPerGroup)*positions:]
+				kernel.Product(false, false, unitsPerGroup, positions, depth, filters, depth, patches, positions, out, positions)
 			}
 		}
 		if bias := optional(in, 2); bias != nil {
@@ -184,8 +184,8 @@ func (w *window) im2col(patches, image []float32, height, width int) {
 }
 
 func pool(n *node) opFunc {
-	mean, includePad, global := n.GetOpType() != "MaxPool" && n.GetOpType() != "GlobalMaxPool",
-		n.int("count_include_pad", 0) != 0, len(n.ints("kernel_shape")) == 0
+	mean := n.GetOpType() != "MaxPool" && n.GetOpType() != "GlobalMaxPool"
+	includePad, global := n.int("count_include_pad", 0) != 0, len(n.ints("kernel_shape")) == 0
 	n.checkWindow()
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		x := in[0]

@@ -82,9 +82,9 @@ func matMul(*node) opFunc {
 		if a.Dims() < 2 || b.Dims() < 2 {
 			fail("its inputs must be matrices")
 		}
-		result := dispatch(a, func([]float32) tensor.Tensor {
-			return batchMatMul(a, b, func(m, n, k int, a, b, c []float32) { kernel.Product(false, false, m, n, k, a, k, b, n, c, n) })
-		}, func([]float64) tensor.Tensor { return batchMatMul(a, b, product[float64]) },
+		product32 := func(m, n, k int, a, b, c []float32) { kernel.Product(false, false, m, n, k, a, k, b, n, c, n) }
+		result := dispatch(a, func([]float32) tensor.Tensor { return batchMatMul(a, b, product32) },
+			func([]float64) tensor.Tensor { return batchMatMul(a, b, product[float64]) },
 			func([]int64) tensor.Tensor { return batchMatMul(a, b, product[int64]) }, nil, nil)
 		shape := slices.Clone([]int(result.Shape()))
 		if vectorB {

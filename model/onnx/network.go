@@ -70,7 +70,7 @@ func bindParameters(graph *onnxpb.GraphProto, tensors []model.Tensor) {
 			continue
 		}
 		graph.Initializer = append(graph.Initializer, &onnxpb.TensorProto{
-			Name: t.Name, DataType: int32(onnxpb.TensorProto_FLOAT), Dims: toInt64s(t.Shape), DataLocation: onnxpb.TensorProto_EXTERNAL,
+			Name: t.Name, DataType: int32(onnxpb.TensorProto_FLOAT), Dims: convert[int64](t.Shape), DataLocation: onnxpb.TensorProto_EXTERNAL,
 			ExternalData: []*onnxpb.StringStringEntryProto{{Key: "offset", Value: strconv.Itoa(4 * t.Offset)}, {Key: "length", Value: strconv.Itoa(4 * t.Size)}},
 		})
 	}

@@ -62,7 +62,7 @@ func (n *node) str(name, fallback string) string {
 	return fallback
 }
 
-func (n *node) ints(name string) []int { return toInts(n.attribute(name).GetInts()) }
+func (n *node) ints(name string) []int { return convert[int](n.attribute(name).GetInts()) }
 
 func (n *node) floats(name string) []float32 { return n.attribute(name).GetFloats() }
 
@@ -120,15 +120,7 @@ func (n *node) axes(name string, inputs []tensor.Tensor, i int) []int {
 		return n.ints(name)
 	}
 	if t := optional(inputs, i); t != nil {
-		return toInts(values[int64](t))
+		return convert[int](values[int64](t))
 	}
 	return nil
-}
-
-func toInts(list []int64) []int {
-	ints := make([]int, len(list))
-	for i, x := range list {
-		ints[i] = int(x)
-	}
-	return ints
 }

@@ -46,7 +46,8 @@ func pad(n *node) opFunc {
 		},
 			func(x []float64) tensor.Tensor {
 				return dense(shape, gatherOrFill(x, positions, fill, float64(n.float("value", 0))))
-			}, func(x []int64) tensor.Tensor { return dense(shape, gatherOrFill(x, positions, fill, 0)) }, nil, nil)
+			},
+			func(x []int64) tensor.Tensor { return dense(shape, gatherOrFill(x, positions, fill, 0)) }, nil, nil)
 	})
 }
 

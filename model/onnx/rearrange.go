@@ -44,13 +44,7 @@ func constant(n *node) opFunc {
 }
 
 // intTensor returns list as an int64 vector.
-func intTensor(list []int) tensor.Tensor {
-	all := make([]int64, len(list))
-	for i, x := range list {
-		all[i] = int64(x)
-	}
-	return dense([]int{len(all)}, all)
-}
+func intTensor(list []int) tensor.Tensor { return dense([]int{len(list)}, convert[int64](list)) }
 
 func transposeBy(n *node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
@@ -66,14 +60,14 @@ func transposeBy(n *node) opFunc {
 
 func expand(*node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		return broadcastTo(in[0], broadcastShape(in[0].Shape(), toInts(values[int64](in[1]))))
+		return broadcastTo(in[0], broadcastShape(in[0].Shape(), convert[int](values[int64](in[1]))))
 	})
 }
 
 func tile(*node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		// Insert a dimension of stride 0 before each one, then merge the pairs.
-		repeats := toInts(values[int64](in[1]))
+		repeats := convert[int](values[int64](in[1]))
 		var tiledShape, outShape []int
 		v := view{}
 		for i, stride := range strides(in[0].Shape()) {
@@ -156,14 +150,11 @@ func concat(n *node) opFunc {
 			}
 			shape[dim] += t.Shape()[dim]
 		}
-		return dispatch(in[0], func([]float32) tensor.Tensor { return join[float32](in, shape, dim) },
-			func([]float64) tensor.Tensor { return join[float64](in, shape, dim) },
-			func([]int64) tensor.Tensor { return join[int64](in, shape, dim) }, func([]bool) tensor.Tensor { return join[bool](in, shape, dim) },
-			func([]string) tensor.Tensor { return join[string](in, shape, dim) })
+		return moverOf(in[0]).join(in, shape, dim)
 	})
 }
 
-func join[T element](in []tensor.Tensor, shape []int, dim int) tensor.Tensor {
+func (typedMover[T]) join(in []tensor.Tensor, shape []int, dim int) tensor.Tensor {
 	to := make([]T, size(shape))
 	width, offset := size(shape[dim:]), 0
 	for _, t := range in {
@@ -190,15 +181,12 @@ func gather(n *node) opFunc {
 			}
 		}
 		result := slices.Concat([]int(shape[:dim]), []int(in[1].Shape()), []int(shape[dim+1:]))
-		return dispatch(in[0], func(x []float32) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) },
-			func(x []float64) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) },
-			func(x []int64) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) }, func(x []bool) tensor.Tensor {
-				return dense(result, takeAlongAxis(x, shape, dim, indices))
-			}, func(x []string) tensor.Tensor { return dense(result, takeAlongAxis(x, shape, dim, indices)) })
+		return moverOf(in[0]).take(in[0], result, dim, indices)
 	})
 }
 
-func takeAlongAxis[T element](from []T, shape []int, dim int, indices []int64) []T {
+func (typedMover[T]) take(t tensor.Tensor, result []int, dim int, indices []int64) tensor.Tensor {
+	from, shape := values[T](t), []int(t.Shape())
 	inner, outerStride := size(shape[dim+1:]), size(shape[dim:])
 	to := make([]T, 0, size(shape[:dim])*len(indices)*inner)
 	for ; len(from) > 0; from = from[outerStride:] {
@@ -206,7 +194,7 @@ func takeAlongAxis[T element](from []T, shape []int, dim int, indices []int64) [
 			to = append(to, from[int(i)*inner:(int(i)+1)*inner]...)
 		}
 	}
-	return to
+	return dense(result, to)
 }
 
 func where(*node) opFunc {
@@ -214,20 +202,16 @@ func where(*node) opFunc {
 		shape := broadcastShape(broadcastShape(in[0].Shape(), in[1].Shape()), in[2].Shape())
 		cond := values[bool](broadcastTo(in[0], shape))
 		ifTrue, ifFalse := broadcastTo(in[1], shape), broadcastTo(in[2], shape)
-		return dispatch(ifTrue, func(x []float32) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) },
-			func(x []float64) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) },
-			func(x []int64) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) }, func(x []bool) tensor.Tensor {
-				return dense(shape, selectWhere(cond, x, ifFalse))
-			}, func(x []string) tensor.Tensor { return dense(shape, selectWhere(cond, x, ifFalse)) })
+		return moverOf(ifTrue).where(cond, ifTrue, ifFalse, shape)
 	})
 }
 
-func selectWhere[T element](cond []bool, ifTrue []T, fallback tensor.Tensor) []T {
-	result := slices.Clone(values[T](fallback))
+func (typedMover[T]) where(cond []bool, ifTrue, ifFalse tensor.Tensor, shape []int) tensor.Tensor {
+	from, to := values[T](ifTrue), slices.Clone(values[T](ifFalse))
 	for i, ok := range cond {
 		if ok {
-			result[i] = ifTrue[i]
+			to[i] = from[i]
 		}
 	}
-	return result
+	return dense(shape, to)
 }

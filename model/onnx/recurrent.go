@@ -31,7 +31,8 @@ func recurrent(n *node) opFunc {
 		activationNamed(name) // fails for unsupported ones
 	}
 	direction := n.str("direction", "forward")
-	hasConstantWeights := n.constant(1) != nil && n.constant(2) != nil && (len(n.constants) < 4 || n.GetInput()[3] == "" || n.constant(3) != nil)
+	hasVariableBias := n.hasInput(3) && n.constant(3) == nil
+	hasConstantWeights := n.constant(1) != nil && n.constant(2) != nil && !hasVariableBias
 	var cells []*cell
 	if hasConstantWeights {
 		cells = n.cells(n.constants)

@@ -32,7 +32,7 @@ func constantOfShape(n *node) opFunc {
 		value = dense([]int{1}, []float32{0})
 	}
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		shape := toInts(values[int64](in[0]))
+		shape := convert[int](values[int64](in[0]))
 		return broadcastTo(reshape(value, nil), shape)
 	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"gorgonia.org/tensor"
 
+	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/model"
 )
@@ -112,9 +113,7 @@ func (m *Model) Signature() (*model.Signature, error) {
 func Synthesize(datatype string, shape []int, seed uint64) tensor.Tensor {
 	next := func() float64 { // splitmix64
 		seed += 0x9e3779b97f4a7c15
-		z := (seed ^ seed>>30) * 0xbf58476d1ce4e5b9
-		z = (z ^ z>>27) * 0x94d049bb133111eb
-		return float64((z^z>>31)>>11) / (1 << 53)
+		return float64(random.SplitMix(seed)>>11) / (1 << 53)
 	}
 	count := size(shape)
 	switch datatype {

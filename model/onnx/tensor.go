@@ -73,6 +73,38 @@ func dispatch[R any](
 	return result
 }
 
+// mover has the operations that only move elements, and therefore apply to every element type.
+type mover interface {
+	reshape(t tensor.Tensor, shape []int) tensor.Tensor
+	materialize(t tensor.Tensor, v view) tensor.Tensor
+	join(in []tensor.Tensor, shape []int, dim int) tensor.Tensor
+	take(t tensor.Tensor, result []int, dim int, indices []int64) tensor.Tensor
+	where(cond []bool, ifTrue, ifFalse tensor.Tensor, shape []int) tensor.Tensor
+}
+
+// typedMover is the mover for elements of type T.
+type typedMover[T element] struct{}
+
+func moverOf(t tensor.Tensor) mover {
+	if t == nil {
+		fail("an input is missing")
+	}
+	switch t.Dtype() {
+	case tensor.Float32:
+		return typedMover[float32]{}
+	case tensor.Float64:
+		return typedMover[float64]{}
+	case tensor.Int64:
+		return typedMover[int64]{}
+	case tensor.Bool:
+		return typedMover[bool]{}
+	case tensor.String:
+		return typedMover[string]{}
+	}
+	fail("type %v is not supported", t.Dtype())
+	return nil
+}
+
 func size(shape []int) int {
 	n := 1
 	for _, d := range shape {
@@ -122,9 +154,11 @@ func reshape(t tensor.Tensor, shape []int) tensor.Tensor {
 	if size(shape) != t.Size() {
 		fail("cannot reshape %d values to %v", t.Size(), shape)
 	}
-	return dispatch(t, func(x []float32) tensor.Tensor { return dense(shape, x) }, func(x []float64) tensor.Tensor { return dense(shape, x) },
-		func(x []int64) tensor.Tensor { return dense(shape, x) }, func(x []bool) tensor.Tensor { return dense(shape, x) },
-		func(x []string) tensor.Tensor { return dense(shape, x) })
+	return moverOf(t).reshape(t, shape)
+}
+
+func (typedMover[T]) reshape(t tensor.Tensor, shape []int) tensor.Tensor {
+	return dense(shape, values[T](t))
 }
 
 // view is a strided view of a tensor: element (i, j, …) is at offset + i·strides[0] + j·strides[1] + ….
@@ -134,11 +168,10 @@ type view struct {
 }
 
 // materialize copies the elements of t that the view selects. Transposing, slicing and broadcasting all use it.
-func (v view) materialize(t tensor.Tensor) tensor.Tensor {
-	return dispatch(t, func(x []float32) tensor.Tensor { return dense(v.shape, pick(v, x)) },
-		func(x []float64) tensor.Tensor { return dense(v.shape, pick(v, x)) },
-		func(x []int64) tensor.Tensor { return dense(v.shape, pick(v, x)) }, func(x []bool) tensor.Tensor { return dense(v.shape, pick(v, x)) },
-		func(x []string) tensor.Tensor { return dense(v.shape, pick(v, x)) })
+func (v view) materialize(t tensor.Tensor) tensor.Tensor { return moverOf(t).materialize(t, v) }
+
+func (typedMover[T]) materialize(t tensor.Tensor, v view) tensor.Tensor {
+	return dense(v.shape, pick(v, values[T](t)))
 }
 
 func pick[T any](v view, from []T) []T {

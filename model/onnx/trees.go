@@ -66,8 +66,8 @@ func (n *node) ensemble(kind string, targets int) *ensemble {
 	features, modes := n.ints("nodes_featureids"), n.strs("nodes_modes")
 	trueIDs, falseIDs, missing := n.ints("nodes_truenodeids"), n.ints("nodes_falsenodeids"), n.ints("nodes_missing_value_tracks_true")
 	thresholds := n.float64s("nodes_values")
-	if count := len(ids); len(trees) != count || len(features) != count || len(modes) != count ||
-		len(trueIDs) != count || len(falseIDs) != count || len(thresholds) != count {
+	lengths := []int{len(ids), len(trees), len(features), len(modes), len(trueIDs), len(falseIDs), len(thresholds)}
+	if slices.Min(lengths) != slices.Max(lengths) {
 		fail("its node attributes have different lengths")
 	}
 	e := &ensemble{nodes: make([]treeNode, len(ids)), targets: targets, average: n.str("aggregate_function", "SUM") == "AVERAGE"}

@@ -1,6 +1,7 @@
 package onnx
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -128,7 +129,7 @@ func intsAttribute(name string, values ...int64) []*onnxpb.AttributeProto {
 
 // floats adds a float initializer and returns its name.
 func (w *writer) floats(shape []int, values []float32) string {
-	t := &onnxpb.TensorProto{Name: w.name(), DataType: int32(onnxpb.TensorProto_FLOAT), Dims: toInt64s(shape)}
+	t := &onnxpb.TensorProto{Name: w.name(), DataType: int32(onnxpb.TensorProto_FLOAT), Dims: convert[int64](shape)}
 	for _, x := range values {
 		t.RawData = binary.LittleEndian.AppendUint32(t.RawData, math.Float32bits(x))
 	}
@@ -149,14 +150,6 @@ func (w *writer) strs(values []string) string {
 	}
 	w.graph.Initializer = append(w.graph.Initializer, t)
 	return t.Name
-}
-
-func toInt64s(shape []int) []int64 {
-	result := make([]int64, len(shape))
-	for i, n := range shape {
-		result[i] = int64(n)
-	}
-	return result
 }
 
 // portOf describes a graph input or output with a dynamic first dimension.
@@ -263,9 +256,7 @@ func (w *writer) layers(x string) string {
 		case "batch_norm":
 			x = w.batchNorm(name, x)
 		case "cross":
-			if first == "" {
-				first = x
-			}
+			first = cmp.Or(first, x)
 			inner := x
 			if l.Rank > 0 {
 				inner = w.node("MatMul", nil, x, w.weight(name+"/weight_in"))
@@ -326,10 +317,9 @@ func (w *writer) image(name, x string, in []int, l model.Layer) (string, []int) 
 	} else {
 		out = []int{in[0] - l.Size + 1, in[1] - l.Size + 1, l.Units}
 		weight, shape := w.parameter(name + "/weight") // [height, width, channels, units]
-		permuted := pick(view{
-			shape: []int{shape[3], shape[2], shape[0], shape[1]}, strides: []int{1, shape[3], shape[1] * shape[2] * shape[3], shape[2] * shape[3]},
-		}, weight)
-		x = w.activate(l.Activation, w.node("Conv", nil, x, w.floats([]int{shape[3], shape[2], shape[0], shape[1]}, permuted), w.weight(name+"/bias")))
+		steps := strides(shape)
+		permuted := view{shape: []int{shape[3], shape[2], shape[0], shape[1]}, strides: []int{steps[3], steps[2], steps[0], steps[1]}}
+		x = w.activate(l.Activation, w.node("Conv", nil, x, w.floats(permuted.shape, pick(permuted, weight)), w.weight(name+"/bias")))
 	}
 	x = w.node("Transpose", intsAttribute("perm", 0, 2, 3, 1), x)
 	return w.node("Reshape", nil, x, w.ints(-1, int64(size(out)))), out

@@ -15,6 +15,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/training/shard"
 )
@@ -39,12 +40,7 @@ const (
 
 // Key returns the key of a row. It is a bijective hash (the finalizer of SplitMix64), because partitions and their
 // indexes need uniform keys (S1).
-func (s Section) Key(index int) uint64 {
-	z := uint64(s)<<56 | uint64(index)
-	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
-	z = (z ^ z>>27) * 0x94d049bb133111eb
-	return z ^ z>>31
-}
+func (s Section) Key(index int) uint64 { return random.SplitMix(uint64(s)<<56 | uint64(index)) }
 
 // Head describes a version of the table. That of version 0 is zero.
 type Head struct {

@@ -77,6 +77,22 @@ func (k Key) words() [2]uint32 {
 	return [2]uint32{b[0], b[1]}
 }
 
+// Murmur is a bijective hash: the 64-bit finalizer of MurmurHash3 (Austin Appleby, public domain).
+func Murmur(x uint64) uint64 {
+	x ^= x >> 33
+	x *= 0xff51afd7ed558ccd
+	x ^= x >> 33
+	x *= 0xc4ceb9fe1a85ec53
+	return x ^ x>>33
+}
+
+// SplitMix is a bijective hash: the finalizer of SplitMix64 (Steele, Lea & Flood 2014).
+func SplitMix(z uint64) uint64 {
+	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
+	z = (z ^ z>>27) * 0x94d049bb133111eb
+	return z ^ z>>31
+}
+
 func counter(block, stream uint64) [4]uint32 {
 	return [4]uint32{uint32(block), uint32(block >> 32), uint32(stream), uint32(stream >> 32)}
 }

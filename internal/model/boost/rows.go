@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/model/forest"
 )
 
@@ -116,12 +117,7 @@ func newStream(seed uint64, purpose, round int) stream {
 	return stream(stream(stream(seed).at(purpose)).at(round))
 }
 
-func (s stream) at(i int) uint64 {
-	z := uint64(s) + uint64(i+1)*0x9e3779b97f4a7c15
-	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
-	z = (z ^ z>>27) * 0x94d049bb133111eb
-	return z ^ z>>31
-}
+func (s stream) at(i int) uint64 { return random.SplitMix(uint64(s) + uint64(i+1)*0x9e3779b97f4a7c15) }
 
 // picks reports whether element i is in a sample that has the given share of 1<<32.
 func (s stream) picks(i int, share uint64) bool { return s.at(i)>>32 < share }

@@ -236,6 +236,15 @@ func beats(metric string, model, baseline map[string]float64) bool {
 // ndcgRanks is the number of top-ranked records of a group that ndcg counts.
 const ndcgRanks = 10
 
+// rankedByGroup returns the indices of the records by group, and within a group by descending score.
+func (r *Records) rankedByGroup() []int {
+	order := sequence(len(r.list))
+	slices.SortFunc(order, func(a, b int) int {
+		return cmp.Or(cmp.Compare(r.list[a].Group, r.list[b].Group), cmp.Compare(r.scores[b], r.scores[a]), a-b)
+	})
+	return order
+}
+
 // ndcg returns the normalized discounted cumulative gain at ndcgRanks. The label is the gain, and records with equal
 // scores share their mean gain (McSherry & Najork 2008). The result is the mean over the groups that have several records
 // and any gain, each with the mean weight of its records.
@@ -243,10 +252,7 @@ func (r *Records) ndcg() (value float64, ok bool) {
 	if !r.HasGroups || r.Task == Multiclass || slices.ContainsFunc(r.list, func(a Record) bool { return a.Target < 0 }) {
 		return 0, false
 	}
-	order := sequence(len(r.list))
-	slices.SortFunc(order, func(a, b int) int {
-		return cmp.Or(cmp.Compare(r.list[a].Group, r.list[b].Group), cmp.Compare(r.scores[b], r.scores[a]), a-b)
-	})
+	order := r.rankedByGroup()
 	var discounts [ndcgRanks]float64
 	for rank := range discounts {
 		discounts[rank] = math.Ln2 / formula.Log(float64(rank+2))

@@ -1,7 +1,6 @@
 package evaluation
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -80,10 +79,7 @@ func (r *Records) groupSamples(m Metric) (samples []Sample, err error) {
 	case m.UsesRanks() && slices.ContainsFunc(r.list, func(a Record) bool { return a.Target < -gainTolerance }):
 		return nil, errors.New("a label is negative, but gains must be at least 0; shift the labels in a transform step")
 	}
-	order := sequence(len(r.list))
-	slices.SortFunc(order, func(a, b int) int {
-		return cmp.Or(cmp.Compare(r.list[a].Group, r.list[b].Group), cmp.Compare(r.scores[b], r.scores[a]), a-b)
-	})
+	order := r.rankedByGroup()
 	var group []candidate
 	var ranks []Rank
 	for start := 0; start < len(order); {
