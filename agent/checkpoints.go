@@ -262,7 +262,7 @@ func (u *checkpointUploader) put(ctx context.Context, e checkpointEntry, unmanag
 			return nil, err
 		}
 	}
-	return command.PutAs(ctx, u.store, u.location, filepath.Join(u.dir, e.name), u.user.Do)
+	return command.Put(ctx, u.store, u.location, filepath.Join(u.dir, e.name), u.user.Do)
 }
 
 func (u *checkpointUploader) newest() (newest checkpointEntry) {

@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -63,12 +64,7 @@ func sortedIndexes(keys []uint64) []int {
 	for i := range order {
 		order[i] = i
 	}
-	slices.SortFunc(order, func(a, b int) int {
-		if keys[a] < keys[b] {
-			return -1
-		}
-		return 1 // keys are distinct
-	})
+	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(keys[a], keys[b]) })
 	return order
 }
 
@@ -82,8 +78,9 @@ func splitRows(rows *sparse.Rows) iter.Seq[*sparse.Rows] {
 		k := bits.Len(uint(max(limit/4, 1))) - 1
 		piece := TablePart{Width: rows.Width}.newRows(0)
 		for i, index := range order {
-			piece.Keys, piece.Counts, piece.Used = append(piece.Keys, rows.Keys[index]),
-				append(piece.Counts, rows.Counts[index]), append(piece.Used, rows.Used[index])
+			piece.Keys = append(piece.Keys, rows.Keys[index])
+			piece.Counts = append(piece.Counts, rows.Counts[index])
+			piece.Used = append(piece.Used, rows.Used[index])
 			piece.Values = append(piece.Values, rows.Row(index)...)
 			// Neighboring keys share their high bits, but the low bits are effectively random.
 			isBoundary := bits.TrailingZeros64(rows.Keys[index]) >= k

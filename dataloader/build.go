@@ -61,9 +61,8 @@ func newBuilder(d Dataset) (*builder, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &builder{
-		dataset: d, listPass: keepListWeights, shares: shares, categoryDefs: categories, classes: newClassIndex(d.Schema.Edition, d.Schema.Classes),
-	}, nil
+	classes := newClassIndex(d.Schema.Edition, d.Schema.Classes)
+	return &builder{dataset: d, listPass: keepListWeights, shares: shares, categoryDefs: categories, classes: classes}, nil
 }
 
 // readFiles decodes all records of the dataset, except for their raw values; see readRaw.

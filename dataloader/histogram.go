@@ -33,9 +33,7 @@ type evenSample struct {
 }
 
 func (s *evenSample) add(x float64) {
-	if s.stride == 0 {
-		s.stride = 1
-	}
+	s.stride = max(s.stride, 1)
 	if s.seen++; (s.seen-1)%s.stride != 0 {
 		return
 	}

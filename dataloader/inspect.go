@@ -481,9 +481,7 @@ const (
 // sample adds the current record to the sample if its index is a multiple of the stride. When the sample is full, every
 // second record is dropped and the stride doubles, so the sample stays evenly spaced over any number of records.
 func (p *profiler) sample(indexes []int, values []string) {
-	if p.stride == 0 {
-		p.stride = 1
-	}
+	p.stride = max(p.stride, 1)
 	if p.Records%p.stride != 0 {
 		return
 	}

@@ -53,9 +53,8 @@ func (s *splitter) classify(class string) (int32, error) {
 	}
 	if s.Classes != nil {
 		const maxListed = 8
-		return 0, &tabular.ValueError{
-			Text: fmt.Sprintf("%s is not one of the classes %s", tabular.Excerpt(class), strings.Join(s.Classes[:min(len(s.Classes), maxListed)], ", ")),
-		}
+		listed := strings.Join(s.Classes[:min(len(s.Classes), maxListed)], ", ")
+		return 0, &tabular.ValueError{Text: fmt.Sprintf("%s is not one of the classes %s", tabular.Excerpt(class), listed)}
 	}
 	if len(s.seen) == s.maxSpellings() {
 		return 0, &tabular.ClassError{Err: errManyClasses}

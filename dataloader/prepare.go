@@ -262,9 +262,8 @@ func (s *fileSample) chooseMarks(table dialect.Evidence) {
 		s.log.add(`%s: the first %d MiB of the table do not reveal the decimal separator, so a later value such as 1.234 is read as a decimal number; `+
 			`set read: {decimal: ","} if it means 1234, or else read: {decimal: "."}`, s.name, searchBytes>>20)
 	case ambiguous != nil:
-		s.log.add(
-			`%s: %s left unchanged, because a value such as %s is ambiguous; set read: {decimal: "."} if 1,234 means 1234, or read: {decimal: ","} if it means 1.234`,
-			s.name, columnsAre(ambiguous), tabular.Excerpt(example))
+		s.log.add(`%s: %s left unchanged, because a value such as %s is ambiguous; `+
+			`set read: {decimal: "."} if 1,234 means 1234, or read: {decimal: ","} if it means 1.234`, s.name, columnsAre(ambiguous), tabular.Excerpt(example))
 	}
 }
 

@@ -24,8 +24,8 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 	markers := d.Schema.Markers()
 	inNumbers := make([]bool, len(columns))
 	for i, name := range columns {
-		inNumbers[i] = slices.Contains(d.Schema.Quantities, name) ||
-			slices.ContainsFunc(d.Schema.Features, func(f model.Feature) bool { return f.Name == name })
+		isFeature := slices.ContainsFunc(d.Schema.Features, func(f model.Feature) bool { return f.Name == name })
+		inNumbers[i] = isFeature || slices.Contains(d.Schema.Quantities, name)
 	}
 	index := uint64(0)
 	for _, f := range d.Files {
@@ -74,8 +74,9 @@ func ReadRecordsWithNotes(ctx context.Context, open Opener, path string, columns
 	if bare {
 		r.GivenHeader = columns
 	}
-	return readStrings(ctx, open, File{Path: path}, r, nil, columns,
-		func(fields []string, _ int64, at *fieldLocator) error { return visit(fields, at.wrapError) })
+	return readStrings(ctx, open, File{Path: path}, r, nil, columns, func(fields []string, _ int64, at *fieldLocator) error {
+		return visit(fields, at.wrapError)
+	})
 }
 
 // Number parses a number as datasets do.

@@ -24,11 +24,8 @@ import (
 // values from defaults. Each output table is written to NAME.parquet, which the step lists under files. All other
 // output fields become step outputs.
 func Operator[In, Out any](name string, f func(ctx context.Context, in In) (Out, error), defaults In) Part {
-	return Part{name: name, kind: "an operator", describe: func() string {
-		return describeOperator(name, reflect.TypeFor[In](), reflect.TypeFor[Out]())
-	}, run: func(
-		ctx context.Context, arguments []string,
-	) error {
+	describe := func() string { return describeOperator(name, reflect.TypeFor[In](), reflect.TypeFor[Out]()) }
+	return Part{name: name, kind: "an operator", describe: describe, run: func(ctx context.Context, arguments []string) error {
 		in := defaults
 		if err := parseInputs(reflect.ValueOf(&in).Elem(), arguments); err != nil {
 			return err

@@ -255,11 +255,12 @@ func (s *scriptPool) check(p *script) error {
 			"create the same schedulers and call opt.keep with the same objects in every replica",
 			p.title(), layout.Reserved, s.layout.Reserved))
 	}
-	for _, index := range []plugin.Region{p.request.Values, p.request.Gradient} {
-		if size := int64(4 * (sizeOf(s.layout) + layout.Reserved)); index.Bytes != size ||
-			index.Offset < 0 || index.Offset%4 != 0 || index.Offset > scriptMemory-size {
+	size := int64(4 * (sizeOf(s.layout) + layout.Reserved))
+	for _, region := range []plugin.Region{p.request.Values, p.request.Gradient} {
+		isInside := region.Offset >= 0 && region.Offset <= scriptMemory-size
+		if region.Bytes != size || region.Offset%4 != 0 || !isInside {
 			return Permanent(fmt.Errorf("%s provided an invalid buffer (%d bytes at offset %d) for %d bytes of parameters",
-				p.title(), index.Bytes, index.Offset, size))
+				p.title(), region.Bytes, region.Offset, size))
 		}
 	}
 	if p.request.Steps != s.loop.Steps {

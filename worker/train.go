@@ -82,7 +82,8 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 		return nil, Permanent(fmt.Errorf("column %q has the same value in all records, so there is nothing to learn; "+
 			"if that is expected, list all classes in the split step, or set 'from' to warm start from an earlier model", schema.Label))
 	}
-	if p := t.config.Model.Program; step.Spec.GetResources().GetGpus() > 0 && (p == nil || p.Class != "") && moduleGPUs(step.Spec, &t.config) == 0 {
+	isCommand := t.config.Model.Program != nil && t.config.Model.Program.Class == ""
+	if step.Spec.GetResources().GetGpus() > 0 && !isCommand && moduleGPUs(step.Spec, &t.config) == 0 {
 		step.Notes.Notef("%s", workflow.UnusedGPUs)
 	}
 	if t.config.Model.Trees != nil {

@@ -117,8 +117,8 @@ func NeedsApproval(steps []*weirv1.Step) bool {
 
 // SkippedApproval reports whether a step has ended without asking for one of its approvals.
 func SkippedApproval(step *weirv1.Step) bool {
-	return step.NeedsApproval && step.State == weirv1.StepState_STEP_STATE_SKIPPED ||
-		step.SkippedApproval && step.State == weirv1.StepState_STEP_STATE_SUCCEEDED
+	isSkipped := step.NeedsApproval && step.State == weirv1.StepState_STEP_STATE_SKIPPED
+	return isSkipped || step.SkippedApproval && step.State == weirv1.StepState_STEP_STATE_SUCCEEDED
 }
 
 // approvalsGuarding returns the other steps with an approval on which the named steps depend, directly or not. Failure

@@ -3,6 +3,7 @@ package workflow
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"maps"
 	"slices"
 	"strings"
 
@@ -38,15 +39,11 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	if edition.Edition(run.Edition).Has(edition.TableDirectories) {
 		settings, _ = cachekey.WithTrees(settings, run.Inputs, files).(map[string]any)
 	}
-	if op := OperatorNamed(step.Operator); op == nil ||
-		run.FileList == nil && readsUnrecordedFiles(edition.Edition(run.Edition), op.Settings, settings, files) {
+	op := OperatorNamed(step.Operator)
+	if op == nil || run.FileList == nil && readsUnrecordedFiles(edition.Edition(run.Edition), op.Settings, settings, files) {
 		return "" // The client did not record the content of the files.
 	}
-	for _, name := range sortedKeys(settings) {
-		if isExecutionSetting(name) {
-			delete(settings, name)
-		}
-	}
+	maps.DeleteFunc(settings, func(name string, _ any) bool { return isExecutionSetting(name) })
 	if step.Job != nil {
 		settings["sbatch"] = cachekey.Digest(string(step.Job.Script)) // The script may be outside the code directory.
 	}
@@ -92,8 +89,8 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 
 // isExecutionSetting reports whether a setting affects only how a training job is executed, and not its result.
 func isExecutionSetting(setting string) bool {
-	return slices.Contains([]string{"workers", "servers", "copies", "rebalance", "double_after", "verify_versions"}, setting) ||
-		strings.HasPrefix(setting, "checkpoint_")
+	names := []string{"workers", "servers", "copies", "rebalance", "double_after", "verify_versions"}
+	return slices.Contains(names, setting) || strings.HasPrefix(setting, "checkpoint_")
 }
 
 // readsUnrecordedFiles reports whether settings of type t name files that the run has not recorded.

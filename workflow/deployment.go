@@ -20,8 +20,8 @@ import (
 func UnnamedSettings(config string) []string {
 	var specified map[string]json.RawMessage
 	_ = json.Unmarshal([]byte(config), &specified) // Invalid settings are reported where DeployConfig is decoded.
-	return slices.DeleteFunc([]string{"replicas", "log", "metrics", "slices", "keep_columns", "labels", "notify"},
-		func(name string) bool { return specified[name] != nil })
+	kept := []string{"replicas", "log", "metrics", "slices", "keep_columns", "labels", "notify"}
+	return slices.DeleteFunc(kept, func(name string) bool { return specified[name] != nil })
 }
 
 // Label holds the settings of one entry of a deployment's labels.

@@ -108,8 +108,8 @@ func tunableSettings(step syntax.Field) (settings []DraftInput) {
 		if n == nil || n.Form == syntax.FormNull || n.Form >= syntax.FormList || strings.Contains(n.Text, "${") {
 			continue
 		}
-		settings = append(settings,
-			draftInput(Input{Name: step.Name + "." + strings.Join(path, "."), Kind: t.Kind, Value: syntax.EncodeJSON(n.Value)}, []Type{t}))
+		input := Input{Name: step.Name + "." + strings.Join(path, "."), Kind: t.Kind, Value: syntax.EncodeJSON(n.Value)}
+		settings = append(settings, draftInput(input, []Type{t}))
 	}
 	return settings
 }

@@ -22,8 +22,9 @@ const (
 
 var (
 	catchUpSetting = Setting{
-		Name: "catch_up", Since: edition.LogicalTime, Type: operator.OneOf(CatchUpAll, CatchUpLatest, CatchUpNone), Doc: "Which scheduled times run " +
-			"after an outage or a pause: 'all' of them in order, only the 'latest', or 'none'. Default: the latest after an outage, and none after a pause.",
+		Name: "catch_up", Since: edition.LogicalTime, Type: operator.OneOf(CatchUpAll, CatchUpLatest, CatchUpNone),
+		Doc: "Which scheduled times run after an outage or a pause: 'all' of them in order, only the 'latest', or 'none'. " +
+			"Default: the latest after an outage, and none after a pause.",
 	}
 	deadlineSetting = Setting{
 		Name: "deadline", Since: edition.LogicalTime, Type: Type{Kind: Duration, Range: operator.Between(1000, 366*24*3_600_000)},

@@ -161,13 +161,12 @@ func checkResolved(run *weirv1.Run, op string, config any) (string, error) {
 		return syntax.EncodeJSON(config), nil
 	}
 	var problem error
-	check := operator.Checker{Recheck: true, EncodeCollections: run.Packs, EncodeNull: hasFlowRule(run), Report: func(
-		_ syntax.Span, format string, args ...any,
-	) {
+	report := func(_ syntax.Span, format string, args ...any) {
 		if problem == nil {
 			problem = fmt.Errorf(format, args...)
 		}
-	}}
+	}
+	check := operator.Checker{Recheck: true, EncodeCollections: run.Packs, EncodeNull: hasFlowRule(run), Report: report}
 	check.LateChoices = run.GetLogFormat() >= lateChoicesFormat
 	checked, _ := check.Check(known.Settings, syntax.NodeOf(config, syntax.Span{}), operator.Location{})
 	if problem != nil {

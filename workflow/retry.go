@@ -40,8 +40,8 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 	retried := make(map[string]bool)
 	steps := slices.Clone(run.Steps)
 	for i, step := range steps { // The steps are in topological order.
-		failed := step.State == weirv1.StepState_STEP_STATE_FAILED ||
-			step.State == weirv1.StepState_STEP_STATE_CANCELLED || slices.Contains(tolerant, step.Name)
+		endedBadly := step.State == weirv1.StepState_STEP_STATE_FAILED || step.State == weirv1.StepState_STEP_STATE_CANCELLED
+		failed := endedBadly || slices.Contains(tolerant, step.Name)
 		if !failed && !slices.Contains(names, step.Name) && !slices.ContainsFunc(step.Needs, func(dep string) bool { return retried[dep] }) {
 			continue
 		}
@@ -99,22 +99,24 @@ func Awaited(run *weirv1.Run, step, output string) bool {
 func Changed(before, after *Workflow, oldFiles, newFiles []*weirv1.InputFile) []string {
 	oldValues, newValues := before.Values(), after.Values()
 	oldByPath, newByPath := cachekey.ByPath(oldFiles), cachekey.ByPath(newFiles)
-	readsChangedInput := func(config string) bool { // Only steps with child runs still have references to inputs.
-		for name := range newValues {
-			if strings.Contains(config, "${inputs."+name+"}") && (oldValues[name] != newValues[name] ||
-				cachekey.FilesChanged(newValues[name], oldByPath, newByPath) || cachekey.TreeChanged(newValues[name], nil, oldByPath, newByPath)) {
+	filesChanged := func(text string, inputs map[string]string) bool {
+		return cachekey.FilesChanged(text, oldByPath, newByPath) || cachekey.TreeChanged(text, inputs, oldByPath, newByPath)
+	}
+	readsChangedInput := func(step *weirv1.Step) bool {
+		for name, value := range newValues { // Only steps with child runs still have references to inputs.
+			if strings.Contains(step.Config, "${inputs."+name+"}") && (oldValues[name] != value || filesChanged(value, nil)) {
 				return true
 			}
 		}
-		return false
+		return conditionInputsChanged(step.When, oldValues, newValues)
+	}
+	isRedefined := func(step *weirv1.Step) bool {
+		at := slices.IndexFunc(before.steps, func(s *weirv1.Step) bool { return s.Name == step.Name })
+		return at < 0 || !proto.Equal(before.steps[at], step) || step.Children != nil && !sameBody(before, after, step.Name)
 	}
 	var changed []string
 	for _, step := range after.steps {
-		at := slices.IndexFunc(before.steps, func(s *weirv1.Step) bool { return s.Name == step.Name })
-		if at < 0 || before.Seed != after.Seed || !proto.Equal(before.steps[at], step) || step.Children != nil && !sameBody(before, after, step.Name) ||
-			readsChangedInput(step.Config) || cachekey.FilesChanged(step.Config, oldByPath, newByPath) ||
-			cachekey.TreeChanged(step.Config, newValues, oldByPath, newByPath) ||
-			conditionInputsChanged(step.When, oldValues, newValues) {
+		if before.Seed != after.Seed || isRedefined(step) || readsChangedInput(step) || filesChanged(step.Config, newValues) {
 			changed = append(changed, step.Name)
 		}
 	}

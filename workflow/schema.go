@@ -123,11 +123,8 @@ func schemaOf(t Type) jsonSchema {
 	case Duration:
 		value = jsonSchema{"type": "string", "pattern": `^([0-9.]+(ms|s|m|h|d))+$`}
 	case Span, Elastic:
-		value = jsonSchema{
-			"anyOf": []any{
-				jsonSchema{"type": "integer", "minimum": int(t.Range.Low), "maximum": operator.MaxGang}, jsonSchema{"type": "string", "pattern": `^[0-9]+\.\.[0-9]+$`},
-			},
-		}
+		count := jsonSchema{"type": "integer", "minimum": int(t.Range.Low), "maximum": operator.MaxGang}
+		value = jsonSchema{"anyOf": []any{count, jsonSchema{"type": "string", "pattern": `^[0-9]+\.\.[0-9]+$`}}}
 	case Share:
 		fraction := jsonSchema{"type": "number"}
 		addRange(fraction, t.Range)

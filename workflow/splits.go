@@ -63,13 +63,18 @@ func keepMissingForTrees(section *syntax.Node) *syntax.Node {
 		with := f.Value.Get("with")
 		if operator.OfStep(f.Value).Splits && with.FieldsOrNil() != nil && with.Get("missing") == nil && with.Get("missing_indicator") == nil &&
 			trainsOnlyTrees(steps, "${steps."+f.Name+".train}") {
-			keep := &syntax.Node{Form: syntax.FormString, Value: "keep", Text: "keep", At: with.At, Size: 1, Offset: -1}
-			extended := *with
-			extended.Fields = append(slices.Clip(with.Fields), syntax.Field{Name: "missing", At: with.At, Value: keep})
-			section = section.WithField(f.Name, f.Value.WithField("with", &extended))
+			section = withSetting(section, f, "missing", syntax.Node{Form: syntax.FormString, Value: "keep", Text: "keep"})
 		}
 	}
 	return section
+}
+
+// withSetting returns a copy of section in which step has one more setting, which is not in the workflow file.
+func withSetting(section *syntax.Node, step syntax.Field, name string, scalar syntax.Node) *syntax.Node {
+	with := *step.Value.Get("with")
+	scalar.At, scalar.Size, scalar.Offset = with.At, 1, -1
+	with.Fields = append(slices.Clip(with.Fields), syntax.Field{Name: name, At: with.At, Value: &scalar})
+	return section.WithField(step.Name, step.Value.WithField("with", &with))
 }
 
 // trainsOnlyTrees reports whether some steps train on the referenced data, and all of them train trees.
@@ -96,10 +101,7 @@ func markPositives(section *syntax.Node) *syntax.Node {
 		}
 		if operator.OfStep(f.Value).Splits && with.FieldsOrNil() != nil && with.Get("label") == nil && with.Get("positives") == nil &&
 			slices.ContainsFunc(steps, hasCatalog) {
-			yes := &syntax.Node{Form: syntax.FormBoolean, Value: true, Text: "true", At: with.At, Size: 1, Offset: -1}
-			extended := *with
-			extended.Fields = append(slices.Clip(with.Fields), syntax.Field{Name: "positives", At: with.At, Value: yes})
-			section = section.WithField(f.Name, f.Value.WithField("with", &extended))
+			section = withSetting(section, f, "positives", syntax.Node{Form: syntax.FormBoolean, Value: true, Text: "true"})
 		}
 	}
 	return section

@@ -326,10 +326,8 @@ func (c *compiler) checkCondition(source string, n *syntax.Node) (isHandler bool
 		case !ok:
 			return isHandler, nil
 		case target.Kind.IsArtifact():
-			return isHandler, &expression.ConditionError{
-				Start: r.Start, End: r.End, Message: fmt.Sprintf("%s is %s, which cannot be used in a condition",
-					strings.Join(r.Path, "."), operator.WithArticle(target.Kind)),
-			}
+			message := fmt.Sprintf("%s is %s, which cannot be used in a condition", strings.Join(r.Path, "."), operator.WithArticle(target.Kind))
+			return isHandler, &expression.ConditionError{Start: r.Start, End: r.End, Message: message}
 		case target.Kind == "":
 			target.Kind = Any
 		}

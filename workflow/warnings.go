@@ -75,11 +75,12 @@ func checkBest(step syntax.Field, p *syntax.Reporter) {
 	if inner := step.Value.Get("steps").Get(strings.TrimSuffix(output, ".score")); metric == "score" && operator.OfStep(inner).BuiltInLoop() {
 		metric = scoreOf(inner.Get("with"))
 	}
+	isLoss := slices.Contains([]string{"log_loss", "rmse", "mae", "loss", "calibration_error"}, metric)
+	isScore := slices.Contains([]string{"accuracy", "auc", "group_auc", "precision", "recall", "f1", "average_precision", "ndcg", "r2"}, metric)
 	switch {
-	case order == bestHighest && slices.Contains([]string{"log_loss", "rmse", "mae", "loss", "calibration_error"}, metric):
+	case order == bestHighest && isLoss:
 		p.Report(best.At, "'best' would select the worst run, because lower %s is better; write 'best: %s %s'", metric, bestLowest, output)
-	case order == bestLowest &&
-		slices.Contains([]string{"accuracy", "auc", "group_auc", "precision", "recall", "f1", "average_precision", "ndcg", "r2"}, metric):
+	case order == bestLowest && isScore:
 		p.Report(best.At, "'best' would select the worst run, because higher %s is better; write 'best: %s %s'", metric, bestHighest, output)
 	}
 }

@@ -186,8 +186,7 @@ func (t *tableFile) closeScratch() {
 
 // classifyError wraps an I/O error on the cache's files in an *Error, to distinguish it from an error in the data.
 func (f *Folder) classifyError(ctx context.Context, file *os.File, err error) error {
-	var pathErr *fs.PathError
-	if ctx.Err() == nil && errors.As(err, &pathErr) && strings.HasPrefix(pathErr.Path, file.Name()) {
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok && ctx.Err() == nil && strings.HasPrefix(pathErr.Path, file.Name()) {
 		return &Error{err}
 	}
 	return err

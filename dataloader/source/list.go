@@ -59,7 +59,8 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 	default:
 		l.Unsupported = unsupportedError(root, format)
 	}
-	if err == nil && format != nil && l.Unsupported != nil {
+	isUnsupportedTable := format != nil && l.Unsupported != nil
+	if err == nil && isUnsupportedTable {
 		names, err = directory.All(tree, ".")
 	}
 	for _, name := range names {
@@ -112,7 +113,7 @@ func abbreviate(names []string) string {
 // deltaFiles returns the log segment and the live data files of a Delta Lake table.
 func (l *lister) deltaFiles(ctx context.Context, root string, tree directory.Tree) (names []string, err error) {
 	files, segment, err := readDelta(ctx, l.open, root, tree, func(name string) string { return join(root, name) })
-	if unsupportedErr := (*delta.UnsupportedError)(nil); errors.As(err, &unsupportedErr) {
+	if _, ok := errors.AsType[*delta.UnsupportedError](err); ok {
 		l.Unsupported = err
 		return nil, nil
 	}

@@ -49,9 +49,8 @@ func (f *Files) FindSoFar(ctx context.Context, name string) ([]string, error) {
 	}
 	for _, path := range listing.Paths {
 		if dir, ok := parent(path); ok && lastSegment(dir) == directory.Delta.Dir {
-			return nil, refusal{
-				errors.New(name + ": a Delta Lake table cannot be followed, because it rewrites its files; write new records to a plain directory"),
-			}
+			err := errors.New(name + ": a Delta Lake table cannot be followed, because it rewrites its files; write new records to a plain directory")
+			return nil, refusal{err}
 		}
 	}
 	return listing.Paths, err

@@ -79,8 +79,8 @@ func taskOutcome(task string, events []*weirv1.Event) string {
 		}
 		return wording.Display(events[at].GetMessage())
 	}
-	late, end := firstMessage(weirv1.EventKind_EVENT_KIND_TASK_LATE),
-		cmp.Or(firstMessage(weirv1.EventKind_EVENT_KIND_TASK_LOST), firstMessage(weirv1.EventKind_EVENT_KIND_PREEMPTED))
+	late := firstMessage(weirv1.EventKind_EVENT_KIND_TASK_LATE)
+	end := cmp.Or(firstMessage(weirv1.EventKind_EVENT_KIND_TASK_LOST), firstMessage(weirv1.EventKind_EVENT_KIND_PREEMPTED))
 	if late != "" && end != "" {
 		return late + "; later " + end
 	}

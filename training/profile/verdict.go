@@ -262,14 +262,14 @@ func (a *Analysis) exchange() finding {
 		f.remedy = "raise 'batch', which changes the result, or try fewer 'workers'"
 		return f
 	}
-	f.cause, f.problem = CauseNetwork, fmt.Sprintf("the network takes %s of the time, with %s per step on the busiest link",
-		percent(f.cost), humanize.Bytes(uint64(job.LinkBytes())))
+	f.cause = CauseNetwork
+	f.problem = fmt.Sprintf("the network takes %s of the time, with %s per step on the busiest link", percent(f.cost), humanize.Bytes(uint64(job.LinkBytes())))
 	f.remedy = "use faster links, or raise 'batch' or set a 'codec', which change the result"
 	spread := job
 	spread.Servers = max(job.Nodes, job.Servers)
 	if speedup := job.StepSeconds() / spread.StepSeconds(); speedup > 1+Notable {
-		f.cause, f.problem = CauseServers, fmt.Sprintf("traffic to and from %s takes %s of the time",
-			humanize.Amount(job.Servers, "server node"), percent(f.cost))
+		f.cause = CauseServers
+		f.problem = fmt.Sprintf("traffic to and from %s takes %s of the time", humanize.Amount(job.Servers, "server node"), percent(f.cost))
 		f.remedy = fmt.Sprintf("%s, one for each node, for about %.1f times the speed", a.moreServers(job.Nodes), speedup)
 	}
 	return f

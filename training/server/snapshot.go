@@ -178,9 +178,8 @@ func (p *Partition) beginSnapshot(f *Frame) error {
 	p.needsSnapshot, p.session = false, f.Header.Digest
 	initial := shard.Initial(p.cfg.Shard, make([]float32, p.length()))
 	initial.Version, initial.Records, initial.Loss = f.Header.Version, int(f.Header.Records), f.Header.Loss
-	initial.Skipped, initial.Chain, initial.Marks, initial.Partial, initial.CheckpointDue = head.Skipped,
-		head.Chain, head.Marks, head.Partial, head.CheckpointDue
-	initial.Missed = head.Missed
+	initial.Skipped, initial.Missed, initial.Marks = head.Skipped, head.Missed, head.Marks
+	initial.Chain, initial.Partial, initial.CheckpointDue = head.Chain, head.Partial, head.CheckpointDue
 	p.snapshot = &incomingSnapshot{initial: initial, slots: initial.Slots}
 	p.norm = norm{version: head.NormVersion, part: math.Float64frombits(head.NormPart)}
 	p.checkpointAt, p.originFence, p.points, p.counts = head.CheckpointAt, head.Origin, nil, make(Counts)

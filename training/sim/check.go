@@ -238,7 +238,9 @@ func (w *world) checkPendingCheckpoint(s *simWorker, version uint64) {
 		if primary.dead || primary.gang != w.control.gang || w.willRollBack(p) || w.written[copyKey{"", p, w.control.lineage}] >= version {
 			continue
 		}
-		if part := primary.partitions[p]; part.State() != nil && part.State().Version() > version && (part.Frozen() == nil || part.Frozen().Version < version) {
+		part := primary.partitions[p]
+		hasMovedOn := part.State() != nil && part.State().Version() > version
+		if hasMovedOn && (part.Frozen() == nil || part.Frozen().Version < version) {
 			w.violate("%s waits for the checkpoint %d, whose part %d is lost", s.id, version, p)
 		}
 	}

@@ -22,7 +22,11 @@ func (w *world) reach(at point, p *process) {
 	w.reached[at]++
 	for i := range w.faults {
 		f := &w.faults[i]
-		if f.at != at || f.fired || f.task == "" && f.nth != w.reached[at] || f.task != "" && (p == nil || p.id != f.task || w.control.progress < f.version) {
+		isDue := f.nth == w.reached[at]
+		if f.task != "" {
+			isDue = p != nil && p.id == f.task && w.control.progress >= f.version
+		}
+		if f.at != at || f.fired || !isDue {
 			continue
 		}
 		f.fired = true

@@ -51,7 +51,8 @@ func findEntity(profile *dataloader.Profile, label int, roles []string) (entity 
 	}
 	isRecommender := has(userName()) && has(itemName()) // It serves the users and items that it knows.
 	for i, c := range profile.Columns {
-		if i == label || slices.Contains(roles, c.Name) || isRecommender && (userName().MatchString(c.Name) || itemName().MatchString(c.Name)) {
+		isServed := isRecommender && (userName().MatchString(c.Name) || itemName().MatchString(c.Name))
+		if i == label || slices.Contains(roles, c.Name) || isServed {
 			continue
 		}
 		if e := weighEntity(profile, i, label); e > best {

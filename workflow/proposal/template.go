@@ -125,7 +125,8 @@ const descentTemplate = `{{define "descent"}}
 {{- end}}`
 
 const workflowTemplate = splitTemplate + descentTemplate +
-	`# Trains a {{if .Retrieval}}retrieval model{{else if .Deviation}}regression model{{else}}classifier{{end}} on {{.Data}}{{if not .Deploy}} and deploys it if it beats a baseline{{else if deref .Deploy}} and deploys it{{end}}.
+	`# Trains a {{if .Retrieval}}retrieval model{{else if .Deviation}}regression model{{else}}classifier{{end}} on {{.Data}}
+{{- if not .Deploy}} and deploys it if it beats a baseline{{else if deref .Deploy}} and deploys it{{end}}.
 #
 #   weir submit workflow.yaml --watch
 {{- range .Warnings}}
@@ -285,8 +286,8 @@ func yamlName(text string) string {
 		List  []any
 		Value any
 	}
-	if err := yaml.Unmarshal([]byte("list:\n  - "+text+" # x\nvalue: "+text+" # x\n"), &read); err == nil &&
-		len(read.List) == 1 && read.List[0] == any(text) && read.Value == any(text) {
+	err := yaml.Unmarshal([]byte("list:\n  - "+text+" # x\nvalue: "+text+" # x\n"), &read)
+	if err == nil && len(read.List) == 1 && read.List[0] == any(text) && read.Value == any(text) {
 		return text
 	}
 	return strconv.Quote(text)

@@ -42,7 +42,8 @@ func normalize(text string, mark byte) (number string, ok bool) {
 		}
 		fraction = "." + fraction
 	}
-	if !isDigits(intPart) && !(intPart == "" && mark == '.' && hasMark) {
+	startsWithPoint := intPart == "" && mark == '.' && hasMark
+	if !isDigits(intPart) && !startsWithPoint {
 		if intPart, ok = ungroup(intPart, mark); !ok {
 			return "", false
 		}
@@ -64,9 +65,14 @@ func ungroup(text string, mark byte) (string, bool) {
 		return "", false
 	}
 	groups := strings.Split(text, string(separator))
+	isIndian := separator == ',' && at <= 2 && len(groups[1]) == 2
 	for i, group := range groups[1:] {
-		isIndianGrouping := separator == ',' && at <= 2 && i < len(groups)-2 && len(groups[1]) == 2
-		if !isDigits(group) || len(group) != 3 && !isIndianGrouping || len(group) != 2 && isIndianGrouping {
+		isLast := i == len(groups)-2
+		wantDigits := 3
+		if isIndian && !isLast {
+			wantDigits = 2
+		}
+		if len(group) != wantDigits || !isDigits(group) {
 			return "", false
 		}
 	}
@@ -208,7 +214,9 @@ func (c *Column) Infer(others Evidence) Decision {
 	case c.spaced != "":
 		mark = '.'
 	}
-	changes := c.spaced != "" || c.eitherComma != "" || mark == '.' && c.grouped || mark == ',' && (c.numComma > 0 || c.eitherPoint != "")
+	dropsSeparators := c.spaced != "" || mark == '.' && c.grouped || mark == ',' && c.eitherPoint != ""
+	convertsCommas := c.eitherComma != "" || mark == ',' && c.numComma > 0
+	changes := dropsSeparators || convertsCommas
 	if mark == '.' && !changes && !others.grouped { // An ordinary file needs no conversion.
 		return Decision{}
 	}

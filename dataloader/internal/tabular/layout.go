@@ -295,7 +295,8 @@ func (l *Layout) AbsentText() string {
 
 // IsLabel reports whether a column is the label. A numeric label is the last feature.
 func (l *Layout) IsLabel(column int) bool {
-	return column == l.Label || l.Label < 0 && !l.noLabel && len(l.Features) > 0 && slices.Contains(l.Features[len(l.Features)-max(l.numLabels, 1):], column)
+	isNumeric := l.Label < 0 && !l.noLabel && len(l.Features) > 0
+	return column == l.Label || isNumeric && slices.Contains(l.Features[len(l.Features)-max(l.numLabels, 1):], column)
 }
 
 // IsAllowedMissing reports whether value is missing (NaN) and feature i is optional.

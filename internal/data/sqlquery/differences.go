@@ -34,8 +34,8 @@ func (d *database) warnOfDifferences() {
 		switch {
 		case t.is("CAST") && len(args) == 1:
 			operand := span{args[0].from, args[0].to - 2}
-			isRounded := list.at(operand.from).is(roundingFunctions...) &&
-				list.closer(operand.from+1) == operand.to-1 && len(list.arguments(operand.from+1)) == 1
+			isCall := list.at(operand.from).is(roundingFunctions...) && list.closer(operand.from+1) == operand.to-1
+			isRounded := isCall && len(list.arguments(operand.from+1)) == 1
 			if strings.Contains(fold(list.at(args[0].to-1).text), "int") && !isRounded && d.estimate(operand).isReal {
 				d.warnAt(t, "CAST to an integer truncates in SQLite, whereas other databases round; apply round() or trunc() first, %s", engineAdvice)
 			}

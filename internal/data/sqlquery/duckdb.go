@@ -1,6 +1,7 @@
 package sqlquery
 
 import (
+	"cmp"
 	"context"
 	_ "embed"
 	"errors"
@@ -125,9 +126,7 @@ func (e DuckDB) Run(ctx context.Context, q Query, host Host) (ParquetResult, err
 // bufferBytes returns DuckDB's memory limit. It leaves room for the worker, the interpreter and the allocations that the
 // limit does not cover.
 func (e DuckDB) bufferBytes() int64 {
-	if e.MemoryBytes == 0 {
-		e.MemoryBytes = 1 << 30
-	}
+	e.MemoryBytes = cmp.Or(e.MemoryBytes, 1<<30)
 	return max((e.MemoryBytes-128<<20)/3*2, 16<<20)
 }
 

@@ -124,8 +124,13 @@ func skipPast(text string, start int, end string) int {
 	return len(text)
 }
 
+func isWordByte(c byte) bool {
+	isLetter := c|0x20 >= 'a' && c|0x20 <= 'z'
+	return isLetter || isDigit(c) || c == '_' || c == '$' || c >= 0x80
+}
+
 func skipWord(text string, i int) int {
-	for i < len(text) && (isDigit(text[i]) || text[i]|0x20 >= 'a' && text[i]|0x20 <= 'z' || text[i] == '_' || text[i] == '$' || text[i] >= 0x80) {
+	for i < len(text) && isWordByte(text[i]) {
 		i++
 	}
 	return i
@@ -159,8 +164,9 @@ func markTimes(query string, list tokens, isTime func(parameter string) bool) st
 		marked.WriteString(query[end:t.end] + " COLLATE " + timeCollation + " ")
 		end = t.end
 		// IN uses only the collation of its left operand, so the list gets the stored forms too.
-		if isLiteral && list.at(t.opener-1).is("IN") && !list.at(t.opener+1).is("SELECT", "WITH", "VALUES") &&
-			list.at(i-1).is("(", ",") && list.at(i+1).is(")", ",") {
+		isInList := list.at(t.opener-1).is("IN") && !list.at(t.opener+1).is("SELECT", "WITH", "VALUES")
+		isWholeItem := list.at(i-1).is("(", ",") && list.at(i+1).is(")", ",")
+		if isLiteral && isInList && isWholeItem {
 			stored := m.at.Format(timeLayout)
 			marked.WriteString(", '" + stored + "', '" + string(timeKey([]byte(stored))) + "'")
 		}

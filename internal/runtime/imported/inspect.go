@@ -64,10 +64,14 @@ func InspectLocked(ctx context.Context, path, runtime, lock string) (*Found, err
 	if info, err := os.Lstat(filepath.Join(path, model.LockFile)); err == nil && info.Mode().IsRegular() && lock == "" {
 		lock = filepath.Join(path, model.LockFile)
 	}
-	if info, err := os.Stat(filepath.Join(path, TorchFile)); err == nil && !info.IsDir() && (runtime == "" || runtime == foreign.Torch) {
+	hasFile := func(name string) bool {
+		info, err := os.Stat(filepath.Join(path, name))
+		return err == nil && !info.IsDir()
+	}
+	if (runtime == "" || runtime == foreign.Torch) && hasFile(TorchFile) {
 		return inspectTorch(ctx, path, lock)
 	}
-	if info, err := os.Stat(filepath.Join(path, pipelineFile)); err == nil && !info.IsDir() && (runtime == "" || runtime == foreign.Sklearn) {
+	if (runtime == "" || runtime == foreign.Sklearn) && hasFile(pipelineFile) {
 		return inspectPipeline(ctx, path, lock, runtime == "")
 	}
 	if runtime == foreign.Sklearn {

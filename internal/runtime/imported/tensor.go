@@ -93,9 +93,8 @@ func buildTensor[T any](shape []int, count int, value func(i int) T) tensor.Tens
 // fromDense converts a tensor of package onnx to a protocol tensor. An empty datatype is inferred from t.
 func fromDense(t tensor.Tensor, datatype string) (protocol.Tensor, error) {
 	if datatype == "" {
-		datatype = map[tensor.Dtype]string{
-			tensor.Float32: "FP32", tensor.Float64: "FP64", tensor.Int64: "INT64", tensor.Bool: "BOOL", tensor.String: "BYTES",
-		}[t.Dtype()]
+		names := map[tensor.Dtype]string{tensor.Float32: "FP32", tensor.Float64: "FP64", tensor.Int64: "INT64", tensor.Bool: "BOOL", tensor.String: "BYTES"}
+		datatype = names[t.Dtype()]
 	}
 	result := protocol.Tensor{Datatype: datatype}
 	for _, n := range t.Shape() {

@@ -51,7 +51,7 @@ func (p *Program) adoptBase(written int64) error {
 		return nil
 	}
 	if written < 0 || written > model.MaxBaseBytes {
-		return &Fault{p.cfg.Program.Title(), fmt.Sprintf("the frozen weights have an invalid size of %d bytes", written)}
+		return p.faultf("the frozen weights have an invalid size of %d bytes", written)
 	}
 	p.base.Bytes = written
 	sum := sha256.Sum256(p.Base())

@@ -91,14 +91,10 @@ type description struct {
 func (p *Program) Describe(ctx context.Context) (*Description, error) {
 	schema := &p.cfg.Schema
 	if schema.Weight != "" && p.cfg.Program.Class == "" {
-		return nil, &Fault{
-			p.cfg.Program.Title(), "the data has weights, which only built-in models and PyTorch modules support; remove 'weight' from the split step",
-		}
+		return nil, p.faultf("the data has weights, which only built-in models and PyTorch modules support; remove 'weight' from the split step")
 	}
 	if schema.Tasks != nil && p.cfg.Program.Class == "" {
-		return nil, &Fault{
-			p.cfg.Program.Title(), "the data has several labels, which only built-in models and PyTorch modules support; list one in the split step",
-		}
+		return nil, p.faultf("the data has several labels, which only built-in models and PyTorch modules support; list one in the split step")
 	}
 	r := describeRequest{
 		Verb: "describe", Class: p.cfg.Program.Class, Arguments: p.cfg.Program.Arguments,
@@ -176,7 +172,7 @@ func (p *Program) Network(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 	if a.Bytes < 0 || a.Bytes > model.MaxNetworkBytes { // Readers would reject it.
-		return nil, &Fault{p.cfg.Program.Title(), fmt.Sprintf("a network of %d bytes", a.Bytes)}
+		return nil, p.faultf("a network of %d bytes", a.Bytes)
 	}
 	return slices.Clone(p.memory.Bytes()[:a.Bytes]), nil
 }

@@ -23,6 +23,10 @@ type Fault struct {
 
 func (f *Fault) Error() string { return f.Program + ": " + f.Message }
 
+func (p *Program) faultf(format string, args ...any) error {
+	return &Fault{p.cfg.Program.Title(), fmt.Sprintf(format, args...)}
+}
+
 const (
 	// slowRequestTime is how long a request may run before the program's stack is logged.
 	slowRequestTime = time.Minute

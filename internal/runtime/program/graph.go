@@ -23,8 +23,8 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	if d.Layout.Prepares() {
 		return nil, preparedReason, nil
 	}
-	var fault *Fault
-	if content, err = p.Network(ctx); errors.As(err, &fault) {
+	content, err = p.Network(ctx)
+	if fault, ok := errors.AsType[*Fault](err); ok {
 		return nil, fault.Message, nil
 	} else if err != nil {
 		return nil, "", err

@@ -3,7 +3,6 @@ package program
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/weir-ml/weir/internal/kernel/random"
@@ -35,12 +34,9 @@ func (p *Program) checkTowers(m *model.Model, used []string) error {
 	for _, e := range m.Embeddings() {
 		switch isItem := slices.Contains(p.towers.Item.Embeddings(), e); {
 		case isItem && !slices.Contains(used, e.Name):
-			return &Fault{p.cfg.Program.Title(), fmt.Sprintf("query() uses embedding %s, but %s describes the item; use it only in item()", e.Name, e.Category)}
+			return p.faultf("query() uses embedding %s, but %s describes the item; use it only in item()", e.Name, e.Category)
 		case !isItem && slices.Contains(used, e.Name):
-			return &Fault{
-				p.cfg.Program.Title(),
-				fmt.Sprintf("item() uses embedding %s, but %s is part of the query; list item features in catalog.categories", e.Name, e.Category),
-			}
+			return p.faultf("item() uses embedding %s, but %s is part of the query; list item features in catalog.categories", e.Name, e.Category)
 		}
 	}
 	return nil
@@ -58,7 +54,7 @@ func (p *Program) TowerGraphs(ctx context.Context, d *Description) (query, item 
 func (p *Program) towerGraph(ctx context.Context, name string, tower *model.Tower, parameters []float32) ([]byte, error) {
 	refuse := func(reason string) error {
 		reason = (&model.Layout{NoNetwork: reason}).WhyNoNetwork()
-		return &Fault{p.cfg.Program.Title(), fmt.Sprintf("%s() has no ONNX graph, which a model with a catalog needs: %s; use other operations", name, reason)}
+		return p.faultf("%s() has no ONNX graph, which a model with a catalog needs: %s; use other operations", name, reason)
 	}
 	if err := p.call(map[string]string{"verb": "tower", "name": name}, new(plugin.Reply)); err != nil {
 		return nil, err

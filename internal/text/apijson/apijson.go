@@ -70,7 +70,11 @@ var qualifiedJSONFields = []protoreflect.FullName{
 
 // HoldsJSON reports whether a field's strings contain JSON that is inlined in the output.
 func HoldsJSON(field protoreflect.FieldDescriptor) bool {
-	if field.IsMap() && field.MapValue().Kind() != protoreflect.StringKind || !field.IsMap() && field.Kind() != protoreflect.StringKind {
+	value := field
+	if field.IsMap() {
+		value = field.MapValue()
+	}
+	if value.Kind() != protoreflect.StringKind {
 		return false
 	}
 	return slices.Contains(jsonFields, field.Name()) || slices.Contains(qualifiedJSONFields, field.FullName())

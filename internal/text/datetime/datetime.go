@@ -111,7 +111,9 @@ func parseISO(text string) (p parts, ok bool) {
 		return parts{}, false
 	}
 	for i := range n {
-		if isDigit := text[i] >= '0' && text[i] <= '9'; isDigit != (layout[i] == '0') || !isDigit && text[i] != layout[i] && (i != 10 || text[i] != 'T') {
+		isDigit := text[i] >= '0' && text[i] <= '9'
+		isSeparator := text[i] == layout[i] || i == 10 && text[i] == 'T'
+		if isDigit != (layout[i] == '0') || !isDigit && !isSeparator {
 			return parts{}, false
 		}
 	}

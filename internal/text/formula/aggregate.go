@@ -70,7 +70,9 @@ func (s *accumulator) add(agg *aggregate, fields []Value) error {
 	}
 	switch agg.function {
 	case "min", "max":
-		if order := compare(v, s.best, agg.kind); !s.best.Is || order < 0 && agg.function == "min" || order > 0 && agg.function == "max" {
+		order := compare(v, s.best, agg.kind)
+		isBetter := order < 0 && agg.function == "min" || order > 0 && agg.function == "max"
+		if !s.best.Is || isBetter {
 			s.best = v
 		}
 	case "count", "share":

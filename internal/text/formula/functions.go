@@ -37,15 +37,13 @@ type function struct {
 const variadic = 100
 
 func numberFunc(usage string, f func(x float64) float64) function {
-	return function{
-		usage: usage, minArgs: 1, maxArgs: 1, params: []Kind{Number}, result: Number, apply: func(a []Value) Value { return number(f(a[0].Number)) },
-	}
+	apply := func(a []Value) Value { return number(f(a[0].Number)) }
+	return function{usage: usage, minArgs: 1, maxArgs: 1, params: []Kind{Number}, result: Number, apply: apply}
 }
 
 func stringFunc(usage string, f func(text string) string) function {
-	return function{
-		usage: usage, minArgs: 1, maxArgs: 1, params: []Kind{Text}, result: Text, apply: func(a []Value) Value { return Value{Text: f(a[0].Text), Is: true} },
-	}
+	apply := func(a []Value) Value { return Value{Text: f(a[0].Text), Is: true} }
+	return function{usage: usage, minArgs: 1, maxArgs: 1, params: []Kind{Text}, result: Text, apply: apply}
 }
 
 func timeFunc(usage string, f func(at time.Time) float64) function {
@@ -71,6 +69,16 @@ func boolean(b bool) Value {
 		return Value{Number: 1, Is: true}
 	}
 	return Value{Is: true}
+}
+
+func ifElse(a []Value) Value {
+	switch {
+	case !a[0].Is:
+		return a[0]
+	case a[0].Number != 0:
+		return a[1]
+	}
+	return a[2]
 }
 
 // functions maps names to the built-in functions.
@@ -106,17 +114,7 @@ var functions = map[string]function{
 		return Field(a[0].Text, textCast)
 	}},
 
-	"if": {usage: "if(condition, value, otherwise)", minArgs: 3, maxArgs: 3, params: []Kind{
-		Truth, sameKind,
-	}, acceptsMissing: true, apply: func(a []Value) Value {
-		switch {
-		case !a[0].Is:
-			return a[0]
-		case a[0].Number != 0:
-			return a[1]
-		}
-		return a[2]
-	}},
+	"if": {usage: "if(condition, value, otherwise)", minArgs: 3, maxArgs: 3, params: []Kind{Truth, sameKind}, acceptsMissing: true, apply: ifElse},
 	"missing": {usage: "missing(x)", minArgs: 1, maxArgs: 1, params: []Kind{anyKind}, result: Truth, acceptsMissing: true, apply: func(a []Value) Value {
 		if a[0].err != nil {
 			return a[0]

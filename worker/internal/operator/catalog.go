@@ -93,8 +93,8 @@ func readItems(ctx context.Context, step Step, config *workflow.TrainConfig, b *
 				"add it to 'ignore' in the split step", input.Name)
 		}
 	}
-	if unused := slices.DeleteFunc(slices.Clone(names),
-		func(name string) bool { return slices.Contains(columns, name) }); len(unused) > 0 && len(columns) == 1 {
+	unused := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(columns, name) })
+	if len(unused) > 0 && len(columns) == 1 {
 		step.Notes.Notef("catalog: the columns %.200s are not used; list item features under catalog.categories or catalog.numbers", strings.Join(unused, ", "))
 	}
 	return source.Read(ctx, open, columns, func(fields []string, at *dataloader.Place) error {

@@ -90,11 +90,10 @@ func CompileCondition(source string, env any) (evaluate func(env any) (bool, err
 
 // toConditionError converts an error of package expr to a ConditionError, dropping its excerpt of the source.
 func toConditionError(err error, source string) error {
-	var exprErr *file.Error
-	if !errors.As(err, &exprErr) {
-		return &ConditionError{0, len([]rune(source)), rewordExprError(err.Error())}
+	if exprErr, ok := errors.AsType[*file.Error](err); ok {
+		return &ConditionError{exprErr.From, exprErr.To, rewordExprError(exprErr.Message)}
 	}
-	return &ConditionError{exprErr.From, exprErr.To, rewordExprError(exprErr.Message)}
+	return &ConditionError{0, len([]rune(source)), rewordExprError(err.Error())}
 }
 
 var (

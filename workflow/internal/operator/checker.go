@@ -348,11 +348,13 @@ func (c *Checker) checkString(t Type, n *syntax.Node, loc Location) (any, bool) 
 	}
 	text, isText := n.Value.(string)
 	isFreeForm := len(t.Choices) == 0 && t.Pattern == ""
+	isScalar := n.Form == syntax.FormBoolean || n.Form == syntax.FormInteger || n.Form == syntax.FormNumber
+	isEncodable := n.Form == syntax.FormList || n.Form == syntax.FormMapping || n.Form == syntax.FormNull && c.EncodeNull
 	switch {
 	case isText:
-	case isFreeForm && t.Kind == Text && (n.Form == syntax.FormBoolean || n.Form == syntax.FormInteger || n.Form == syntax.FormNumber):
+	case isFreeForm && t.Kind == Text && isScalar:
 		text = n.Text // A free-form string also accepts scalars such as 8080 and true.
-	case t.JSON && c.EncodeCollections && (n.Form == syntax.FormList || n.Form == syntax.FormMapping || n.Form == syntax.FormNull && c.EncodeNull):
+	case t.JSON && c.EncodeCollections && isEncodable:
 		text = syntax.EncodeJSON(n.Value)
 	default:
 		return c.reportMismatch(t, n, loc)

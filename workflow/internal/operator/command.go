@@ -44,8 +44,9 @@ const SharedCheckpoints = "shared"
 var _ = register(Operator{
 	Name: "command", position: 6,
 	Traits: Traits{RunsCommand: true},
-	Doc: "Run a program. To produce outputs, write a JSON object to the file $WEIR_OUTPUTS. To log metrics, append lines such as {\"step\": 10, \"loss\": " +
-		"0.3} to the file $WEIR_METRICS. To save a checkpoint, move finished files into the directory $WEIR_CHECKPOINTS with an atomic rename; " +
+	Doc: "Run a program. To produce outputs, write a JSON object to the file $WEIR_OUTPUTS. " +
+		"To log metrics, append lines such as {\"step\": 10, \"loss\": 0.3} to the file $WEIR_METRICS. " +
+		"To save a checkpoint, move finished files into the directory $WEIR_CHECKPOINTS with an atomic rename; " +
 		"they are restored when the program is restarted.",
 	Settings: ObjectOf(
 		Setting{Name: "command", Required: true, Type: Type{Kind: List, Items: &Type{Kind: Text, JSON: true}, AtLeast: 1}, Doc: "Program and arguments. The command is not run in a shell."},

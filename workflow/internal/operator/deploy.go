@@ -155,8 +155,9 @@ func rolloutTypes(c traffic.Canary, t traffic.Test) (canary, test Type) {
 	}
 	window := func(defaultValue traffic.Milliseconds) Setting {
 		return Setting{
-			Name: "window", Type: Type{Kind: Duration, Range: AtLeast(1)}, Doc: "Attribution window: " +
-				"how long feedback for a routing key is counted after the first prediction for that key. Default: " + shortDuration(defaultValue) + ".",
+			Name: "window", Type: Type{Kind: Duration, Range: AtLeast(1)},
+			Doc: "Attribution window: how long feedback for a routing key is counted after the first prediction for that key. " +
+				"Default: " + shortDuration(defaultValue) + ".",
 		}
 	}
 	fraction := Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, AboveLow: true}}

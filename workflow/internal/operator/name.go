@@ -39,7 +39,8 @@ const (
 func ParseName(text string) (name Name, ok bool) {
 	text, name.OrNone = strings.CutSuffix(text, orNone)
 	name.Base, name.Version, ok = strings.Cut(text, "@")
-	return name, ok && CompiledPattern(modelPattern).MatchString(name.Base) && (name.Number() > 0 || CompiledPattern(AliasPattern).MatchString(name.Version))
+	hasBase := ok && CompiledPattern(modelPattern).MatchString(name.Base)
+	return name, hasBase && (name.Number() > 0 || CompiledPattern(AliasPattern).MatchString(name.Version))
 }
 
 // Number returns the version number, or 0 if the version is an alias.

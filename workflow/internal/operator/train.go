@@ -195,8 +195,8 @@ func modeRule(config, optimizer map[string]any) (setting, problem string) {
 		}
 		switch name := optimizer["name"]; name {
 		case "adagrad", "ftrl":
-			return "optimizer.name", name.(string) +
-				" accumulates state over the whole training job, but mode 'local' resets the optimizer after every average; use sgd, momentum or adam"
+			return "optimizer.name", name.(string) + " accumulates state over the whole training job, " +
+				"but mode 'local' resets the optimizer after every average; use sgd, momentum or adam"
 		}
 	case ModeSSP, ModeAsync:
 		_, hasDoubleAfter := config["double_after"]

@@ -147,6 +147,7 @@ func lossDoc() string {
 		}
 	}
 	phrases[len(phrases)-1] = "or " + phrases[len(phrases)-1]
-	return "Loss function: " + strings.Join(phrases, ", ") + "." + scores + " Trees also accept 'poisson' for counts, 'tweedie' for amounts that are often " +
-		"0, and 'quantile'. A model with a catalog accepts 'softmax', its default, and 'ranking'. Default: cross_entropy or mse, depending on the label."
+	return "Loss function: " + strings.Join(phrases, ", ") + "." + scores +
+		" Trees also accept 'poisson' for counts, 'tweedie' for amounts that are often 0, and 'quantile'." +
+		" A model with a catalog accepts 'softmax', its default, and 'ranking'. Default: cross_entropy or mse, depending on the label."
 }

@@ -57,12 +57,8 @@ func (l Location) prefix() string {
 }
 
 // Put stores a local file or directory as a checkpoint and returns the record to report to the coordinators.
-func Put(ctx context.Context, store blob.Store, p Location, file string) (*weirv1.Checkpoint, error) {
-	return PutAs(ctx, store, p, file, nil)
-}
-
-// PutAs is like Put, but reads the file with the permissions of as.
-func PutAs(ctx context.Context, store blob.Store, p Location, file string, as cas.RunAs) (*weirv1.Checkpoint, error) {
+// The file is read with the permissions of as.
+func Put(ctx context.Context, store blob.Store, p Location, file string, as cas.RunAs) (*weirv1.Checkpoint, error) {
 	scoped := blob.WithPrefix(store, p.prefix())
 	stored, err := cas.New(scoped).ReadingAs(as).PutFile(ctx, file)
 	if err != nil {
@@ -184,8 +180,8 @@ func Sweep(ctx context.Context, store blob.Store, step string, retained []*weirv
 		version, _, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "/")
 		versionStr, _, _ := strings.Cut(version, "-")
 		n, err := strconv.ParseUint(versionStr, 10, 64)
-		if err != nil || n > newest.GetVersion() ||
-			slices.ContainsFunc(retained, func(c *weirv1.Checkpoint) bool { return strings.HasPrefix(c.GetManifest(), prefix+version+"/") }) {
+		isThisVersion := func(c *weirv1.Checkpoint) bool { return strings.HasPrefix(c.GetManifest(), prefix+version+"/") }
+		if err != nil || n > newest.GetVersion() || slices.ContainsFunc(retained, isThisVersion) {
 			if path.Base(o.Key) == manifestFile {
 				remaining = append(remaining, o.Key)
 			}

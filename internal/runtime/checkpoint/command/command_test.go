@@ -19,7 +19,7 @@ func put(t *testing.T, store blob.Store, version uint64, content string) *weirv1
 	if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c, err := command.Put(t.Context(), store, command.Location{Step: "R/clean", Version: version, Try: 1, Started: 2}, file)
+	c, err := command.Put(t.Context(), store, command.Location{Step: "R/clean", Version: version, Try: 1, Started: 2}, file, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func TestDirectoryRoundTrip(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "inner", "a"), []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c, err := command.Put(t.Context(), store, command.Location{Step: "R/clean", Version: 1}, dir)
+	c, err := command.Put(t.Context(), store, command.Location{Step: "R/clean", Version: 1}, dir, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -39,10 +39,8 @@ func readTrees(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 	})
 	head, err := source.Head()
 	if err == nil && head.ModelBytes == 0 {
-		return &NotFoundError{
-			fmt.Sprintf("the checkpoint of step %d holds unfinished trees, which cannot predict; use the last checkpoint, or the exported model",
-				manifest.Version),
-		}
+		const format = "the checkpoint of step %d holds unfinished trees, which cannot predict; use the last checkpoint, or the exported model"
+		return &NotFoundError{fmt.Sprintf(format, manifest.Version)}
 	}
 	var encoded []byte
 	if err == nil {

@@ -214,9 +214,8 @@ const minYear, maxYear = 1973, 2200
 // offset is in the timetable's zone. As in cron triggers, a time that the zone skips means the moment of the change, and
 // a time that it repeats means the first occurrence.
 func (t Timetable) ParseSpan(text string) (first, last time.Time, err error) {
-	for _, layout := range []string{
-		time.DateOnly, time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateTime, "2006-01-02 15:04",
-	} {
+	layouts := []string{time.DateOnly, time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateTime, "2006-01-02 15:04"}
+	for _, layout := range layouts {
 		parsed, err := time.Parse(layout, text)
 		if err != nil {
 			continue
