@@ -16,7 +16,8 @@ var notifySetting = operator.NotifySetting(
 	"Webhooks to notify of the run's events, such as [{to: oncall}]. It has no effect if the workflow is used as an operator.",
 	notify.WorkflowEvents,
 	"Events to send: 'failure', 'success', 'approval' if a step awaits approval, 'deadline' if the run misses its deadline, "+
-		"and 'start_failure' if the schedule cannot start a run. 'failure' includes the last two. Default: [failure, approval].",
+		"'start_failure' if the schedule cannot start a run, and 'loss_spike' if a stream's loss rises sharply. "+
+		"'failure' includes the last three. Default: [failure, approval].",
 )
 
 // compileNotify compiles the top-level "notify" field from its checked value.

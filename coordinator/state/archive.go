@@ -2,6 +2,12 @@ package state
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/batchjob"
@@ -10,11 +16,6 @@ import (
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
-	"maps"
-	"slices"
-	"strconv"
-	"strings"
-	"time"
 )
 
 // Finished runs move from the state to the archive in batches. The leader first writes their records to the blob store.

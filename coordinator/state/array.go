@@ -3,13 +3,14 @@ package state
 import (
 	"errors"
 	"fmt"
+	"slices"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/slurm/batch"
 	"github.com/weir-ml/weir/internal/state/batchjob"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
-	"slices"
 )
 
 // A job array is a run without processes. It tracks its tasks in bitmaps and creates runs for only a few of them ahead

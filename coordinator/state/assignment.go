@@ -3,6 +3,9 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"time"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/run/wording"
@@ -16,8 +19,6 @@ import (
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
-	"slices"
-	"time"
 )
 
 // assign maps replicas to workers and partitions to servers, once all processes of a training job have joined and

@@ -2,14 +2,15 @@ package state
 
 import (
 	"fmt"
+	"slices"
+	"time"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
-	"slices"
-	"time"
 )
 
 // A backfill is a cursor into the scheduled times of a schedule. The leader proposes a run for the next time, or to skip

@@ -3,16 +3,17 @@ package state
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
-	"slices"
-	"strconv"
-	"strings"
-	"time"
 )
 
 // A step that consists of child runs has one slot per run, and all slots are open when the step is queued. The leader

@@ -1,12 +1,13 @@
 package state
 
 import (
+	"slices"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/proto"
-	"slices"
 )
 
 // maxCommandCheckpoints is how many checkpoints of a command are retained: the newest, and a fallback in case it is

@@ -2,6 +2,9 @@ package state
 
 import (
 	"fmt"
+	"slices"
+	"time"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/gangplan"
@@ -9,8 +12,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/workflow"
-	"slices"
-	"time"
 )
 
 // A command gang is a command whose processes communicate with each other. They are placed together. If one is lost,

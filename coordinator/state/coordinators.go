@@ -2,11 +2,12 @@ package state
 
 import (
 	"fmt"
+	"slices"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/proto"
-	"slices"
 )
 
 // Coordinators returns the members of the control plane, sorted by id. It is empty until the first leader has recorded
@@ -57,9 +58,6 @@ func (c change) removeCoordinator(id string) error {
 	return nil
 }
 
-// formatOfFounding is the first format in which the state records which release founded the cluster.
-const formatOfFounding rules.Rule = 6
-
 // FoundedFormat returns the newest format of the release that founded the cluster, or 0 if that was before format 6.
 func (m *Machine) FoundedFormat() uint32 { return m.state.FoundedFormat }
 
@@ -72,7 +70,7 @@ func (m *Machine) FoundedWith(rule rules.Rule) bool { return m.state.FoundedForm
 // An older coordinator that applied that entry has dropped the field, so each entry that raises the format (it lists no
 // coordinators) repeats the leader's value.
 func (c change) recordFounding(entry *weirv1.Coordinators) {
-	raisesFormat := len(entry.GetCoordinators()) == 0 && c.Has(formatOfFounding)
+	raisesFormat := len(entry.GetCoordinators()) == 0 && c.Has(rules.Founding)
 	if entry.GetFoundedFormat() == 0 && !raisesFormat {
 		return
 	}

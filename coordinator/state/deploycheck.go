@@ -5,6 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -14,10 +19,6 @@ import (
 	"github.com/weir-ml/weir/serve/traffic"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
-	"maps"
-	"slices"
-	"strconv"
-	"strings"
 )
 
 // The state machine cannot read the blob store, so the leader checks whether a new model version takes the same inputs

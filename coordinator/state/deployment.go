@@ -4,6 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/deploy"
@@ -12,9 +16,6 @@ import (
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
-	"maps"
-	"slices"
-	"strconv"
 )
 
 // registerModel adds an exported model to the registry, and writes its version number into the step's outputs.

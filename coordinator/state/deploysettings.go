@@ -3,6 +3,10 @@ package state
 import (
 	"cmp"
 	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -10,9 +14,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
-	"maps"
-	"slices"
-	"strings"
 )
 
 // Settings belong to a deployment, not to one of its versions (rules.KeptSettings). A deploy changes only the settings

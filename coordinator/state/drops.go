@@ -1,12 +1,13 @@
 package state
 
 import (
+	"slices"
+	"time"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/types/known/timestamppb"
-	"slices"
-	"time"
 )
 
 // Every trigger that starts no run is recorded and notified (V13). During one pause, or one run, the drops after the first

@@ -1,6 +1,10 @@
 package state
 
 import (
+	"maps"
+	"slices"
+	"time"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/state/deploy"
@@ -8,9 +12,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
-	"maps"
-	"slices"
-	"time"
 )
 
 // A node is disconnected when its lease has expired or its agent was stopped. It gets no new tasks. Its processes may

@@ -3,6 +3,9 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"net/netip"
+	"strconv"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/deploy"
@@ -10,8 +13,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
-	"net/netip"
-	"strconv"
 )
 
 // An exchange replaces the current version of a deployment in two entries. The first sets Deployment.Next, and

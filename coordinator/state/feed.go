@@ -1,6 +1,11 @@
 package state
 
 import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -10,10 +15,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/workflow"
-	"maps"
-	"slices"
-	"sync"
-	"time"
 )
 
 // Feed keeps a schedule.Queue in sync with the state. It rereads only what entries have touched, so the cost of a

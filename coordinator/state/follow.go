@@ -2,12 +2,13 @@ package state
 
 import (
 	"encoding/json"
+	"strings"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
-	"strings"
 )
 
 // A deployment can follow a training job. Each new checkpoint then replaces the previous one through the same entries

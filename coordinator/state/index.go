@@ -2,6 +2,9 @@ package state
 
 import (
 	"cmp"
+	"maps"
+	"slices"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/state/deploy"
@@ -9,8 +12,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
-	"maps"
-	"slices"
 )
 
 // index holds lookup structures derived from the state, so that an entry costs the same with 100,000 runs as with ten

@@ -3,6 +3,8 @@ package state
 import (
 	"errors"
 	"fmt"
+	"slices"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/state/batchjob"
@@ -11,7 +13,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
-	"slices"
 )
 
 // A batch job is a run with one step, which has one process per node. Effects between jobs, such as dependencies and

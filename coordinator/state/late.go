@@ -2,6 +2,9 @@ package state
 
 import (
 	"fmt"
+	"slices"
+	"time"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/run/wording"
@@ -9,8 +12,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/state/topology"
-	"slices"
-	"time"
 )
 
 // A process of a training job is late while it is unresponsive, for example frozen, swapped out or partitioned. It

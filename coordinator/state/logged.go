@@ -2,11 +2,12 @@ package state
 
 import (
 	"fmt"
+	"unicode/utf8"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/loggedrun"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
-	"unicode/utf8"
 )
 
 // External programs can log runs. Their parameters, tags and final state are small log entries. Per-step metrics go to

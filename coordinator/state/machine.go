@@ -26,6 +26,8 @@ package state
 import (
 	"errors"
 	"fmt"
+	"time"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/security/rbac"
@@ -34,7 +36,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
-	"time"
 )
 
 // Retention limits. The oldest items are dropped first.

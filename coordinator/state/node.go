@@ -3,6 +3,12 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/edition"
@@ -10,11 +16,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/proto"
-	"maps"
-	"slices"
-	"strconv"
-	"strings"
-	"sync"
 )
 
 // Node returns the node with the given name, or nil. Outside an entry it is read-only.

@@ -2,6 +2,9 @@ package state
 
 import (
 	"fmt"
+	"slices"
+	"time"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/state/deploy"
@@ -10,8 +13,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/workflow"
-	"slices"
-	"time"
 )
 
 // Waiting returns the gangs that need nodes: those of deployments first, then those of runs by number. nextExpiry is

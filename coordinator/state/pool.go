@@ -3,6 +3,8 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"slices"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/edition"
@@ -11,7 +13,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/proto"
-	"slices"
 )
 
 // A pool is a set of identical serving processes. An isolated deployment has dedicated processes and is its own pool;

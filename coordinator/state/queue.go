@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/rules"

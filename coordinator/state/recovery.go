@@ -2,6 +2,9 @@ package state
 
 import (
 	"fmt"
+	"math"
+	"slices"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/intervals"
@@ -9,8 +12,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
-	"math"
-	"slices"
 )
 
 // recoveryGap is how many task incarnations and lineages a restore skips. The end of the log is lost, and surviving

@@ -2,11 +2,12 @@ package state
 
 import (
 	"cmp"
+	"slices"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"google.golang.org/protobuf/proto"
-	"slices"
 )
 
 // A cluster can have 100,000 deployments, so they are looked up by name in the index, which also tracks the ones that

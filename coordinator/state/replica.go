@@ -2,6 +2,9 @@ package state
 
 import (
 	"fmt"
+	"slices"
+	"time"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/state/deploy"
@@ -9,8 +12,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
-	"slices"
-	"time"
 )
 
 // waitingReplicas returns the empty slots of a deployment or pool. Each is a separate gang, because one replica is

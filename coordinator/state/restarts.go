@@ -2,6 +2,9 @@ package state
 
 import (
 	"fmt"
+	"slices"
+	"strings"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/run/wording"
@@ -12,8 +15,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/topology"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/types/known/timestamppb"
-	"slices"
-	"strings"
 )
 
 const (

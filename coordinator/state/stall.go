@@ -3,12 +3,13 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"slices"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stacks"
-	"slices"
 )
 
 // A command stalls when all its processes are idle. Most ranks of a healthy gang are idle for as long as it runs, so

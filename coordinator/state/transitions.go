@@ -3,10 +3,11 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"strconv"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/reflect/protoreflect"
-	"strconv"
 )
 
 type entry = weirv1.Entry

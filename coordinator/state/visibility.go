@@ -1,14 +1,15 @@
 package state
 
 import (
+	"iter"
+	"maps"
+	"slices"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/state/proc"
-	"iter"
-	"maps"
-	"slices"
 )
 
 // Requests on behalf of a user read the state through Machine.For, which hides the objects of other teams. Every method

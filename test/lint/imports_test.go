@@ -34,8 +34,10 @@ var areas = []area{
 	{"inference", "internal/serve serve/door serve/protocol serve/traffic", "platform model"},
 	{"workflow", "workflow", "model data training slurm inference"},
 	{"runtime", "internal/runtime", "platform model data checkpoint training inference workflow"},
-	{"state", "coordinator/state coordinator/schedule coordinator/runs internal/state internal/run/explain internal/slurm/format",
-		"platform model training slurm inference workflow"},
+	{
+		"state", "coordinator/state coordinator/schedule coordinator/runs internal/state internal/run/explain internal/slurm/format",
+		"platform model training slurm inference workflow",
+	},
 
 	// Libraries for users' programs.
 	{"client", "client", "platform model data workflow"},
@@ -48,8 +50,10 @@ var areas = []area{
 	{"agent", "agent", "platform data slurm inference workflow runtime"},
 	{"core", "coordinator/internal/core", "platform model state"},
 	{"http", "coordinator/console coordinator/httpapi coordinator/mlflow coordinator/signin", "platform inference workflow state client"},
-	{"control", "coordinator/internal coordinator/backup coordinator/runlog",
-		"platform model data checkpoint training slurm inference workflow runtime state core http"},
+	{
+		"control", "coordinator/internal coordinator/backup coordinator/runlog",
+		"platform model data checkpoint training slurm inference workflow runtime state core http",
+	},
 	{"service", "coordinator/internal/service", "platform model data training slurm inference workflow state core http control"},
 	{"coordinator", "coordinator", "platform data state core http control service"},
 

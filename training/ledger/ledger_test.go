@@ -280,14 +280,14 @@ func TestReport(t *testing.T) {
 	run.steps(75)
 	r := run.Report()
 	late := &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_TASK_LATE, TaskId: "R/train/1/ps/1/1", Message: "server 1 on n2 is not responding: others do its work"}
-	if Explain(r, []*weirv1.Event{late}); r.Causes[0].Text != late.Message {
+	if Explain(r, []*weirv1.Event{late}); r.Causes[0].Text != "server 1 on n2 is not responding; its work was reassigned" {
 		t.Errorf("the cause is %q", r.Causes[0].Text)
 	}
 	Explain(r, []*weirv1.Event{late, {Kind: weirv1.EventKind_EVENT_KIND_TASK_LOST, TaskId: "R/train/1/ps/1/1", Message: "server 1 on n2 was killed by signal 9"}})
 	if r.Ettr != 0.96 {
 		t.Errorf("the ratio is %v", r.Ettr)
 	}
-	if want := "96.0% of 10 s was productive; 400 ms spent on recovery (server 1 on n2 is not responding: others do its work; later server 1 on n2 was killed by signal 9)"; r.Summary != want {
+	if want := "96.0% of 10 s was productive; 400 ms spent on recovery (server 1 on n2 is not responding; its work was reassigned; later server 1 on n2 was killed by signal 9)"; r.Summary != want {
 		t.Errorf("%q, want %q", r.Summary, want)
 	}
 }

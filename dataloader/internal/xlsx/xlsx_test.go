@@ -215,12 +215,16 @@ var handWrittenCases = []struct {
 }{
 	{"shared strings", rowOf(`t="s"`, "0", "2", "-1", " 1 "), nil, "東京,,,\"a\rb_x000D_\"\n"},
 	{"inline strings", `<row><c t="inlineStr"><is><r><t>1.</t></r><r><t>50</t></r></is></c><c t="inlineStr"><v>2.0</v></c></row>`, nil, "1.50,2.0\n"},
-	{"numbers", rowOf("", "44.799999999999997", "1.0", "1E-7", "0.0000001", "1E+20", "1e20", "1e21", "1_0"), nil,
-		"44.8,1,1e-07,0.0000001,1E+20,100000000000000000000,1e+21,1_0\n"},
+	{
+		"numbers", rowOf("", "44.799999999999997", "1.0", "1E-7", "0.0000001", "1E+20", "1e20", "1e21", "1_0"), nil,
+		"44.8,1,1e-07,0.0000001,1E+20,100000000000000000000,1e+21,1_0\n",
+	},
 	{"dates", rowOf(`s="1"`, "59", "61", "61.5", "-1", "2958465", "2958466"), nil, "1900-02-28,1900-03-01,1900-03-01 12:00:00,-1,9999-12-31,2958466\n"},
 	{"times", rowOf(`s="2"`, "0", "0.50000579", "1", "-0.5"), nil, "00:00:00,12:00:00.5,1,-0.5\n"},
-	{"other types", rowOf(`t="d" s="1"`, "2024-02-29T12:00:00Z") + rowOf(`t="e"`, "#N/A") + rowOf(`t="str" s="1"`, "1.0"), nil,
-		"2024-02-29T12:00:00Z\n#N/A\n1.0\n"},
+	{
+		"other types", rowOf(`t="d" s="1"`, "2024-02-29T12:00:00Z") + rowOf(`t="e"`, "#N/A") + rowOf(`t="str" s="1"`, "1.0"), nil,
+		"2024-02-29T12:00:00Z\n#N/A\n1.0\n",
+	},
 	{"formula without a result", `<row><c><v>1</v></c><c><f>A1</f></c><c s="1"/></row>`, nil, "1,\n"},
 	{"omitted positions", `<row r="2"><c r="$b$2"><v>1</v></c><c><v>2</v></c></row><row><c/><c/><c><v>3</v></c></row>`, nil, "\n1,2\n,3\n"},
 	{"out of order", `<row r="1"><c r="B1"><v>1</v></c><c r="A1"><v>2</v></c></row><row r="1"><c r="A1"><v>3</v></c></row>`, nil, "1,2,3\n"},
@@ -233,8 +237,10 @@ var handWrittenCases = []struct {
 	{"legacy encoding and file name", rowOf(`t="s"`, "0"), parts{
 		"xl/sharedstrings.xml": `<?xml version="1.0" encoding="ISO-8859-1"?><sst xmlns=` + namespace + "><si><t>\xe9</t></si></sst>",
 	}, "é\n"},
-	{"value left of the table", strings.Repeat(rowOf(`r="B1"`, "1"), sampledRows) + rowOf("", "1"), nil,
-		strings.Repeat("1\n", sampledRows) + "row 101 has a value to the left of the table's first column; delete that value"},
+	{
+		"value left of the table", strings.Repeat(rowOf(`r="B1"`, "1"), sampledRows) + rowOf("", "1"), nil,
+		strings.Repeat("1\n", sampledRows) + "row 101 has a value to the left of the table's first column; delete that value",
+	},
 	{"invalid sheet name", rowOf("", "1"), parts{"xl/workbook.xml": sheetList("a/b")}, "the workbook has no sheet with content"},
 	{"missing sheet", "", parts{"xl/_rels/workbook.xml.rels": ""}, `sheet "S": sheet S does not exist`},
 	{"invalid cell name", rowOf(`r="7"`, "1"), nil, `sheet "S": cannot convert cell "7" to coordinates: invalid cell name "7"`},

@@ -3,6 +3,7 @@ package wording
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -11,6 +12,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
+
+// wrappedLiteral matches the break in a string that continues on the next line.
+var wrappedLiteral = regexp.MustCompile(`" ?\+\n\t+"`)
 
 // A failure of this test usually means that text in the replicated state was edited at its source.
 func TestStoredPhrasesExistInSource(t *testing.T) {
@@ -22,7 +26,7 @@ func TestStoredPhrasesExistInSource(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			for line := range strings.Lines(string(content)) {
+			for line := range strings.Lines(wrappedLiteral.ReplaceAllString(string(content), "")) {
 				if !strings.HasSuffix(file, "_test.go") && !strings.HasPrefix(strings.TrimSpace(line), "//") {
 					source.WriteString(verbPattern.ReplaceAllString(line, "%v"))
 				}

@@ -151,6 +151,8 @@ const (
 	ScheduleOwners Rule = 6
 	// CrossTeamPreemption: QueueSettings.cross_team_preemption exists, and a new cluster starts with it restricted.
 	CrossTeamPreemption Rule = 6
+	// Founding: the state records which release founded the cluster.
+	Founding Rule = 6
 	// LateParent: a logged run can be nested in another one after it was created. It added RunLog.parent.
 	LateParent Rule = 6
 	// KeptSettings: a deploy keeps the settings that it does not specify, and records changed settings in the

@@ -142,8 +142,9 @@ function Form({ name, signature, onNext }: { name: string; signature: Signature;
 function Field({ input, value, onChange }: { input: Input; value: unknown; onChange: (value: unknown) => void }) {
   const name = input.name ?? ''
   const structured = typeof value === 'object' && value !== null
+  const rounded = (value: unknown, digits: number) => formatNumber(Number(Number(value).toPrecision(digits)))
   const hint = input.deviation
-    ? `Training mean ± standard deviation: ${formatNumber(Number(Number(input.mean).toPrecision(3)))} ± ${formatNumber(Number(Number(input.deviation).toPrecision(2)))}`
+    ? `Training mean ± standard deviation: ${rounded(input.mean, 3)} ± ${rounded(input.deviation, 2)}`
     : input.kind
   return (
     <label title={hint}>

@@ -115,9 +115,10 @@ export function Compose({ base, text, label, data }: ComposeProps) {
   if (errors.length > 0) sentence = `Fix ${errors.length} ${errors.length === 1 ? 'error' : 'errors'} to start the run.`
   else if (missing.length > 0) sentence = `Enter a value for ${missing.map((input) => input.name).join(', ')}.`
   else if (unchanged) sentence = `No changes from run ${base}. Starting reruns all steps except exports and deployments.`
-  else if (isClone && !draft.edited)
-    sentence = `Based on run ${base}, with ${changes.map(([name, value]) => `${name} = ${value}`).join(', ')}. ${rerunAll ? 'All' : 'Only the affected'} steps are rerun.`
-  else if (isClone) sentence = `Based on run ${base}, with an edited workflow.`
+  else if (isClone && !draft.edited) {
+    const changed = changes.map(([name, value]) => `${name} = ${value}`).join(', ')
+    sentence = `Based on run ${base}, with ${changed}. ${rerunAll ? 'All' : 'Only the affected'} steps are rerun.`
+  } else if (isClone) sentence = `Based on run ${base}, with an edited workflow.`
   else if (label)
     sentence = `This workflow trains a model to predict ${label} from the other columns of ${data}. Its comments explain each setting.`
 

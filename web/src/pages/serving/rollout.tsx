@@ -10,30 +10,30 @@ type Comparison = Schemas['TrialComparison']
 
 /** Rollout shows a rollout's traffic split and results, with buttons to promote or roll back the candidate. */
 export function Rollout({ summary }: { summary: DeploymentSummary }) {
-  const { deployment, trial, versions = [] } = summary
+  const { deployment, trial: rollout, versions = [] } = summary
   const name = deployment?.name ?? ''
   const candidate = versions.find((v, i) => i > 0 || v.shadow)
-  if (!trial || !candidate) return null
+  if (!rollout || !candidate) return null
   const next = `version ${candidate.version}`
   // The results so far determine which button is the primary one.
-  const outcome = trial.comparison?.outcome
-  const isWorse = outcome === 'worse' || trial.conditions?.some((c) => c.state === 'broken')
-  const isUndecided = trial.kind === 'test' && outcome !== 'better' && outcome !== 'equal'
+  const outcome = rollout.comparison?.outcome
+  const isWorse = outcome === 'worse' || rollout.conditions?.some((c) => c.state === 'broken')
+  const isUndecided = rollout.kind === 'test' && outcome !== 'better' && outcome !== 'equal'
   return (
     <section aria-label="Rollout">
       <h2>Rollout of {next}</h2>
       <div className="serving-rollout">
         <div>
           <Split name={name} versions={versions} />
-          {trial.kind === 'canary' && <Steps steps={(trial.steps ?? []).map(toNumber)} current={trial.step ?? 0} />}
-          {trial.comparison && <Interval comparison={trial.comparison} />}
-          {trial.checks && <p className="serving-verdict">{trial.checks}</p>}
+          {rollout.kind === 'canary' && <Steps steps={(rollout.steps ?? []).map(toNumber)} current={rollout.step ?? 0} />}
+          {rollout.comparison && <Interval comparison={rollout.comparison} />}
+          {rollout.checks && <p className="serving-verdict">{rollout.checks}</p>}
           {summary.verdict && <p className="serving-verdict">{summary.verdict}</p>}
         </div>
         <div>
-          {(trial.conditions?.length ?? 0) > 0 && (
+          {(rollout.conditions?.length ?? 0) > 0 && (
             <ul className="serving-conditions" aria-label="Conditions for the next canary step">
-              {trial.conditions?.map((c) => (
+              {rollout.conditions?.map((c) => (
                 <li key={c.text}>
                   <StateMark state={marks[c.state ?? '']} title={conditionTitles[c.state ?? ''] ?? c.state} /> {c.text}
                 </li>
@@ -56,7 +56,7 @@ export function Rollout({ summary }: { summary: DeploymentSummary }) {
             busy="Rolling back…"
             command={`weir deployment rollback ${name}`}
           />
-          {trial.kind !== 'shadow' && <Traffic name={name} current={toNumber(candidate.share)} />}
+          {rollout.kind !== 'shadow' && <Traffic name={name} current={toNumber(candidate.share)} />}
         </div>
       </div>
     </section>
