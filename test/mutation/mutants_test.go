@@ -276,7 +276,7 @@ var mutants = map[string][]mutant{
 		{
 			"a cache hit completes a step that has started", "coordinator/state/stepcache.go",
 			"step.Attempt != r.Attempt || step.State != weirv1.StepState_STEP_STATE_QUEUED || !proc.IsUntouched(step)",
-			"step.Attempt != r.Attempt",
+			"step.Attempt != r.Attempt || false && !proc.IsUntouched(step)",
 			"TestLateCacheHitDoesNotEndAStartedStep",
 		},
 		{
