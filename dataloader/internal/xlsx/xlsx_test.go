@@ -267,7 +267,7 @@ func FuzzWorkbook(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, rows, name, content string) {
 		if strings.HasSuffix(name, "/") || len(name) > 100 {
-			t.Skip("not the name of a file")
+			t.Skip("the input names a ZIP directory, which cannot have content, or is longer than any part of a workbook")
 		}
 		if sheet, err := open(handWritten(t, rows, parts{name: content}), ""); err == nil {
 			_, _ = io.CopyN(io.Discard, sheet, 1<<20) // Any error is acceptable; a panic is not.
