@@ -50,7 +50,7 @@ func NeededOfPool(d *weirv1.Deployment) uint32 {
 	return max(d.Replicas, RequiredLoads(d, d.Next), 1)
 }
 
-// DesiredProcesses returns how many processes of its own a pool or deployment should have.
+// DesiredProcesses returns the desired number of dedicated processes of a pool or deployment.
 func DesiredProcesses(d *weirv1.Deployment) uint32 {
 	desired := uint32(0)
 	if IsPool(d) || d.Pool == "" {

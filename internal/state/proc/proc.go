@@ -1,5 +1,5 @@
-// Package proc answers questions about the processes of a step or deployment: which are live, which slot they hold, and
-// what the loss of one means. Its functions see only the records that they are given. Start with Ref.
+// Package proc classifies the processes of a step or deployment by liveness, slot and the effect of losing
+// them. Its functions see only the records that they are given. Start with Ref.
 package proc
 
 import (
