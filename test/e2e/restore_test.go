@@ -6,12 +6,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
-	"time"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
 )
 
@@ -25,7 +22,8 @@ func TestRestoreAfterQuorumLoss(t *testing.T) {
 	agents.start("restored", binary)
 	t.Cleanup(func() { agents.stop("restored") })
 	spec := filepath.Join(t.TempDir(), "long.yaml")
-	if err := os.WriteFile(spec, fmt.Appendf(nil, strings.Replace(longTraining, "epochs: 2500", "epochs: 150", 1), data), 0o600); err != nil {
+	const epochs = 250 // several times as long as the four progress reports and the backup below
+	if err := os.WriteFile(spec, fmt.Appendf(nil, longTraining, data, epochs), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	environment := baseEnvironment(t.TempDir(), "WEIR_TOKEN="+planeToken, "WEIR_ADDR="+strings.Join(agents.addresses, ","))
@@ -44,21 +42,6 @@ func TestRestoreAfterQuorumLoss(t *testing.T) {
 		}
 		return record.ID
 	}
-	digest := func(id string) string {
-		for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-			response, err := agents.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id})
-			if err != nil {
-				t.Fatal(err)
-			} else if response.Run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
-				i := slices.IndexFunc(response.Run.Steps, func(s *weirv1.Step) bool { return s.Name == "train" })
-				return response.Run.Steps[i].Outputs["digest"]
-			} else if response.Run.State != weirv1.RunState_RUN_STATE_RUNNING {
-				t.Fatalf("the run is %v: %v", response.Run.State, response.Run.Failure)
-			}
-		}
-		t.Fatal("timed out waiting for the training job")
-		return ""
-	}
 	// startSingle starts a coordinator as a one-member cluster, and points the client to it.
 	startSingle := func(id string) {
 		agents.controlPlane.start(id)
@@ -72,7 +55,7 @@ func TestRestoreAfterQuorumLoss(t *testing.T) {
 			t.Fatalf("the coordinators are %v", members)
 		}
 	}
-	want := digest(submit())
+	want, _ := agents.awaitDigest(submit())
 
 	id := submit()
 	saved := filepath.Join(t.TempDir(), "backup")
@@ -84,7 +67,7 @@ func TestRestoreAfterQuorumLoss(t *testing.T) {
 	}
 	t.Log(weir("admin", "restore", "--id", "c2", "--dir", filepath.Join(agents.dirs["c2"], "c2"), "--storage", agents.storage))
 	startSingle("c2")
-	if got := digest(id); got != want {
+	if got, _ := agents.awaitDigest(id); got != want {
 		t.Errorf("digest after restoring from a surviving coordinator = %s, want %s", got, want)
 	}
 
@@ -92,7 +75,7 @@ func TestRestoreAfterQuorumLoss(t *testing.T) {
 	agents.dirs["c1"] = t.TempDir()
 	t.Log(weir("admin", "restore", saved, "--dir", filepath.Join(agents.dirs["c1"], "c1")))
 	startSingle("c1")
-	if got := digest(id); got != want {
+	if got, _ := agents.awaitDigest(id); got != want {
 		t.Errorf("digest after restoring from the backup = %s, want %s", got, want)
 	}
 }

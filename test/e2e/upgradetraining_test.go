@@ -19,7 +19,7 @@ import (
 // earlierReleases lists the releases from which a running cluster can be upgraded, oldest first.
 var earlierReleases = []string{firstRelease, "fa95979", "b9b8e6a1", "d5192cf2", "48085094"}
 
-// longTraining takes about 2.5 times as long as replacing every process of the cluster.
+// longTraining is formatted with the path of the digits dataset and a number of epochs.
 const longTraining = `apiVersion: weir/v1
 kind: Workflow
 name: long
@@ -36,7 +36,7 @@ steps:
       data: ${steps.split.train}
       model: {layers: [{type: dense, units: 256, activation: relu}]}
       optimizer: {name: momentum, rate: 0.01}
-      epochs: 1800
+      epochs: %d
       batch: 32
       replicas: 4
       partitions: 4
@@ -107,7 +107,7 @@ func (a *planeAgents) awaitVersion(run string, extra uint64) uint64 {
 			a.t.Fatal(err)
 		}
 		if response.Run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
-			a.t.Fatal("the training job ended before the upgrade did; raise the epochs of longTraining")
+			a.t.Fatal("the training job ended too early; raise its epochs")
 		}
 		for _, progress := range response.Progress {
 			if !known && progress.Version > 0 {
@@ -119,6 +119,32 @@ func (a *planeAgents) awaitVersion(run string, extra uint64) uint64 {
 	}
 	a.t.Fatalf("run %s makes no progress: %s", run, a.runsSnapshot())
 	return 0
+}
+
+// awaitDigest waits for a run of longTraining to succeed. Only a stall times out: on a busy machine, training takes many
+// times longer than on an idle one.
+func (a *planeAgents) awaitDigest(run string) (digest string, restarts uint32) {
+	a.t.Helper()
+	var version uint64
+	for advanced := time.Now(); time.Since(advanced) < waitTimeout; time.Sleep(50 * time.Millisecond) {
+		response, err := a.client.Control().GetRun(a.t.Context(), &weirv1.GetRunRequest{Run: run})
+		if err != nil {
+			a.t.Fatal(err)
+		}
+		if state := response.Run.State; state == weirv1.RunState_RUN_STATE_SUCCEEDED {
+			train := response.Run.Steps[slices.IndexFunc(response.Run.Steps, func(s *weirv1.Step) bool { return s.Name == "train" })]
+			return train.Outputs["digest"], train.Restarts
+		} else if state != weirv1.RunState_RUN_STATE_RUNNING {
+			a.t.Fatalf("run %s is %v: %v", run, state, response.Run.Failure)
+		}
+		for _, progress := range response.Progress {
+			if progress.Version > version {
+				version, advanced = progress.Version, time.Now()
+			}
+		}
+	}
+	a.t.Fatalf("run %s has stalled at version %d: %s", run, version, a.runsSnapshot())
+	return "", 0
 }
 
 // A training job continues while every coordinator and agent is upgraded to the current build, and finishes with the
@@ -137,7 +163,8 @@ func TestTrainingContinuesDuringUpgrade(t *testing.T) {
 				t.Cleanup(func() { agents.stop(name) })
 			}
 			spec := filepath.Join(t.TempDir(), "long.yaml")
-			if err := os.WriteFile(spec, fmt.Appendf(nil, longTraining, data), 0o600); err != nil {
+			const epochs = 1800 // about 2.5 times as long as replacing every process of the cluster
+			if err := os.WriteFile(spec, fmt.Appendf(nil, longTraining, data, epochs), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			environment := baseEnvironment(t.TempDir(), "WEIR_TOKEN="+planeToken, "WEIR_ADDR="+strings.Join(agents.addresses, ","))
@@ -153,24 +180,8 @@ func TestTrainingContinuesDuringUpgrade(t *testing.T) {
 				}
 				return record.ID
 			}
-			digest := func(id string) (digest string, restarts uint32) {
-				for deadline := time.Now().Add(5 * waitTimeout); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
-					response, err := agents.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id})
-					if err != nil {
-						t.Fatal(err)
-					}
-					if state := response.Run.State; state == weirv1.RunState_RUN_STATE_FAILED {
-						t.Fatalf("the training failed: %v", response.Run.Failure)
-					} else if state == weirv1.RunState_RUN_STATE_SUCCEEDED {
-						i := slices.IndexFunc(response.Run.Steps, func(s *weirv1.Step) bool { return s.Name == "train" })
-						return response.Run.Steps[i].Outputs["digest"], response.Run.Steps[i].Restarts
-					}
-				}
-				t.Fatal("timed out waiting for the training job")
-				return "", 0
-			}
 			start := time.Now()
-			want, _ := digest(submit())
+			want, _ := agents.awaitDigest(submit())
 			t.Logf("undisturbed on %s: %v", release, time.Since(start).Round(time.Second))
 
 			id := submit()
@@ -188,7 +199,7 @@ func TestTrainingContinuesDuringUpgrade(t *testing.T) {
 				agents.start(name, current)
 				t.Logf("%s upgraded: version %d before, %d when training resumed", name, before, agents.awaitVersion(id, 1))
 			}
-			got, restarts := digest(id)
+			got, restarts := agents.awaitDigest(id)
 			if got != want {
 				t.Errorf("digest = %s, want %s as without an upgrade", got, want)
 			}
