@@ -23,7 +23,7 @@ func writeTree(t *testing.T, root string, files map[string]string) {
 		path := filepath.Join(root, name)
 		err := os.MkdirAll(filepath.Dir(path), 0o755)
 		if target, ok := strings.CutPrefix(content, "-> "); ok {
-			err = errors.Join(err, os.Symlink(strings.Replace(target, "ROOT", root, 1), path))
+			err = errors.Join(err, os.Symlink(strings.ReplaceAll(target, "ROOT", root), path))
 		} else {
 			err = errors.Join(err, os.WriteFile(path, []byte(content), 0o644))
 		}

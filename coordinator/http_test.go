@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
@@ -76,7 +77,7 @@ func TestHTTP(t *testing.T) {
 		if _, reply := do("POST", "/runs", submission, "Idempotency-Key", "once"); reply["run"].(map[string]any)["id"] != run["id"] {
 			t.Error("a repeated request with the same idempotency key created a second run")
 		}
-		conflicting := strings.Replace(submission, `"hello"}`, `"bye"}`, 1)
+		conflicting := edit.First(submission, `"hello"}`, `"bye"}`)
 		if code, reply := do("POST", "/runs", conflicting, "Idempotency-Key", "once"); code != http.StatusConflict {
 			t.Errorf("a different request with the same idempotency key: %d %v", code, reply)
 		}

@@ -21,6 +21,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 
@@ -100,11 +101,11 @@ var namedRequests = map[string]func(of resources) []proto.Message{
 	"SubmitRun": func(of resources) []proto.Message {
 		return []proto.Message{
 			&weirv1.SubmitRunRequest{Like: of.run}, &weirv1.SubmitRunRequest{Base: of.run}, &weirv1.SubmitRunRequest{Base: of.name + "@1"},
-			&weirv1.SubmitRunRequest{Spec: strings.Replace(readerSpec, "NAME", of.name, 1)},
+			&weirv1.SubmitRunRequest{Spec: edit.First(readerSpec, "NAME", of.name)},
 		}
 	},
 	"CheckWorkflow": func(of resources) []proto.Message {
-		return []proto.Message{&weirv1.CheckWorkflowRequest{Base: of.run}, &weirv1.CheckWorkflowRequest{Spec: strings.Replace(readerSpec, "NAME", of.name, 1)}}
+		return []proto.Message{&weirv1.CheckWorkflowRequest{Base: of.run}, &weirv1.CheckWorkflowRequest{Spec: edit.First(readerSpec, "NAME", of.name)}}
 	},
 	"ListModels": func(of resources) []proto.Message { return []proto.Message{&weirv1.ListModelsRequest{Model: of.name}} },
 	"DescribeModel": func(of resources) []proto.Message {
@@ -213,7 +214,7 @@ var conflictingRequests = map[string]proto.Message{
 	"AddVersion":  &weirv1.AddVersionRequest{Version: &weirv1.NamedVersion{Kind: "data", Name: "vista", Value: `"other"`}},
 	"PutSchedule": &weirv1.PutScheduleRequest{Run: &weirv1.SubmitRunRequest{Spec: plannedSpec}},
 	"Deploy":      &weirv1.DeployRequest{Deployments: []string{`{"model":"talk@1","name":"vista"}`}},
-	"SubmitRun":   &weirv1.SubmitRunRequest{Spec: strings.Replace(servingSpec, "NAME", "vista", 1)},
+	"SubmitRun":   &weirv1.SubmitRunRequest{Spec: edit.First(servingSpec, "NAME", "vista")},
 }
 
 // exemptMethods gives the reason for each method that this test does not call.
@@ -400,7 +401,7 @@ func TestTeamsSeeNothingOfEachOther(t *testing.T) {
 		// A shared resource is read-only for the other team.
 		vision.must("ShareName", &weirv1.ShareNameRequest{Kind: "data", Name: "vista", Team: "default"})
 		defaultTeam := clientFor("default")
-		defaultTeam.must("SubmitRun", &weirv1.SubmitRunRequest{Spec: strings.Replace(readerSpec, "NAME", "vista", 1)})
+		defaultTeam.must("SubmitRun", &weirv1.SubmitRunRequest{Spec: edit.First(readerSpec, "NAME", "vista")})
 		if got, err := defaultTeam.call("RemoveVersion", &weirv1.RemoveVersionRequest{Kind: "data", Name: "vista", Version: 1}); err == nil {
 			t.Errorf("a team removed a version that is only shared with it: %s", got)
 		}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 func gzipped(t *testing.T, content []byte) []byte {
@@ -112,7 +113,7 @@ func TestGivenHeader(t *testing.T) {
 	want := load(t, d)
 	header, records, _ := strings.Cut(tableCSV(100), "\n")
 	d.Header = strings.Split(header, ",")
-	for name, content := range map[string]string{"commas": records, "semicolons": strings.ReplaceAll(records, ",", ";"), "separators at the end": strings.ReplaceAll(records, "\n", ",,\n"), "lines of spaces": strings.Replace(records, "\n", "\n  \n", 1) + " \n"} {
+	for name, content := range map[string]string{"commas": records, "semicolons": strings.ReplaceAll(records, ",", ";"), "separators at the end": strings.ReplaceAll(records, "\n", ",,\n"), "lines of spaces": edit.First(records, "\n", "\n  \n") + " \n"} {
 		d.Files = []File{writeFile(t, "a.csv", content)}
 		if got := load(t, d); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, want %+v", name, got.schema, want.schema)
@@ -141,8 +142,8 @@ func TestSeparators(t *testing.T) {
 		"bars":               writeFile(t, "a.csv", withSeparator("|")),
 		"named as tabs":      writeFile(t, "a.tsv", withSeparator("\t")),
 		"named otherwise":    writeFile(t, "a.tsv", withSeparator(",")),
-		"quotes":             writeFile(t, "a.csv", strings.Replace(withSeparator(";"), "x;constant", `"x";"constant"`, 1)),
-		"mark before quotes": writeFile(t, "a.csv", "\ufeff"+strings.Replace(withSeparator(","), "x", `"x"`, 1)),
+		"quotes":             writeFile(t, "a.csv", edit.First(withSeparator(";"), "x;constant", `"x";"constant"`)),
+		"mark before quotes": writeFile(t, "a.csv", "\ufeff"+edit.First(withSeparator(","), "x", `"x"`)),
 		"ends of lines":      writeFile(t, "a.csv", strings.ReplaceAll(withSeparator(";"), "\n", "\r\n")+"\r\n\r\n"),
 	} {
 		d.Files = []File{file}
@@ -158,7 +159,7 @@ func TestWindows1252IsDecoded(t *testing.T) {
 		utf8Text := "größe,stadt,heizung\n" + strings.Repeat("1,Oslo,gas\n2,Rom,öl\n", leadingRecords/2) + "3,Zürich,öl\n4,Köln,gas\n5,Zürich,öl\n6,Köln,gas\n"
 		cp1252Text := strings.NewReplacer("ö", "\xf6", "ß", "\xdf", "ü", "\xfc").Replace(utf8Text)
 		// Concatenated files may mix encodings.
-		mixed := strings.Replace(utf8Text, "5,Zürich", "5,Z\xfcrich", 1)
+		mixed := edit.First(utf8Text, "5,Zürich", "5,Z\xfcrich")
 		var want *Table
 		for content, line := range map[string]int{utf8Text: 0, cp1252Text: 1, mixed: leadingRecords + 4} {
 			reportedLine := 0

@@ -12,6 +12,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -109,7 +110,7 @@ func TestImputationErrors(t *testing.T) {
 			d.Ignore = []string{"empty"}
 		}
 		if strings.Contains(message, "inf") {
-			content = strings.Replace(content, "4,", "inf,", 1)
+			content = edit.First(content, "4,", "inf,")
 		}
 		if _, _, err := Describe(t.Context(), openBytes([]byte(content)), d); err == nil || !strings.Contains(err.Error(), message) {
 			t.Errorf("%v: error %v, want %q", missing, err, message)

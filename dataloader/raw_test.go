@@ -54,7 +54,7 @@ func rawRecords(t *testing.T, d dataloader.Dataset) (records []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if corrupt := bytes.Replace(content, []byte("words"), []byte("wordz"), 1); !bytes.Equal(corrupt, content) && dataloader.Verify(corrupt) == nil {
+	if corrupt := bytes.ReplaceAll(content, []byte("words"), []byte("wordz")); !bytes.Equal(corrupt, content) && dataloader.Verify(corrupt) == nil {
 		t.Error("a corrupt raw value was not detected")
 	}
 	all := table.Block(0, d.Records)

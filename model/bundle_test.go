@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/test/allocs"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 func newBundle(tb testing.TB) Bundle {
@@ -77,7 +78,7 @@ func TestUnmarshalBundleReportsMismatches(t *testing.T) {
 		if !bytes.Contains(file, []byte(old)) {
 			t.Fatalf("cannot corrupt the file: %q is not in %s", old, file)
 		}
-		return bytes.Replace(file, []byte(old), []byte(new), 1)
+		return edit.First(file, old, new)
 	}
 	for _, c := range []struct {
 		name                 string
@@ -125,7 +126,7 @@ func FuzzBundle(f *testing.F) {
 			f.Fatal(err)
 		}
 		f.Add(description, weights)
-		f.Add(bytes.Replace(description, []byte(`"units": 3`), []byte(`"units": 1000000`), 1), weights)
+		f.Add(edit.First(description, `"units": 3`, `"units": 1000000`), weights)
 	}
 	f.Fuzz(func(t *testing.T, description, weights []byte) {
 		var b *Bundle

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/memnet"
 	"github.com/weir-ml/weir/paramserver"
 )
@@ -24,7 +25,7 @@ func startModelParallel(t *testing.T) *servers {
 		t.Fatal(err)
 	}
 	spec := spec(t, numUnits)
-	spec.Config = strings.Replace(spec.Config, "{", `{"model_parallel": {"shards": 2, "split": "layers"},`, 1)
+	spec.Config = edit.First(spec.Config, "{", `{"model_parallel": {"shards": 2, "split": "layers"},`)
 	s := start(t, spec, nil, 1, 4, []net.Listener{listener}...)
 	s.dial = network.Dial
 	s.assign(s.assignment)

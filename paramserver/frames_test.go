@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/test/allocs"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
@@ -99,7 +100,7 @@ func newTestServer(tb testing.TB, config string) (s *host, cleanup func()) {
 		tb.Fatal(err)
 	}
 	s.group, s.ctx = errgroup.WithContext(ctx)
-	config = strings.Replace(config, "{", `{"optimizer": {"name": "adagrad", "rate": 0.1},`, 1)
+	config = edit.First(config, "{", `{"optimizer": {"name": "adagrad", "rate": 0.1},`)
 	for _, order := range []*weirv1.TaskOrder{
 		{Order: &weirv1.TaskOrder_Spec{Spec: &weirv1.TaskSpec{Config: config, Seed: 1}}},
 		{Order: &weirv1.TaskOrder_Assignment{Assignment: testAssignment()}},

@@ -89,7 +89,7 @@ func TestDriftOfInputs(t *testing.T) {
 	}{
 		{"unchanged", func(*order) {}, ""},
 		{"all in the same hour", func(o *order) { o.since = "2026-03-01 14:30" }, ""},
-		{"another spelling", func(o *order) { o.zip = strings.Replace(o.zip, "0", "0.0", 1) }, ""},
+		{"another spelling", func(o *order) { o.zip = strings.ReplaceAll(o.zip, "0", "0.0") }, ""},
 		{"number missing", func(o *order) { o.amount = float32(math.NaN()) }, "amount: missing in 100% of records, 0% in training"},
 		{"other unit", func(o *order) { o.items *= 100 }, "items: above 40 in 100% of records, 0% in training"},
 		{"negative", func(o *order) { o.items *= -1 }, "items: below 1 in 100% of records, 0% in training"},

@@ -11,6 +11,7 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
 	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -90,7 +91,7 @@ func TestPlainItemsEqualThoseOfV1(t *testing.T) {
 		{model.Spec{Factors: 8}, `{"instances":[{"item":"1"},{"item":"2"},{"item":"3"}],"context":{"user":"7"},"parameters":{"top":2}}`},
 		{model.Spec{Factors: 8, Catalog: &model.CatalogSpec{By: "item"}}, `{"instances":[{"user":"7"},{"user":"new"}],"parameters":{"top":3}}`},
 	} {
-		s, body := newShop(t, c.spec, "item", "user"), strings.Replace(c.v1, "instances", "records", 1)
+		s, body := newShop(t, c.spec, "item", "user"), edit.First(c.v1, "instances", "records")
 		want := parseRanked(t, outcome(newRequestJob(t, s, protocol.PathPredictV1, c.v1)))
 		j := newRequestJob(t, s, protocol.PathPredict, body)
 		response := outcome(j)

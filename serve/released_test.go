@@ -8,6 +8,7 @@ import (
 	"path"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve"
 )
@@ -43,7 +44,7 @@ func TestFirstReleaseModelResponsesAreUnchanged(t *testing.T) {
 		if err != nil || response.Body.Close() != nil {
 			t.Fatal(err)
 		}
-		if want := lines[i+1]; response.StatusCode != http.StatusOK || !bytes.Equal(bytes.TrimSpace(body), bytes.Replace(want, []byte(`"trips"`), []byte(`"shapes"`), 1)) {
+		if want := lines[i+1]; response.StatusCode != http.StatusOK || !bytes.Equal(bytes.TrimSpace(body), edit.First(want, `"trips"`, `"shapes"`)) {
 			t.Errorf("request %s\ngot  %s\nwant %s", lines[i], body, want)
 		}
 	}

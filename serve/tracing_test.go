@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/serve/tracing"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/serve"
 	"github.com/weir-ml/weir/serve/gateway"
 )
@@ -139,8 +140,8 @@ func TestEachRequestHasOneTrace(t *testing.T) {
 		{"not sampled by the caller", url, plainRecord, []string{"Traceparent", strings.TrimSuffix(sampled, "1") + "0"}, callerSpan, ""},
 		{"invalid context", url, plainRecord, []string{"Traceparent", "nonsense"}, noSpan, root + "(forward(" + phases + "))"},
 		{"invalid record", url, `{}`, nil, noSpan, root + "(forward!(load queue decode!))"},
-		{"unknown model", strings.Replace(url, "shapes", "other", 1), plainRecord, nil, noSpan, root},
-		{"without a gateway", strings.Replace(url, address, r.address, 1), plainRecord, nil, noSpan, root + "(" + phases + ")"},
+		{"unknown model", edit.First(url, "shapes", "other"), plainRecord, nil, noSpan, root},
+		{"without a gateway", edit.First(url, address, r.address), plainRecord, nil, noSpan, root + "(" + phases + ")"},
 		{"not a prediction", "http://" + address + "/v2/repository/index", "", nil, noSpan, ""},
 		{"net/http", url, plainRecord, []string{"Traceparent", sampled, "Tracestate", "a=1", "Tracestate", "b=2"}, callerSpan, root + "(forward(" + phases + "))"},
 	} {

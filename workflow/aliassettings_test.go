@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -94,7 +95,7 @@ func TestBothSpellingsAreRejected(t *testing.T) {
 		if c.alias == "speculate_after" {
 			separator = "\n      "
 		}
-		spec := strings.Replace(aliasSpec, c.alias, c.stored+": "+c.value+separator+c.alias, 1)
+		spec := edit.First(aliasSpec, c.alias, c.stored+": "+c.value+separator+c.alias)
 		_, err := Compile("spec.yaml", spec, Options{})
 		if want := c.alias + " and " + c.stored + " are the same setting"; err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
@@ -120,7 +121,7 @@ func TestProblemsUseTheSpellingOfTheFile(t *testing.T) {
 		{"samples", "draws", "samples: 3", "samples: 0", "samples must be"},
 	} {
 		for _, name := range []string{c.alias, c.stored} {
-			spec := strings.ReplaceAll(strings.Replace(aliasSpec, c.old, c.mistake, 1), c.alias, name)
+			spec := strings.ReplaceAll(edit.First(aliasSpec, c.old, c.mistake), c.alias, name)
 			_, err := Compile("spec.yaml", spec, Options{})
 			if want := strings.ReplaceAll(c.want, c.alias, name); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want %q", err, want)

@@ -3,9 +3,9 @@ package workflow
 import (
 	"encoding/json"
 	"reflect"
-	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
 )
@@ -26,7 +26,7 @@ steps:
 	}
 	config := w.Steps()[1].Config
 	// Resolve the reference as the split step would.
-	config = strings.Replace(config, `"${steps.split.train}"`, "{}", 1)
+	config = edit.First(config, `"${steps.split.train}"`, "{}")
 	var got TrainConfig
 	if err := json.Unmarshal([]byte(config), &got); err != nil {
 		t.Fatal(err)

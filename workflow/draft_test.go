@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 const draftSpec = `apiVersion: weir/v1
@@ -46,7 +48,7 @@ func TestDraftDescribesInputConstraints(t *testing.T) {
 }
 
 func TestDraftOfInvalidSpec(t *testing.T) {
-	spec := strings.NewReplacer("${steps.split.train}", "${steps.splitt.train}", "holdout", "holdot").Replace(draftSpec)
+	spec := edit.All(draftSpec, "${steps.split.train}", "${steps.splitt.train}", "holdout", "holdot")
 	d := Check("spec.yaml", spec, Options{})
 	if d.Workflow != nil || len(d.Inputs) != 4 || !slices.Contains(d.Units[0].Outputs, "train") {
 		t.Errorf("got the draft %+v for an invalid spec", d)
@@ -79,7 +81,7 @@ func TestWriteValuesPreservesFormatting(t *testing.T) {
 		{"data", `"clicks@3"`, "{type: file}", "{type: file, default: clicks@3}"},
 		{"nothing", "1", "", ""},
 	} {
-		want := strings.Replace(draftSpec, c.old, c.new, 1)
+		want := edit.First(draftSpec, c.old, c.new)
 		if got := WriteValues(draftSpec, map[string]string{c.name: c.value}); got != want {
 			t.Errorf("%s = %s:\n%s", c.name, c.value, got)
 		}
@@ -129,7 +131,7 @@ func TestWriteSettingsPreservesFormatting(t *testing.T) {
 		{"trial/fit.optimizer.rate", "0.2", "optimizer: {name: sgd, rate: 0.1}", "optimizer: {name: sgd, rate: 0.2}"},
 		{"split.holdout", "0.5", "", ""},
 	} {
-		want := strings.Replace(draftSpec, c.old, c.new, 1)
+		want := edit.First(draftSpec, c.old, c.new)
 		if got, inputs, err := WriteSettings(draftSpec, map[string]string{c.name: c.value}); err != nil || got != want || len(inputs) > 0 {
 			t.Errorf("%s = %s: %v, inputs %v\n%s", c.name, c.value, err, inputs, got)
 		}
@@ -146,7 +148,7 @@ func TestWriteSettingsPreservesFormatting(t *testing.T) {
 }
 
 func TestDraftListsTunableSettings(t *testing.T) {
-	spec := strings.Replace(draftSpec, `rate: "${inputs.rate}"`, "rate: 0.5", 1)
+	spec := edit.First(draftSpec, `rate: "${inputs.rate}"`, "rate: 0.5")
 	d := Check("spec.yaml", spec, Options{Inputs: map[string]string{"epochs": "3"}})
 	if len(d.Settings) != 1 || d.Settings[0].Name != "train.optimizer.rate" || d.Settings[0].Value != "0.5" || d.Settings[0].Form != "greater than 0" {
 		t.Errorf("got settings %+v, want only the one that is not an input", d.Settings)
@@ -160,7 +162,7 @@ func TestNestedSettingNeedsQualifiedName(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if text, _, err := WriteSettings(spec, map[string]string{"trial/train.epochs": "7"}); err != nil || text != strings.Replace(spec, "3", "7", 1) {
+	if text, _, err := WriteSettings(spec, map[string]string{"trial/train.epochs": "7"}); err != nil || text != edit.First(spec, "3", "7") {
 		t.Errorf("%v\n%s", err, text)
 	}
 }

@@ -2,9 +2,9 @@ package workflow
 
 import (
 	"encoding/json"
-	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
 )
@@ -28,7 +28,7 @@ steps:
 		t.Fatal(err)
 	}
 	var got TrainConfig
-	if err := json.Unmarshal([]byte(strings.Replace(w.Steps()[1].Config, `"${steps.split.train}"`, "{}", 1)), &got); err != nil {
+	if err := json.Unmarshal([]byte(edit.First(w.Steps()[1].Config, `"${steps.split.train}"`, "{}")), &got); err != nil {
 		t.Fatal(err)
 	}
 	want := shard.TableSpec{

@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // halvingSweep is a loop whose runs have fixed scores in each round. A score of NaN makes the run fail.
@@ -175,7 +176,7 @@ func TestHalvingAppliesToOneTrainingJob(t *testing.T) {
 	for _, test := range []struct{ steps, halved, problem string }{
 		{script, "script", ""},
 		{script + ", " + train, "train", ""},
-		{script + ", " + strings.Replace(script, "script", "other", 1), "", "or else one replicate step, got 2"},
+		{script + ", " + edit.First(script, "script", "other"), "", "or else one replicate step, got 2"},
 	} {
 		origin := &weirv1.Run{Spec: `apiVersion: weir/v1
 kind: Workflow

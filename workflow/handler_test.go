@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 const specHead = "apiVersion: weir/v1\nkind: Workflow\nname: x\nsteps:\n"
@@ -65,12 +66,12 @@ func TestTransitionsFollowTheFormatOfTheRun(t *testing.T) {
 			[]string{"tell|step first failed"},
 		},
 		{
-			"the reason of a step that has succeeded", "  load: {operator: command, with: {command: [output, '1']}}\n" + strings.Replace(notify, "failed", "always", 1),
+			"the reason of a step that has succeeded", "  load: {operator: command, with: {command: [output, '1']}}\n" + edit.First(notify, "failed", "always"),
 			nil,
 			[]string{"tell|"},
 		},
 		{
-			"the reason of a loop that has succeeded", "  load: {each: [1], operator: command, with: {command: [output, '1']}}\n" + strings.Replace(notify, "failed", "always", 1),
+			"the reason of a loop that has succeeded", "  load: {each: [1], operator: command, with: {command: [output, '1']}}\n" + edit.First(notify, "failed", "always"),
 			nil,
 			[]string{"tell| "},
 		},
@@ -81,7 +82,7 @@ func TestTransitionsFollowTheFormatOfTheRun(t *testing.T) {
 		},
 		{
 			"a search over a stored list is refused",
-			`  list: {operator: command, with: {command: [output, '{"$object":"aa","bytes":2000000}']}}` + "\n" + strings.Replace(loop, "output", "work", 1) + ", search: {samples: 1}}",
+			`  list: {operator: command, with: {command: [output, '{"$object":"aa","bytes":2000000}']}}` + "\n" + edit.First(loop, "output", "work") + ", search: {samples: 1}}",
 			[]string{"work|1"},
 			nil,
 		},

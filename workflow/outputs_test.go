@@ -6,6 +6,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/test/allocs"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // FuzzOutputs passes an arbitrary output of a command to settings and conditions. The run must continue, or fail and
@@ -42,7 +43,7 @@ steps:
 	f.Fuzz(func(t *testing.T, setting uint8, value string) {
 		op, text := "train", `data: "${steps.halves.train}", `+settings[int(setting)%len(settings)]
 		if strings.Contains(text, "label") {
-			op, text = "split", strings.Replace(text, "steps.halves.train", "inputs.table", 1)
+			op, text = "split", edit.First(text, "steps.halves.train", "inputs.table")
 		}
 		w, err := Compile("spec.yaml", strings.NewReplacer("OPERATOR", op, "SETTINGS", text).Replace(spec), Options{})
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 )
@@ -91,7 +92,7 @@ func writeSettings(text *strings.Builder, object Type) {
 	for _, field := range object.Fields() {
 		doc := field.Doc
 		if parts := shortDefault.FindStringSubmatch(doc); parts != nil && field.Default == "" {
-			doc, field.Default = strings.Replace(doc, " Default: "+parts[1]+".", "", 1), parts[1]
+			doc, field.Default = edit.First(doc, " Default: "+parts[1]+".", ""), parts[1]
 		}
 		value := strings.NewReplacer("`|`", "<code>&#124;</code>", "*", `\*`).Replace(field.Value)
 		fmt.Fprintf(text, "| `%s` | %s | %s | %s |\n", field.Name, value, field.Default, markdown(doc))

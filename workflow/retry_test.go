@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 func TestRetry(t *testing.T) {
@@ -219,9 +220,9 @@ steps:
 		"nothing":           {original, ""},
 		"a comment":         {source{spec + "# more\n", inner, "1"}, ""},
 		"the file":          {source{spec, inner, "2"}, "reads shell file"},
-		"the seed":          {source{strings.Replace(spec, "seed: 1", "seed: 2", 1), inner, "1"}, "reads shell other loop file apart"},
-		"a step of a loop":  {source{strings.Replace(spec, `[tell, "${each}"]`, `[say, "${each}"]`, 1), inner, "1"}, "loop"},
-		"the file of steps": {source{spec, strings.Replace(inner, "tell", "say", 1), "1"}, "loop file apart"},
+		"the seed":          {source{edit.First(spec, "seed: 1", "seed: 2"), inner, "1"}, "reads shell other loop file apart"},
+		"a step of a loop":  {source{edit.First(spec, `[tell, "${each}"]`, `[say, "${each}"]`), inner, "1"}, "loop"},
+		"the file of steps": {source{spec, edit.First(inner, "tell", "say"), "1"}, "loop file apart"},
 	} {
 		before, oldFiles := compile(original)
 		after, newFiles := compile(c.changed)

@@ -9,6 +9,8 @@ import (
 
 	"github.com/goccy/go-yaml"
 	"github.com/santhosh-tekuri/jsonschema/v6"
+
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 const schemaFile = "workflow.schema.json"
@@ -142,7 +144,7 @@ steps:
 		{"type: integer", "type: int", false},
 		{"weir/v1", "weir/v2", false},
 	} {
-		source := strings.Replace(spec, test.old, test.new, 1)
+		source := edit.First(spec, test.old, test.new)
 		_, compileErr := Compile("spec.yaml", source, Options{})
 		if (compileErr == nil) != test.valid {
 			t.Errorf("%s instead of %s: valid is %v for Compile: %v", test.new, test.old, !test.valid, compileErr)

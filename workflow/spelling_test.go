@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -23,7 +24,7 @@ func TestChangedSpellingIsReported(t *testing.T) {
 		{"inputs: {n: {type: number, default: 1.10}}\n", echo, `"${inputs.n}"`, ""},
 		{"inputs: {n: {type: string, default: 1.10}}\n", echo, `"v${inputs.n}"`, ""},
 	} {
-		spec := spellingHead + c.inputs + "steps: {a: {" + strings.Replace(c.step, "%", c.argument, 1) + "}}\n"
+		spec := spellingHead + c.inputs + "steps: {a: {" + edit.First(c.step, "%", c.argument) + "}}\n"
 		w, err := Compile("a.yaml", spec, Options{})
 		if err != nil {
 			t.Fatalf("%v\n%s", err, spec)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 func compileTrees(with string) (*weirv1.Step, error) {
@@ -85,7 +86,7 @@ func TestTweedieStartsOnlyInRunsThatNoEarlierReleaseApplies(t *testing.T) {
 func TestSettingsOfDefaultTreesCanBeOverridden(t *testing.T) {
 	const spec = "steps:\n  train:\n    operator: train\n    with:\n      model: {trees: {}} # a comment\n"
 	got, _, err := WriteSettings(spec, map[string]string{"train.model.trees.leaves": "31", "train.model.trees.rounds": "9"})
-	if want := strings.Replace(spec, "{}", "{leaves: 31, rounds: 9}", 1); got != want || err != nil {
+	if want := edit.First(spec, "{}", "{leaves: 31, rounds: 9}"); got != want || err != nil {
 		t.Errorf("got %v\n%s", err, got)
 	}
 }

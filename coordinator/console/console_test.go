@@ -12,13 +12,15 @@ import (
 	"testing/fstest"
 	"time"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/httpapi"
-	"github.com/weir-ml/weir/internal/control"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/httpapi"
+	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // fakeLeader accepts one login code, once.
@@ -206,7 +208,7 @@ func TestForgedAndExpiredSessionsAreRejected(t *testing.T) {
 	user, rest, _ := strings.Cut(valid, ".")
 	for name, value := range map[string]string{
 		"another cluster's": newSigner("other").encode(session{user: "ada", expiry: now.Add(time.Hour)}), "one that is over": cookieSigner.encode(session{user: "ada", expiry: now}),
-		"another user": user + "x." + rest, "empty": "", "no signature": user, "dots": "..", "longer": strings.Replace(valid, ".1", ".9", 1),
+		"another user": user + "x." + rest, "empty": "", "no signature": user, "dots": "..", "longer": edit.First(valid, ".1", ".9"),
 	} {
 		if sess, ok := cookieSigner.decode(value, now); ok {
 			t.Errorf("%s: accepted as %v", name, sess)

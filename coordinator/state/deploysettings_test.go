@@ -8,13 +8,14 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/workflow"
 )
 
 // stepDeploying returns a deploy step for a version of the model price. extra holds further JSON settings, each
 // preceded by a comma.
 func stepDeploying(version int, extra string) *weirv1.Step {
-	config := strings.Replace(deployVersion(version, extra).Config, `,"replicas":1`, "", 1)
+	config := edit.First(deployVersion(version, extra).Config, `,"replicas":1`, "")
 	return &weirv1.Step{Name: "deploy", Operator: "deploy", Config: config}
 }
 
@@ -133,7 +134,7 @@ func TestExportUnderItsOwnNameOnlyMovesTheAlias(t *testing.T) {
 		l.mustApply(t, nodeJoined("n1"))
 		reexport := exportStep()
 		reexport.Config = fmt.Sprintf(`{"model":%s,"name":"price","alias":%q}`, exported, c.alias)
-		reexport.Config = strings.Replace(reexport.Config, `,"alias":""`, "", 1)
+		reexport.Config = strings.ReplaceAll(reexport.Config, `,"alias":""`, "")
 		for i, step := range []*weirv1.Step{exportStep(), reexport} {
 			l.mustApply(t, submit(fmt.Sprint("R", i), step))
 			ids := l.start(t)

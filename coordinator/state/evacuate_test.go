@@ -9,6 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 func nodeStopped(name string) *weirv1.Entry {
@@ -170,7 +171,7 @@ func TestDeployFailsAfterRepeatedNodeLosses(t *testing.T) {
 	l := newLog()
 	l.mustApply(t, nodeJoined("n0"))
 	deploy := deployStep()
-	deploy.Config = strings.Replace(deploy.Config, "{", `{"replicas": 3, `, 1)
+	deploy.Config = edit.First(deploy.Config, "{", `{"replicas": 3, `)
 	l.mustApply(t, submit("A", exportStep(), deploy))
 	l.start(t)
 	l.mustApply(t, outputs("A/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/A", "digest": "d"}`}))

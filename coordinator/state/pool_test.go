@@ -8,11 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"pgregory.net/rapid"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
-	"pgregory.net/rapid"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // gatewayJoined returns the entry for a node with a gateway, which lets deployments share a pool.
@@ -113,7 +115,7 @@ func TestCurrentVersionServesUntilNextIsLoaded(t *testing.T) {
 	l.mustApply(t, gatewayJoined("n1"))
 	l.mustApply(t, deployConfigs("", config("a", "")))
 	l.mustApply(t, loadedEntry("a", 1, "one", ""))
-	next := strings.NewReplacer(`"version": 1`, `"version": 2`, `"one"`, `"two"`).Replace(config("a", `, "change_inputs": true`))
+	next := edit.All(config("a", `, "change_inputs": true`), `"version": 1`, `"version": 2`, `"one"`, `"two"`)
 	l.mustApply(t, deployConfigs("one", next))
 	l.mustApply(t, loadedEntry("a", 2, "of another model", ""))
 	if r := l.routeOf("a"); r.Version.Version != 1 {
@@ -197,7 +199,7 @@ func TestDeploymentsSurviveFormatUpgrade(t *testing.T) {
 	if run := l.run(t, "B"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || l.routeOf("d").Version.Version != 2 {
 		t.Fatalf("run is %v, the route %v", run.State, l.routeOf("d"))
 	}
-	l.mustApply(t, deployConfigs("d", strings.Replace(config("d", `, "change_inputs": true`), `"version": 1`, `"version": 3`, 1)))
+	l.mustApply(t, deployConfigs("d", edit.First(config("d", `, "change_inputs": true`), `"version": 1`, `"version": 3`)))
 	l.mustApply(t, servingEntry(replica, 3, ""))
 	if d := l.deployment(t, "d"); d.Version != 3 || d.Pool != "" || len(d.Tasks) != 1 || d.Tasks[0].Id != replica {
 		t.Errorf("after another version: %v", d)

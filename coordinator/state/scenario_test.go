@@ -11,6 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // start places and joins all waiting processes that fit, and returns their ids.
@@ -232,7 +233,7 @@ func TestReplicasAreSpreadAndMonitored(t *testing.T) {
 		l.mustApply(t, nodeJoined(name))
 	}
 	deploy := deployStep()
-	deploy.Config = strings.Replace(deploy.Config, "{", `{"replicas": 2, `, 1)
+	deploy.Config = edit.First(deploy.Config, "{", `{"replicas": 2, `)
 	l.mustApply(t, submit("A", exportStep(), deploy))
 	l.start(t)
 	l.mustApply(t, outputs("A/export/1/worker/0/1", map[string]string{"model": `{"name": "m", "prefix": "models/m/A", "digest": "d"}`}))

@@ -3,13 +3,13 @@ package state_test
 import (
 	"fmt"
 	"maps"
-	"strings"
 	"testing"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // crowdedJob starts a training job with all its servers on n0.
@@ -17,7 +17,7 @@ func crowdedJob(t *testing.T, servers uint32, copies int) *log {
 	t.Helper()
 	step := trainStep(5)
 	if copies > 0 {
-		step.Config = strings.Replace(step.Config, "{", fmt.Sprintf(`{"copies": %d, `, copies), 1)
+		step.Config = edit.First(step.Config, "{", fmt.Sprintf(`{"copies": %d, `, copies))
 	}
 	for _, group := range step.Groups {
 		if group.Role == weirv1.Role_ROLE_PS {

@@ -188,7 +188,7 @@ func TestImportedModelDatatypeConversion(t *testing.T) {
 			a := respond(t, m, inferRequest(`{"inputs":[{"name":"any","shape":[1],"datatype":"FP64","data":[`+value+`]}]}`))
 			return string(a.Body)
 		}
-		if got := send(c.valid); !strings.Contains(got, `"data":[`+strings.Replace(c.valid, "1e39", "1e+39", 1)+`]`) {
+		if got := send(c.valid); !strings.Contains(got, `"data":[`+strings.ReplaceAll(c.valid, "1e39", "1e+39")+`]`) {
 			t.Errorf("%s of %s: %s", datatype, c.valid, got)
 		}
 		if got := send(c.invalid); !strings.Contains(got, `"error":"input \"x\"`) {

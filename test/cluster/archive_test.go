@@ -8,11 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/control"
-	"google.golang.org/protobuf/proto"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 const outputCommandSpec = `
@@ -228,7 +230,7 @@ func TestListOfLargeRunsFitsMessageLimit(t *testing.T) {
 		const runs = 60
 		large := `"` + strings.Repeat("x", 300<<10) + `"` // as large as the schema of a wide table
 		for range runs {
-			c.submit(client, strings.Replace(fmt.Sprintf(outputCommandSpec, "large"), "type: integer, default: 1", "type: string", 1), map[string]string{"x": large})
+			c.submit(client, edit.First(fmt.Sprintf(outputCommandSpec, "large"), "type: integer, default: 1", "type: string"), map[string]string{"x": large})
 		}
 		released, err := client.Control().ListRuns(t.Context(), &weirv1.ListRunsRequest{})
 		if err != nil {

@@ -10,14 +10,15 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // withValidation is the training workflow with a validation set. Its learning rate is so high that the validation score
 // rises and falls.
-var withValidation = strings.NewReplacer(
+var withValidation = edit.All(trainingSpec,
 	"label: label}", "label: label, validation: 0.1}", "rate: 0.05", "rate: 0.8", "epochs: 3", "epochs: 8",
 	"checkpoint_every: 10", "checkpoint_every: 7\n      checkpoint_keep: 1\n      validation: ${steps.split.validation}\n      validate_every: 9",
-).Replace(trainingSpec)
+)
 
 // TestBestCheckpointSurvivesFaults trains with and without faults, and expects the same best checkpoint and the same
 // metrics. The best checkpoint must be intact after all others of its age are deleted.

@@ -2,13 +2,13 @@ package cluster_test
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // TestOldCheckpointsAreDeleted writes more checkpoints than are retained, and waits for garbage collection.
@@ -19,7 +19,7 @@ func TestOldCheckpointsAreDeleted(t *testing.T) {
 		c.network.SetLatency(5 * time.Millisecond) // This slows the job enough to commit many checkpoints.
 		c.startNode("n1")
 		client := c.client(secret)
-		spec := strings.NewReplacer("epochs: 3", "epochs: 5", "checkpoint_every: 10", "checkpoint_every: 5\n      checkpoint_keep: 1").Replace(trainingSpec)
+		spec := edit.All(trainingSpec, "epochs: 3", "epochs: 5", "checkpoint_every: 10", "checkpoint_every: 5\n      checkpoint_keep: 1")
 		run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, nil)
 		if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 			t.Fatal(describe(run))

@@ -28,6 +28,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/memnet"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
@@ -287,7 +288,7 @@ steps:
 `
 
 // withCopies is the training workflow with two copies of each partition, regardless of server placement.
-var withCopies = strings.Replace(trainingSpec, "epochs: 3", "epochs: 3\n      copies: 2", 1)
+var withCopies = edit.First(trainingSpec, "epochs: 3", "epochs: 3\n      copies: 2")
 
 // digitsInputs returns workflow inputs that point to the data of examples/digits.
 func digitsInputs(t *testing.T) map[string]string {

@@ -2,7 +2,6 @@ package cluster_test
 
 import (
 	"crypto/rand"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // The tests in this file cover workflow features where they meet.
@@ -26,7 +26,7 @@ func TestRetryOfAReusedLoopLeavesTheItemsOfTheSourceRunAlone(t *testing.T) {
 		client := c.client(secret)
 		api, ctx := client.Control(), t.Context()
 		c.awaitSchedulable(client, 1)
-		spec := strings.Replace(tolerantSpec, "operator: approve", "operator: command, with: {command: [fail, no]}", 1)
+		spec := edit.First(tolerantSpec, "operator: approve", "operator: command, with: {command: [fail, no]}")
 		source := c.wantEnd(client, c.submit(client, spec, nil).Id, weirv1.RunState_RUN_STATE_SUCCEEDED)
 		run := orFatal(api.SubmitRun(ctx, &weirv1.SubmitRunRequest{RequestId: rand.Text(), Like: source.Id}))(t).Run
 		orFatal(api.RetryRun(ctx, &weirv1.RetryRunRequest{Run: run.Id}))(t)

@@ -2,12 +2,12 @@ package cluster_test
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // TestTrainingContinuesWhileNodesAreDrained drains two nodes in turn. The job must move between them without using up
@@ -78,7 +78,7 @@ func minCopySpread(step *weirv1.Step) int {
 // that node returns, a server must move there, so that the job survives the loss of the first node.
 func TestCopiesAreRebalancedWhenANodeReturns(t *testing.T) {
 	t.Parallel()
-	spec := strings.Replace(withCopies, "epochs: 3", "epochs: 40", 1)
+	spec := edit.First(withCopies, "epochs: 3", "epochs: 40")
 	drain := func(c *cluster, n *launcher) (restore func()) {
 		nodes := c.client(secret).Control()
 		if _, err := nodes.DrainNode(c.t.Context(), &weirv1.DrainNodeRequest{Node: n.node}); err != nil {

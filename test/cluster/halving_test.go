@@ -1,9 +1,9 @@
 package cluster_test
 
 import (
-	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -12,11 +12,11 @@ import (
 // schedule that spans the whole job and with best-checkpoint selection.
 func TestHalvingMatchesUninterruptedTraining(t *testing.T) {
 	t.Parallel()
-	fullSpec := strings.NewReplacer(
+	fullSpec := edit.All(sweepSpec,
 		"[8, 16, 32, 64]", "[8, 16, 32]", "[0.001, 0.003, 0.01, 0.03, 0.1]", "[0.001, 0.01, 0.1]",
 		`rate: "${each.rate}"}`, `rate: "${each.rate}", schedule: {name: cosine}}, validation: "${steps.split.validation}", validate_every: 7`,
-	).Replace(sweepSpec)
-	halving := strings.Replace(fullSpec, "    at_most: 4\n", "    at_most: 4\n    search: {halving: true}\n", 1)
+	)
+	halving := edit.First(fullSpec, "    at_most: 4\n", "    at_most: 4\n    search: {halving: true}\n")
 	all, _ := runSweep(t, fullSpec, false)
 	baseline, _ := runSweep(t, halving, false)
 	faulted, killed := runSweep(t, halving, true)

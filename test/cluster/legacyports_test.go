@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // A restarted agent reuses the ports of legacy serving processes. Like those of the first release, the serving
@@ -26,7 +27,7 @@ func TestRestartedAgentReusesLegacyPorts(t *testing.T) {
 		}
 		old := c.startNode("n1")
 		client := c.client(secret)
-		run := c.submit(client, strings.Replace(trainingSpec, "epochs: 3", "epochs: 1", 1)+`
+		run := c.submit(client, edit.First(trainingSpec, "epochs: 3", "epochs: 1")+`
   export: {operator: export, with: {model: "${steps.train.model}", name: digits}}
   one: {operator: deploy, with: {model: "${steps.export.model}", name: one}}
   two: {operator: deploy, with: {model: "${steps.export.model}", name: two}}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // trainWithFailedLink trains on three nodes. At training step 12, the link between the nodes of the two given tasks
@@ -24,7 +25,7 @@ func trainWithFailedLink(t *testing.T, settings string, tasks ...string) (run *w
 		client := c.client(secret)
 		c.awaitSchedulable(client, 3)
 		settings := strings.ReplaceAll("epochs: 2, replicas: 2, partitions: 3, servers: 3, "+settings, ", ", "\n      ")
-		run = c.submit(client, strings.Replace(trainingSpec, "epochs: 3", settings, 1), digitsInputs(t))
+		run = c.submit(client, edit.First(trainingSpec, "epochs: 3", settings), digitsInputs(t))
 		var repair func()
 		run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {
 			step := update.Run.Steps[1]

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // In async mode the other workers continue while one hangs, so the hang cannot be detected from stalled training steps.
@@ -20,7 +21,7 @@ func TestHungWorkerIsDetectedInAsyncMode(t *testing.T) {
 		n1 := c.startNode("n1")
 		client := c.client(secret)
 		var stalledAt time.Time
-		spec := strings.Replace(trainingSpec, "epochs: 3", "epochs: 12\n      mode: async", 1)
+		spec := edit.First(trainingSpec, "epochs: 3", "epochs: 12\n      mode: async")
 		run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, func(update *weirv1.WatchRunResponse) {
 			if stalledAt.IsZero() && len(update.Progress) > 0 {
 				stalledAt = time.Now()
@@ -44,7 +45,7 @@ func TestEveryModeSurvivesALostServer(t *testing.T) {
 				c.network.SetLatency(5 * time.Millisecond)
 				nodes := []*launcher{c.startNode("n1"), c.startNode("n2")}
 				client := c.client(secret)
-				spec := strings.Replace(trainingSpec, "epochs: 3", "epochs: 6\n      "+strings.ReplaceAll(settings, ", ", "\n      "), 1)
+				spec := edit.First(trainingSpec, "epochs: 3", "epochs: 6\n      "+strings.ReplaceAll(settings, ", ", "\n      "))
 				killed := false
 				run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, func(update *weirv1.WatchRunResponse) {
 					if !killed && update.Run.Steps[1].Checkpoint != nil {

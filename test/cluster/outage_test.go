@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -22,7 +23,7 @@ const longCommand = `{apiVersion: weir/v1, kind: Workflow, name: x, steps: {a: {
 // deploy trains and deploys a digits model, and returns its endpoint.
 func (c *cluster) deploy(client *control.Client) (endpoint string) {
 	c.t.Helper()
-	spec := strings.Replace(trainingSpec, "epochs: 3", "epochs: 1", 1) + exportDigits +
+	spec := edit.First(trainingSpec, "epochs: 3", "epochs: 1") + exportDigits +
 		`  deploy: {operator: deploy, with: {model: "${steps.export.model}", name: digits}}`
 	run := c.watch(client, c.submit(client, spec, digitsInputs(c.t)).Id, nil)
 	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
@@ -234,7 +235,7 @@ func TestTrainingDoesNotWaitForReplacementOnADeadNode(t *testing.T) {
 		c.awaitSchedulable(client, len(nodes))
 		var died time.Time
 		killed := false
-		spec := strings.Replace(withCopies, "copies: 2", "copies: 2\n      workers: 1", 1)
+		spec := edit.First(withCopies, "copies: 2", "copies: 2\n      workers: 1")
 		run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, func(update *weirv1.WatchRunResponse) {
 			step := update.Run.Steps[1]
 			if !killed && step.Checkpoint != nil {
@@ -293,7 +294,7 @@ func TestGradientIsRecomputedAfterWorkerAndPrimaryFail(t *testing.T) {
 			all(func(l *launcher) { l.thaw("/worker/2/") })
 		}
 		var start time.Time
-		spec := strings.Replace(withCopies, "copies: 2", "copies: 2\n      workers: 3", 1)
+		spec := edit.First(withCopies, "copies: 2", "copies: 2\n      workers: 3")
 		run := c.watch(client, c.submit(client, spec, digitsInputs(t)).Id, func(update *weirv1.WatchRunResponse) {
 			if start.IsZero() && update.Run.Steps[1].Checkpoint != nil {
 				start = time.Now()

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -21,10 +22,10 @@ func withCPUs(cpus uint32) func(*agent.Config) {
 // oneCPUTraining returns a training workflow whose processes request one CPU each. settings are added to the train
 // step.
 func oneCPUTraining(epochs int, settings ...string) string {
-	spec := strings.Replace(trainingSpec, "operator: train\n", "operator: train\n    resources: {cpu: 1}\n", 1)
+	spec := edit.First(trainingSpec, "operator: train\n", "operator: train\n    resources: {cpu: 1}\n")
 	spec = spec[:strings.Index(spec, "  evaluate:")]
-	spec = strings.Replace(spec, "checkpoint_every: 10", strings.Join(append(settings, "checkpoint_every: 100000"), "\n      "), 1)
-	return strings.Replace(spec, "epochs: 3", fmt.Sprint("epochs: ", epochs), 1)
+	spec = edit.First(spec, "checkpoint_every: 10", strings.Join(append(settings, "checkpoint_every: 100000"), "\n      "))
+	return edit.First(spec, "epochs: 3", fmt.Sprint("epochs: ", epochs))
 }
 
 // competingSpec returns a workflow with a short command that requests the given number of CPUs.
@@ -199,7 +200,7 @@ func TestRandomPreemptionsAndKillsDoNotChangeDigest(t *testing.T) {
 	digests := make([]string, len(modes))
 	for seed := range seeds {
 		mode := seed % uint64(len(modes))
-		spec := strings.Replace(oneCPUTraining(8, "workers: 1..4", modes[mode]), "{cpu: 1}\n", "{cpu: 1}\n    restarts: 1000\n", 1)
+		spec := edit.First(oneCPUTraining(8, "workers: 1..4", modes[mode]), "{cpu: 1}\n", "{cpu: 1}\n    restarts: 1000\n")
 		if digests[mode] == "" {
 			digests[mode] = digestAlone(t, spec)
 		}

@@ -8,6 +8,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 const clicksInput = "inputs: {data: {type: file, default: clicks@1}}"
@@ -39,7 +40,7 @@ func (c *cluster) startFormat6Work() {
 	c.addClicks(0)
 	for _, spec := range []string{
 		notifyingSpec("models", clicksInput+"\nnotify: [{to: oncall, events: [success]}]", modelsSteps),
-		strings.Replace(searchSpec, "samples: 20", "samples: 6", 1) + "    at_most: 1\nseed: 1\n",
+		edit.First(searchSpec, "samples: 20", "samples: 6") + "    at_most: 1\nseed: 1\n",
 	} {
 		c.wantEnd(client, c.submit(client, spec, nil).Id, weirv1.RunState_RUN_STATE_SUCCEEDED)
 	}

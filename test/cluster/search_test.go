@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -80,7 +81,7 @@ func fetchTrial(t *testing.T, client *control.Client, trial *weirv1.Child) *weir
 // With one trial at a time, neither leader changes nor a cancellation and a retry change the search (HS1, HS2).
 func TestSequentialSearchIgnoresFaults(t *testing.T) {
 	t.Parallel()
-	spec := strings.NewReplacer("    best:", "    at_most: 1\n    best:", "samples: 20", "samples: 14").Replace(searchSpec)
+	spec := edit.All(searchSpec, "    best:", "    at_most: 1\n    best:", "samples: 20", "samples: 14")
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 3)
 		c.startNode("n1")
@@ -158,11 +159,11 @@ func TestReproduceReplaysParallelSearch(t *testing.T) {
 
 func TestPruningOfBuiltInTraining(t *testing.T) {
 	t.Parallel()
-	spec := strings.NewReplacer(
+	spec := edit.All(sweepSpec,
 		"[0.001, 0.003, 0.01, 0.03, 0.1]", "[0.01, 0.0001, 0.1]", "[8, 16, 32, 64]", "[64]",
 		"    at_most: 4\n", "    at_most: 1\n    search: {prune: {metric: lowest train.validation_log_loss}}\n",
 		"checkpoint_every: 5", `validation: "${steps.split.validation}", validate_every: 5`,
-	).Replace(sweepSpec)
+	)
 	run, _ := runSweep(t, spec, false)
 	loop := run.Steps[1].Children
 	if loop.List[0].Pruned || !strings.HasPrefix(loop.List[1].Reason, "at step 5, validation_log_loss") || workflow.BestChild(loop) != 2 {

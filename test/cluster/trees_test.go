@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/internal/runtime/trainspec"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -33,7 +34,7 @@ type treesJob struct {
 }
 
 func (j treesJob) spec() string {
-	ignored := strings.Replace("late, grade, delay, ", j.label+", ", "", 1)
+	ignored := edit.First("late, grade, delay, ", j.label+", ", "")
 	label := j.label
 	if label == "delay" {
 		label += ", predict: number"
@@ -211,7 +212,7 @@ var treesGangs = []string{"workers: 1, servers: 2, copies: 2,", "workers: 2, ser
 // reports whether the job stored scores.
 func killWhileTraining(t *testing.T, job treesJob, inputs map[string]string, seed uint64, gap uint32) (storedScores bool) {
 	withCluster(t, 1, []uint32{8, 8}, func(c *cluster, client *control.Client, nodes []*launcher) {
-		spec := strings.Replace(job.spec(), "    resources:", "    restarts: 30\n    resources:", 1)
+		spec := edit.First(job.spec(), "    resources:", "    restarts: 30\n    resources:")
 		random, kills, next := rand.New(rand.NewPCG(seed, 0)), 0, uint32(0)
 		run := c.submit(client, spec, inputs)
 		scores := model.TrainingsOf(run.Number) + "/train/scores/"
@@ -298,13 +299,13 @@ func TestTreesSurviveScalingAndPreemption(t *testing.T) {
 
 func TestHalvedTreesMatchUninterruptedTraining(t *testing.T) {
 	t.Parallel()
-	full := strings.NewReplacer(
+	full := edit.All(sweepSpec,
 		", batch: [8, 16, 32, 64]", "", "[0.001, 0.003, 0.01, 0.03, 0.1]", "[0.01, 0.1, 0.3, 0.5]",
 		`optimizer: {name: sgd, rate: "${each.rate}"}, batch: "${each.batch}", epochs: 1`,
 		`model: {trees: {rounds: 5, leaves: 3, feature_fraction: 0.1, learning_rate: "${each.rate}"}}`,
-	).Replace(sweepSpec)
+	)
 	all, _ := runSweep(t, full, false)
-	halved, _ := runSweep(t, strings.Replace(full, "    at_most: 4\n", "    at_most: 4\n    search: {halving: true}\n", 1), false)
+	halved, _ := runSweep(t, edit.First(full, "    at_most: 4\n", "    at_most: 4\n    search: {halving: true}\n"), false)
 	best := workflow.BestChild(halved.Steps[1].Children)
 	for i, child := range halved.Steps[1].Children.List {
 		if isSame := child.Outputs["train.digest"] == all.Steps[1].Children.List[i].Outputs["train.digest"]; isSame != (i == best) {

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -63,7 +64,7 @@ func TestWarmStartFromVersionOfExpiredRun(t *testing.T) {
 		client := c.client(secret)
 		runNightly := func(from string) (*weirv1.Run, map[string]string) {
 			run := c.runToEnd(client, &weirv1.SubmitRunRequest{
-				Spec: strings.Replace(warmStartSpec, "clicks@latest or none", from, 1), Fresh: true, OwnFolders: true,
+				Spec: edit.First(warmStartSpec, "clicks@latest or none", from), Fresh: true, OwnFolders: true,
 				Inputs: map[string]string{"data": strconv.Quote(directory)},
 			}, weirv1.RunState_RUN_STATE_SUCCEEDED)
 			return run, run.Steps[1].Outputs

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/tutorial"
 )
@@ -32,7 +33,7 @@ func TestChallengerReplacesLightGBMModel(t *testing.T) {
 	}
 	_, section, _ := strings.Cut(string(page), "\n## Example: replace a LightGBM model")
 	section, _, _ = strings.Cut(section, "\n## ")
-	steps, err := tutorial.Parse(strings.NewReplacer("window: 7d", "window: 1s", "left,stayed", "stayed,left").Replace(section))
+	steps, err := tutorial.Parse(edit.All(section, "window: 7d", "window: 1s", "left,stayed", "stayed,left"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // confidential appears in all data of team vision, and in no input from team speech.
@@ -337,7 +338,7 @@ func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 		{"digest with YAML escapes", stepsOn(fmt.Sprintf(`"stored:\x%x%s/payroll.csv"`, digest[0], digest[1:]), copyStep(input)), notFound, nil},
 		{"digest of an input file", draft("/nowhere/payroll.csv", digest), "not found; upload", nil},
 		{"digest with JSON escapes in a new data set", func(t *testing.T, p teamMember) outcome {
-			value := strings.Replace(file, digest, fmt.Sprintf(`%s\u00%x%s`, digest[:9], digest[9], digest[10:]), 1)
+			value := edit.First(file, digest, fmt.Sprintf(`%s\u00%x%s`, digest[:9], digest[9], digest[10:]))
 			version := map[string]any{"kind": "data", "name": ownModel(p) + "-copy", "value": value}
 			return outcomeOf(p.weir(t, "api", "/versions", "-d", asJSON(map[string]any{"version": version})))
 		}, "not found; upload", nil},
@@ -371,11 +372,11 @@ func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 		{"model prefix to predict with", steps(emit(model), predict(emitted)), notFound, nil},
 		{"model prefix to warm start from", steps(append(warmStart(emitted), emit(model))...), notFound, nil},
 		{
-			"model prefix through one's own directory", steps(emit(strings.Replace(model, "models/", "models/pets/../", 1)), predict(emitted)),
+			"model prefix through one's own directory", steps(emit(edit.First(model, "models/", "models/pets/../")), predict(emitted)),
 			notFound, steps(emit(model), predict(emitted)),
 		},
 		{"model prefix to deploy", deployAttempt("a", model), notFound, nil},
-		{"model prefix to deploy under one's own name", deployAttempt("b", strings.Replace(model, `"loans"`, `"OWN"`, 1)), notFound, nil},
+		{"model prefix to deploy under one's own name", deployAttempt("b", edit.First(model, `"loans"`, `"OWN"`)), notFound, nil},
 
 		// Checkpoints by name.
 		{"checkpoint by the CLI", func(t *testing.T, p teamMember) outcome { return cli("predict", ownModel(p)+"@"+point, "30")(t, p) }, "not found; list the run's checkpoints", nil},

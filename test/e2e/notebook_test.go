@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/test/python"
 )
 
@@ -33,7 +34,7 @@ func TestPythonPackageIsInstalled(t *testing.T) {
 	interpreter := python.With(t, "setuptools", "pip")
 	c := pooledCluster(t)
 	root := absPath(t, "..", "..")
-	example := strings.Replace(readmeExample(t), "weir.dev()", "", 1)
+	example := edit.First(readmeExample(t), "weir.dev()", "")
 	for name, source := range map[string]string{"a wheel": filepath.Join(root, "python"), "git": "git+file://" + root + "#subdirectory=python"} {
 		dir := t.TempDir()
 		for _, arguments := range [][]string{

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -146,7 +147,7 @@ func TestNotificationsArriveDespiteReceiversAndLeaderKills(t *testing.T) {
 
 	const numRuns, runsPerLeader = 20, 4
 	spec := writeTestFile(t, filepath.Join(home, "notified.yaml"), notifiedSpec)
-	silent := writeTestFile(t, filepath.Join(home, "silent.yaml"), strings.Replace(notifiedSpec, "notify:", "x-notify:", 1))
+	silent := writeTestFile(t, filepath.Join(home, "silent.yaml"), edit.First(notifiedSpec, "notify:", "x-notify:"))
 	var with, without []time.Duration
 	timeRun := func(file string, n int) time.Duration {
 		start := time.Now()

@@ -22,6 +22,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -176,7 +177,7 @@ func TestSuspendedProcessDoesNotStallTraining(t *testing.T) {
 	t.Parallel()
 	p := pausableDevCluster(t)
 	example, data := digitsExample(t)
-	spec := strings.NewReplacer("servers: 2", "servers: 3\n      copies: 2", "workers: 2", "workers: 3", "checkpoint_every: 50", "checkpoint_every: 100").Replace(example)
+	spec := edit.All(example, "servers: 2", "servers: 3\n      copies: 2", "workers: 2", "workers: 3", "checkpoint_every: 50", "checkpoint_every: 100")
 	train := func() string {
 		return p.submit(t, spec, map[string]string{"data": data, "epochs": "1000"})
 	}

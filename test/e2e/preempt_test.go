@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -124,8 +125,8 @@ func TestTrainingYieldsToOtherWork(t *testing.T) {
 		t.Fatal(err)
 	}
 	data := absPath(t, "../../examples/digits/digits.csv.gz")
-	long := strings.NewReplacer("../../../examples/digits/digits.csv.gz", data, "${inputs.epochs}", "2500", "replicas: 4", "replicas: 8",
-		"batch: 32", "batch: 16", "checkpoint_every: 50", "checkpoint_every: 1000000").Replace(string(text))
+	long := edit.All(string(text), "../../../examples/digits/digits.csv.gz", data, "${inputs.epochs}", "2500", "replicas: 4", "replicas: 8",
+		"batch: 32", "batch: 16", "checkpoint_every: 50", "checkpoint_every: 1000000")
 	want, _ := resultOf(t, c, c.mustSucceed(t, specFile(t, long)))
 
 	const times = 10
@@ -143,7 +144,7 @@ func TestTrainingYieldsToOtherWork(t *testing.T) {
 	t.Logf("wait for the preemption of a whole job: %s", describeWaits(waits))
 
 	waits = nil
-	record = c.startRun(t, specFile(t, strings.Replace(long, "${inputs.workers}", "2..8", 1)))
+	record = c.startRun(t, specFile(t, edit.First(long, "${inputs.workers}", "2..8")))
 	for i := range 5 {
 		c.awaitEvent(t, record.Number, "on 8 workers", i+1)
 		waits = append(waits, c.runCompetitor(t, "normal", 400)) // Two workers and two servers remain.

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 const redeploySpec = `apiVersion: weir/v1
@@ -110,9 +112,9 @@ func TestRedeploy(t *testing.T) {
 		time.Sleep(250 * time.Millisecond)
 	}
 	must(`"top_rejection": {`, "deployment", "show", name, "-o", "json")
-	batch := strings.Replace(advice[1], "RECORD, ...", record+strings.Repeat(","+record, 49), 1)
+	batch := edit.First(advice[1], "RECORD, ...", record+strings.Repeat(","+record, 49))
 	for range 10 {
-		if response, body := post(strings.Replace(advice[2], "NAME", name, 1), batch); response.StatusCode != http.StatusOK {
+		if response, body := post(edit.First(advice[2], "NAME", name), batch); response.StatusCode != http.StatusOK {
 			t.Fatalf("the advised request fails: %s", body)
 		}
 	}

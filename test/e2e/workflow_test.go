@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/test/python"
 )
 
@@ -119,7 +120,7 @@ echo "{\"medium\": [$(list 1500)], \"huge\": [$(strings 26000)]}" > "$WEIR_OUTPU
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.write("flow/flow.yaml", strings.Replace(string(spec), `, "${steps.make.huge}"]`, "], "+strings.Replace(advice[1], "STEP.OUTPUT", "make.huge", 1), 1))
+	p.write("flow/flow.yaml", edit.First(string(spec), `, "${steps.make.huge}"]`, "], "+edit.First(advice[1], "STEP.OUTPUT", "make.huge")))
 	p.want(start + "huge=26000")
 }
 

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 func TestAdviceToResubmitKeepsTheInputs(t *testing.T) {
@@ -27,7 +29,7 @@ steps: {a: {operator: command, restarts: 0, with: {command: [sh, -c, 'sh out.sh 
 	if i < 0 {
 		t.Fatal(advice)
 	}
-	arguments := strings.Fields(strings.Replace(advice[i], "FILE", p.spec(), 1))[2:]
+	arguments := strings.Fields(edit.First(advice[i], "FILE", p.spec()))[2:]
 	spec("")
 	if run := p.want("a=[7,8,1]", arguments...); !strings.Contains(run.stderr, fmt.Sprintf("input rate: using the default 1, but run %d used 9", failed.Number)) {
 		t.Errorf("no warning: %s", run.stderr)

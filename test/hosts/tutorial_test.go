@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/test/tutorial"
 )
 
@@ -22,7 +23,7 @@ func TestClusterTutorial(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := newLAN(t)
-	steps, err := tutorial.Parse(strings.NewReplacer("10.0.0.", "10.77.0.", "/mnt/weir", t.TempDir()).Replace(string(page)))
+	steps, err := tutorial.Parse(edit.All(string(page), "10.0.0.", "10.77.0.", "/mnt/weir", t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
 	}

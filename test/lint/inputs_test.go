@@ -3,6 +3,7 @@ package lint
 import (
 	"maps"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -26,6 +27,16 @@ func TestTestsDeclareTheInputsOfChildProcesses(t *testing.T) {
 		}
 		if starts && !declares {
 			t.Errorf("%s: its tests start processes that may read its files; call inputs.Declare, so that a change runs them again", path)
+		}
+	}
+}
+
+// A test that derives its input by replacing text keeps passing when that text is gone, but checks something else.
+func TestTestsEditTheirInputsWithACheck(t *testing.T) {
+	unchecked := regexp.MustCompile(`\b(strings|bytes)\.Replace\(`)
+	for name, text := range sourceFiles(t, ".go") {
+		if strings.HasSuffix(name, "_test.go") && unchecked.MatchString(text) {
+			t.Errorf("%s calls Replace; call edit.First, or ReplaceAll if the text may be absent", name)
 		}
 	}
 }

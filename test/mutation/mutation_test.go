@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -45,7 +46,7 @@ func (m mutant) source(t *testing.T) string {
 	if n := strings.Count(string(content), m.original); n != 1 {
 		t.Fatalf("%s: contains %q %d times, want once; update the mutant", m.file, m.original, n)
 	}
-	return strings.Replace(string(content), m.original, m.replacement, 1)
+	return edit.First(string(content), m.original, m.replacement)
 }
 
 func forEachMutant(t *testing.T, f func(*testing.T, mutant)) {

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/runtime/checkpoint/command"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // gang is one start of a gang whose ranks are played by the test.
@@ -179,8 +180,8 @@ func TestUnionIsRestoredOnEveryMachineAtAnotherSize(t *testing.T) {
 		}
 	}
 	check(t, os.Remove(next.path(1, "10/shard0")))
-	next.want(next.commit(11), strings.Replace(want, " 10/shard0=0", "", 1))
-	next.want(next.commit(12), strings.Replace(want, " 10/shard0=0", "", 1)) // Machine 0 still has its copy.
+	next.want(next.commit(11), edit.First(want, " 10/shard0=0", ""))
+	next.want(next.commit(12), edit.First(want, " 10/shard0=0", "")) // Machine 0 still has its copy.
 }
 
 func TestCommitWaitsForAllRanks(t *testing.T) {

@@ -1,7 +1,6 @@
 package audit_test
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/audit"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // cluster holds the store and the audit mark that successive leaders share.
@@ -114,7 +114,7 @@ func TestTamperingIsDetected(t *testing.T) {
 		"intact": {func(context.Context, blob.Store, []string) error { return nil }, ""},
 		"modified record": {func(ctx context.Context, store blob.Store, keys []string) error {
 			content, err := store.Get(ctx, keys[1], 1<<20)
-			return errors.Join(err, store.Put(ctx, keys[1], bytes.Replace(content, []byte("run 1"), []byte("run 9"), 1)))
+			return errors.Join(err, store.Put(ctx, keys[1], edit.First(content, "run 1", "run 9")))
 		}, "record 2 was modified"},
 		"middle batch deleted": {func(ctx context.Context, store blob.Store, keys []string) error { return store.Delete(ctx, keys[1]) }, "before number 3 are missing"},
 		"last batch deleted":   {func(ctx context.Context, store blob.Store, keys []string) error { return store.Delete(ctx, keys[3]) }, "before number 5 are missing"},

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 func dialTCP(ctx context.Context, address string) (net.Conn, error) {
@@ -57,11 +59,11 @@ func TestErrorsRevealNeitherURLNorResponse(t *testing.T) {
 	untrusted.StartTLS()
 	defer untrusted.Close()
 	for url, want := range map[string]string{
-		plain.URL + "/hidden/moved":                                "redirects are not followed",
-		plain.URL + "/hidden/abort":                                "closed without a response",
-		plain.URL + "/hidden":                                      "HTTP 403 Forbidden",
-		untrusted.URL + "/hidden":                                  "TLS certificate",
-		strings.Replace(plain.URL, "http", "https", 1) + "/hidden": "does not use TLS",
+		plain.URL + "/hidden/moved":                        "redirects are not followed",
+		plain.URL + "/hidden/abort":                        "closed without a response",
+		plain.URL + "/hidden":                              "HTTP 403 Forbidden",
+		untrusted.URL + "/hidden":                          "TLS certificate",
+		edit.First(plain.URL, "http", "https") + "/hidden": "does not use TLS",
 	} {
 		got := post(t.Context(), dialTCP, url, nil, []byte("{}")).Error
 		if !strings.Contains(got, want) || strings.Contains(got, "hidden") || strings.Contains(got, "127.0.0.1") {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // trainedRun returns a run that trained with a learning rate and was evaluated on a selection of records.
@@ -107,7 +108,7 @@ func TestComparisonShowsDifferences(t *testing.T) {
 func TestMetricsOfDifferentLabelsAreNotCompared(t *testing.T) {
 	run := func(label string) *weirv1.Run {
 		r := trainedRun("0.1", `{"seed":1}`)
-		r.Steps[2].Config = strings.Replace(`{"label":"`+label+`",`+r.Steps[2].Config[1:], `"schema":{}`, `"schema":{"label":"click"}`, 1)
+		r.Steps[2].Config = edit.First(`{"label":"`+label+`",`+r.Steps[2].Config[1:], `"schema":{}`, `"schema":{"label":"click"}`)
 		return r
 	}
 	if c := compare(t, run(""), run("click")); len(c.Warnings) > 0 {

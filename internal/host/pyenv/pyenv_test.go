@@ -20,6 +20,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/test/python"
 )
 
@@ -265,7 +266,7 @@ func TestPythonCachesOfOneUserShareDownloads(t *testing.T) {
 
 func TestPythonCredentialsStayOutOfLocksAndLogs(t *testing.T) {
 	p := newProject(t)
-	private := strings.Replace(p.index, "://", "://hunter2:hunter2@", 1)
+	private := edit.First(p.index, "://", "://hunter2:hunter2@")
 	p.write(t, "requirements.txt", "-i "+private+"\nhigh @ "+private+"/high/high-1.0-py3-none-any.whl\n")
 	lock, warnings, err := Resolve(t.Context(), p.cache.Interpreter, p.dir, &weirv1.PythonEnvironment{File: "requirements.txt"})
 	check(t, err)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/host/pyenv"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/test/python"
 )
@@ -47,7 +48,7 @@ func TestPythonPipelineRunsOnlyInTheVersionsThatFittedIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, content := range map[string]string{
-		pipelineFile: strings.Replace(string(manifest), `"scikit-learn": "`, `"scikit-learn": "0.`, 1),
+		pipelineFile: edit.First(string(manifest), `"scikit-learn": "`, `"scikit-learn": "0.`),
 		pinsFile:     `{"format": 1, "requirements": "scikit-learn==0.0.0"}`,
 	} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/internal/text/glob"
 	"github.com/weir-ml/weir/model"
@@ -123,7 +124,7 @@ func TestTreeFilesThatAreRejected(t *testing.T) {
 	}
 	for _, c := range []struct{ path, runtime, want string }{
 		{write(string(content[:len(content)/2])), "", "model.txt: the LightGBM model is damaged or truncated"},
-		{write(strings.Replace(string(content), "=age city", "=age age", 1)), "", `"age" is empty or appears twice`},
+		{write(edit.First(string(content), "=age city", "=age age")), "", `"age" is empty or appears twice`},
 		{write(`{"name": "tree", "tree_info": []}`), "", "save_model (not dump_model)"},
 		{filepath.Dir(xgboostFile), "", "several LightGBM or XGBoost models"},
 		{lightGBMFile, foreign.ONNXRuntime, "use runtime trees"},

@@ -1,7 +1,6 @@
 package retrieval
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"math"
@@ -15,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training"
 )
@@ -238,7 +238,7 @@ func TestFilesRoundTripAndDetectDamage(t *testing.T) {
 	if !reflect.DeepEqual(read, f.catalog) {
 		t.Errorf("got %+v, want %+v", read, f.catalog)
 	}
-	if _, err := Unmarshal(bytes.Replace(content, []byte("i19"), []byte("i20"), 1), &spec); err == nil {
+	if _, err := Unmarshal(edit.First(content, "i19", "i20"), &spec); err == nil {
 		t.Error("a changed name was accepted")
 	}
 	f.catalog.Vectors, f.catalog.Dimension = f.rows(f.catalog.Keys), 2

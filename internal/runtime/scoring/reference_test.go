@@ -10,6 +10,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // lightGBM returns a model of age, city and store that predicts its second class in Oslo.
@@ -52,7 +53,7 @@ func TestReferenceTableIsScored(t *testing.T) {
 		"wrong order":       {complete, header, "yes,no", `is 0.00; its classes are named in the order yes, no;`},
 		"no label":          {complete, "age,city,store,other\n", "yes,no", ""},
 		"no category names": {truncated, header, "no,yes", "error: the model cannot score this table: "},
-		"space in a name":   {strings.Replace(complete, "=age ", "=my_age ", 1), "my " + header, "no,yes", "specify 'columns' (my age,city,store)"},
+		"space in a name":   {edit.First(complete, "=age ", "=my_age "), "my " + header, "no,yes", "specify 'columns' (my age,city,store)"},
 	} {
 		found := inspect(t, c.model, imported.Names{Label: "left", Classes: strings.Split(c.classes, ",")})
 		table, err := dataloader.NewSource([]dataloader.File{{Path: writeFile(t, "a.csv", c.header+records)}}, nil, nil)

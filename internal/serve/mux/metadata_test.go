@@ -19,7 +19,7 @@ type earlierRelease struct{ net.Conn }
 
 func (c earlierRelease) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	copy(b, bytes.Replace(b[:n], []byte("Weir-Link-Metadata"), []byte("Something-Else-Now"), 1))
+	copy(b, bytes.ReplaceAll(b[:n], []byte("Weir-Link-Metadata"), []byte("Something-Else-Now")))
 	return n, err
 }
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
@@ -19,7 +20,7 @@ func followKeyAdvice(t *testing.T, message, settings string) string {
 	if advice == nil {
 		t.Fatalf("%s: no advice in %q", settings, message)
 	}
-	return strings.Replace(settings, advice[2]+`"`, advice[1]+`"`, 1)
+	return edit.First(settings, advice[2]+`"`, advice[1]+`"`)
 }
 
 // A warning appears exactly if comparing the keys as strings gives another result, and following it gives that result.
@@ -74,7 +75,7 @@ func TestJoinWarnsOfMergedSpellings(t *testing.T) {
 	if records, notes = tables.transformed(2, data, settings); records != "3" || notes != "" {
 		t.Errorf("edition 2: %s records, notes %q", records, notes)
 	}
-	settings = strings.Replace(settings, "version =", "exact(version) =", 1)
+	settings = edit.First(settings, "version =", "exact(version) =")
 	if records, notes = tables.transformed(edition.Newest, data, settings); records != "2" || notes != "" {
 		t.Errorf("exact: %s records, notes %q", records, notes)
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/python"
 	"github.com/weir-ml/weir/worker/internal/operator"
@@ -172,7 +173,7 @@ func TestAdviceOnAmbiguousDatesWorks(t *testing.T) {
 	}
 	var orders []string
 	for _, cast := range regexp.MustCompile(`\w+\(column[^)]*\)`).FindAllString(err.Error(), -1) {
-		settings := `{"new": {"key": "` + strings.Replace(cast, "column", "vague", 1) + `"}, "sort": ["key"], "columns": ["n"]}`
+		settings := `{"new": {"key": "` + edit.First(cast, "column", "vague") + `"}, "sort": ["key"], "columns": ["n"]}`
 		got, err := tables.column(edition.Newest, data, settings)
 		if err != nil {
 			t.Fatal(cast, err)

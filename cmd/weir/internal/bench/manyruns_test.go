@@ -15,6 +15,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/model"
 )
@@ -91,7 +92,7 @@ func (p *controlPlane) completeRuns(t *testing.T, count int) {
 	t.Helper()
 	startCount, start := p.count(t, "state = 'succeeded'"), time.Now()
 	narrow := spec(1, quickNodeResources)
-	wide := strings.Replace(narrow, `"true"`, "wide", 1)
+	wide := edit.First(narrow, `"true"`, "wide")
 	next := make(chan string)
 	go func() {
 		defer close(next)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // TestPythonTreesMatchTheirLibraries in package runtime compares predictions with LightGBM's.
@@ -58,7 +60,7 @@ func TestRejections(t *testing.T) {
 		{"max_feature_idx=2", "max_feature_idx=2000000000", "max_feature_idx must be between"},
 		{", [10, 20, 35]", "", "which columns its pandas categories belong to"},
 	} {
-		if _, err := Load([]byte(strings.Replace(sample, c.old, c.new, 1))); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := Load([]byte(edit.First(sample, c.old, c.new))); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want an error that contains %q", c.new, err, c.want)
 		}
 	}
@@ -90,7 +92,7 @@ func TestMatchCategories(t *testing.T) {
 
 func FuzzLoad(f *testing.F) {
 	f.Add(sample)
-	f.Add(strings.Replace(sample, "tree_sizes", "unused", 1)) // Otherwise most mutations stop at that check.
+	f.Add(edit.First(sample, "tree_sizes", "unused")) // Otherwise most mutations stop at that check.
 	f.Fuzz(func(_ *testing.T, content string) {
 		m, err := Load([]byte(content))
 		if err != nil {

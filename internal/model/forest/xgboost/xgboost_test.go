@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 // The same model in both formats.
@@ -30,7 +32,7 @@ func TestFormatsAgree(t *testing.T) {
 		"reformatted":           byteOrderMark + strings.NewReplacer("{", "{\r\n\t", `":`, `" : `, "]}", "] }").Replace(sample) + "\r\n",
 		"NaN at category split": strings.ReplaceAll(sample, "1E-45", "NaN"),
 		"boolean directions":    strings.ReplaceAll(sample, `"default_left":[1,1,0`, `"default_left":[true,true,false`),
-		"scalar base score":     strings.Replace(sample, `"[6.45E-1]"`, `"6.45E-1"`, 1),
+		"scalar base score":     edit.First(sample, `"[6.45E-1]"`, `"6.45E-1"`),
 	} {
 		if got, err := Load([]byte(content)); err != nil || !reflect.DeepEqual(got, m) {
 			t.Errorf("%s: the model differs: %v", name, err)
@@ -70,7 +72,7 @@ func TestRejections(t *testing.T) {
 		{"[3,2,0]}", "[3,2,0]}{", "unexpected data after the model"},
 		{"[3,2,0]", strings.Repeat("[", 1000), "nested too deeply"},
 	} {
-		if _, err := Load([]byte(strings.Replace(sample, c.old, c.new, 1))); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := Load([]byte(edit.First(sample, c.old, c.new))); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%.40s: got %v, want an error that contains %q", c.new, err, c.want)
 		}
 	}
@@ -82,8 +84,8 @@ func TestBestIteration(t *testing.T) {
 		`"best_iteration":"1"`:                     {2, 0},
 		`"best_iteration":"0","scikit_learn":"{}"`: {1, 0},
 	} {
-		content := strings.Replace(sample, `"attributes":{`, `"attributes":{`+attributes, 1)
-		for _, content := range []string{content, strings.Replace(content, "iteration_indptr", "unused", 1)} {
+		content := edit.First(sample, `"attributes":{`, `"attributes":{`+attributes)
+		for _, content := range []string{content, edit.First(content, "iteration_indptr", "unused")} {
 			if m, err := Load([]byte(content)); err != nil || len(m.Trees) != want.trees || len(m.Notes) != want.notes {
 				t.Errorf("%s: got %+v, %v", attributes, m, err)
 			}

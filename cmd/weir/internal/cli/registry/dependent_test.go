@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 var chosenLoss = regexp.MustCompile(`(?m)^  \w+ +(\S+) .*\(chosen\)$`)
@@ -31,7 +33,7 @@ func TestInitOnDependentRecords(t *testing.T) {
 			return fmt.Sprintf("%d,%.3f,%.3f", i/30, r.Float64(), 5*level(i/30)+r.NormFloat64())
 		}, "linear", 3, 8, []string{"group: subject", "only a rough estimate"}},
 		"useless text": {"x,note,fee", func(i int, r *rand.Rand) string {
-			return strings.Replace(staircase(i, r), ",", fmt.Sprintf(",please ring w%d at w%d twice,", r.IntN(50), r.IntN(50)), 1)
+			return edit.First(staircase(i, r), ",", fmt.Sprintf(",please ring w%d at w%d twice,", r.IntN(50), r.IntN(50)))
 		}, "", 0, 0.6, []string{"without words(note) (chosen)", "- note # Trees cannot", "trees: {"}},
 		"rising prices": {"date,city,price", func(i int, r *rand.Rand) string {
 			month, city := i/5, i%5

@@ -21,6 +21,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -202,7 +203,7 @@ func TestPredictReportsUnseenCategories(t *testing.T) {
 	known := `{"model_name":"m","model_version":"1","outputs":[{"name":"prediction","data":[1,2,3,4,5,6]}]}`
 	var out strings.Builder
 	all := &predictionWriter{out: &out}
-	for _, content := range []string{known, withUnseen, strings.Replace(withUnseen, "store, city", "city", 1)} {
+	for _, content := range []string{known, withUnseen, edit.First(withUnseen, "store, city", "city")} {
 		a, err := parsePredictions(200, []byte(content))
 		if err != nil {
 			t.Fatal(err)
