@@ -99,7 +99,7 @@ func (*input) openParquet(p payload) (tabular.Reader, error) {
 
 // openSheet returns a reader for a sheet of an Excel workbook.
 func (in *input) openSheet(p payload) (tabular.Reader, error) {
-	sheet, err := xlsx.Open(p.file, p.file.Size(), in.options.Sheet)
+	sheet, err := xlsx.Open(p.file, p.file.Size(), in.options.Sheet, in.Edition)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", p.name, err)
 	}
@@ -111,9 +111,10 @@ func (in *input) openSheet(p payload) (tabular.Reader, error) {
 
 // openDelimited returns a reader for CSV text. If the file is being sampled, it first infers the options.
 func (in *input) openDelimited(name string, text io.Reader, isSheet bool) (tabular.Reader, error) {
-	options := in.options
+	options, rules := in.options, in.Rules
+	rules.IsSheet = isSheet
 	if s := in.sample; s != nil {
-		text = s.sniff(name, text, in.Rules, isSheet)
+		text = s.sniff(name, text, rules)
 		if in.Rules.Note != nil { // ReadRecords has no separate sampling pass.
 			s.chooseMarks(dialect.Evidence{})
 		}
@@ -122,12 +123,7 @@ func (in *input) openDelimited(name string, text io.Reader, isSheet bool) (tabul
 	if isSheet {
 		options.Separator = ","
 	}
-	r, err := csv.NewReader(name, text, in.Rules, options)
-	if err != nil {
-		return nil, err
-	}
-	r.IsSheet = isSheet
-	return inBlocks(r, nil)
+	return inBlocks(csv.NewReader(name, text, rules, options))
 }
 
 // openIDX returns a reader for an IDX image file and its label file.

@@ -165,7 +165,7 @@ func (s *fileSample) searchMark(ctx context.Context, r tabular.Reader) {
 }
 
 // sniff infers the options of a text file. It returns a reader that is positioned at the start of the text.
-func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules, isSheet bool) io.Reader {
+func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules) io.Reader {
 	buffered := bufio.NewReaderSize(text, sampleBytes)
 	start, err := buffered.Peek(sampleBytes) // The next read repeats an error.
 	head, o := string(start), &s.options
@@ -177,10 +177,10 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules, isS
 	}
 	markers, candidates := rules.MissingMarkers(), dialect.Separators
 	missing := func(value string) bool { return markers.Missing(value, true) }
-	if o.Separator = s.ReadOptions.separator(); isSheet {
+	if o.Separator = s.ReadOptions.separator(); rules.IsSheet {
 		o.Separator = ","
 	}
-	if declared := dialect.Declared(head); declared != 0 && !isSheet {
+	if declared := dialect.Declared(head); declared != 0 && !rules.IsSheet {
 		if o.SkipLines = 1; o.Separator == "" {
 			o.Separator = string(declared)
 		}
@@ -196,7 +196,7 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules, isS
 		}
 	}
 	r, err := csv.NewReader(name, strings.NewReader(head), rules, FileOptions{Separator: o.Separator, SkipLines: o.SkipLines})
-	if err != nil || isSheet && s.decimalMark() == 0 { // The full pass reports the error. A sheet's numbers need no inference.
+	if err != nil || rules.IsSheet && s.decimalMark() == 0 { // The full pass reports the error. A sheet's numbers need no inference.
 		return buffered
 	}
 	r.Edition, s.separator, s.header, s.columns = rules.Edition, r.Separator(), r.Header, make([]dialect.Column, len(r.Header))
@@ -209,7 +209,7 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules, isS
 			break
 		}
 		for i, value := range fields {
-			if value = strings.TrimSpace(value); !missing(value) && !(isSheet && tabular.IsJSONNumber(value)) {
+			if value = strings.TrimSpace(value); !missing(value) && !(rules.IsSheet && tabular.IsJSONNumber(value)) {
 				s.columns[i].Add(value)
 			}
 		}

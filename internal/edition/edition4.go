@@ -9,6 +9,9 @@ const (
 	EncodedCategories Edition = 4
 	// OutputBaseline makes a trained model refer to its data, and an export record the distribution of the model's outputs.
 	OutputBaseline Edition = 4
+	// ClockDates reads an Excel cell that displays only the time of a date and time as both, like pandas. Earlier editions
+	// read it as a number of days.
+	ClockDates Edition = 4
 )
 
 // Features of edition 4.

@@ -78,7 +78,7 @@ func NewLayout(name string, columns []string) (Layout, error) {
 	for i, column := range columns {
 		first, isDuplicate := seen[column]
 		if isDuplicate && column == "" {
-			return Layout{}, fmt.Errorf("%s: columns %d and %d have no name; the first line must name every column, with no title line above it",
+			return Layout{}, fmt.Errorf("%s: columns %d and %d have no name; name every column, and check for merged cells or lines above the header",
 				name, first+1, i+1)
 		}
 		if isDuplicate {

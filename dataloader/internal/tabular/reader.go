@@ -79,6 +79,8 @@ type Rules struct {
 	Exact bool
 	// Verbatim names columns that are read as with Exact, and whose numbers are never rewritten.
 	Verbatim []string
+	// IsSheet means that CSV text comes from a spreadsheet.
+	IsSheet bool
 }
 
 // MissingMarkers returns the strings that denote a missing value under these rules.

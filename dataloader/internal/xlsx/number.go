@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // A numberFormat is what a cell's style makes of its number. Excel stores dates and times as numbers of days.
@@ -19,10 +21,11 @@ const (
 )
 
 // text returns the text of a stored number. Any other value, such as the error #N/A, is returned unchanged.
-func (f numberFormat) text(value string, date1904 bool) string {
+func (f numberFormat) text(value string, book *workbook) string {
 	x, err := strconv.ParseFloat(value, 64)
 	const day = 24 * time.Hour
 	const lastDay = 2_958_465 // 9999-12-31
+	hasDate := f == dateFormat || f == dateTimeFormat || f == clockFormat && book.edition.Has(edition.ClockDates)
 	switch {
 	case err != nil, strings.Contains(value, "_"): // Only Go allows underscores in numbers.
 		return value
@@ -30,10 +33,10 @@ func (f numberFormat) text(value string, date1904 bool) string {
 		return value
 	case f == clockFormat && x >= 0 && x < 1:
 		return time.Time{}.Add(time.Duration(x * float64(day)).Round(time.Millisecond)).Format("15:04:05.999")
-	case (f == dateFormat || f == dateTimeFormat) && x >= 0 && x < lastDay+1:
+	case hasDate && x >= 0 && x < lastDay+1:
 		days, fraction := math.Modf(x)
 		epoch := time.Date(1899, 12, 30, 0, 0, 0, 0, time.UTC)
-		if date1904 {
+		if book.Properties.Date1904 {
 			epoch = time.Date(1904, 1, 1, 0, 0, 0, 0, time.UTC)
 		} else if days < 60 { // Excel counts 29 February 1900, which did not exist.
 			days++

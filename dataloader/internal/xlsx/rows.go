@@ -117,5 +117,5 @@ func (c *cell) text(book *workbook) string {
 	case c.Type == "b", c.Type == "str", c.Type == "inlineStr", c.Type == "d" && format == plainFormat:
 		return c.Value
 	}
-	return format.text(c.Value, book.Properties.Date1904)
+	return format.text(c.Value, book)
 }

@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf16"
+
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // A workbook holds what the sheets share. Its parts are specified in ECMA-376, part 1, section 18. Elements are matched
@@ -25,8 +27,9 @@ type workbook struct {
 
 	parts   map[string]*zip.File // by path
 	paths   map[string]string    // of the sheets, by sheetEntry.ID
-	formats []numberFormat       // by style
-	shared  *sharedStrings       // nil until a sheet is read
+	edition edition.Edition
+	formats []numberFormat // by style
+	shared  *sharedStrings // nil until a sheet is read
 }
 
 type sheetEntry struct {

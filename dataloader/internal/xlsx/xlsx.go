@@ -11,6 +11,8 @@ import (
 	"io"
 	"math"
 	"slices"
+
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // Limits of a workbook.
@@ -40,11 +42,12 @@ type Sheet struct {
 }
 
 // Open opens the named sheet, or the first visible one that has content. The Sheet reads from in as it is consumed.
-func Open(in io.ReaderAt, size int64, name string) (*Sheet, error) {
+func Open(in io.ReaderAt, size int64, name string, e edition.Edition) (*Sheet, error) {
 	book, err := openWorkbook(in, size)
 	if err != nil {
 		return nil, err
 	}
+	book.edition = e
 	candidates, err := book.candidates(name)
 	if err != nil {
 		return nil, err
@@ -106,8 +109,7 @@ func (s *Sheet) count(cells []string) error {
 	return nil
 }
 
-// Read implements io.Reader. An empty row is an empty line, so line numbers are row numbers up to the first cell that
-// contains a line break.
+// Read implements io.Reader. An empty row is an empty line, so that a reader can count the rows.
 func (s *Sheet) Read(p []byte) (int, error) {
 	for s.text.Len() == 0 {
 		if s.err != nil {

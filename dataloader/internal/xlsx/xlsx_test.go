@@ -4,6 +4,7 @@ import (
 	"archive/zip"
 	"bytes"
 	"encoding/csv"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -16,6 +17,8 @@ import (
 	"time"
 
 	"github.com/xuri/excelize/v2"
+
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 func must(t testing.TB, err error) {
@@ -26,7 +29,7 @@ func must(t testing.TB, err error) {
 }
 
 func open(file []byte, name string) (*Sheet, error) {
-	return Open(bytes.NewReader(file), int64(len(file)), name)
+	return Open(bytes.NewReader(file), int64(len(file)), name, edition.Newest)
 }
 
 // read returns the text of a sheet, followed by the error if there is one.
@@ -76,7 +79,7 @@ func fillRandomCell(t *testing.T, r *rand.Rand, book *excelize.File, name string
 		return strconv.FormatBool(value)
 	case 4:
 		must(t, book.SetCellValue(sheet, name, moment))
-		setFormat([]excelize.Style{{NumFmt: 22}, {CustomNumFmt: new("dd.mm.yyyy hh:mm")}}[r.IntN(2)])
+		setFormat([]excelize.Style{{NumFmt: 22}, {CustomNumFmt: new("dd.mm.yyyy hh:mm")}, {NumFmt: 20}}[r.IntN(3)])
 		return moment.Format(time.DateTime)
 	case 5:
 		must(t, book.SetCellValue(sheet, name, moment.Truncate(24*time.Hour)))
@@ -132,6 +135,20 @@ func TestRandomWorkbooksReadAsInExcelize(t *testing.T) {
 		// GetRows omits the empty rows at the end.
 		if got := read(file, ""); strings.TrimRight(got, "\n")+"\n" != want.String() {
 			t.Fatalf("seed %d: got\n%s\nwant\n%s", seed, got, &want)
+		}
+	}
+}
+
+func TestClockOfADateIsANumberBeforeEdition4(t *testing.T) {
+	book := excelize.NewFile()
+	style, err := book.NewStyle(&excelize.Style{NumFmt: 20})
+	must(t, errors.Join(err, book.SetCellValue("Sheet1", "A1", 45292.25), book.SetCellStyle("Sheet1", "A1", "A1", style)))
+	file := save(t, book)
+	for e, want := range map[edition.Edition]string{3: "45292.25\n", 4: "2024-01-01 06:00:00\n"} {
+		sheet, err := Open(bytes.NewReader(file), int64(len(file)), "", e)
+		must(t, err)
+		if got, err := io.ReadAll(sheet); err != nil || string(got) != want {
+			t.Errorf("edition %d: got %q, want %q; error %v", e, got, want, err)
 		}
 	}
 }
@@ -220,7 +237,7 @@ var handWrittenCases = []struct {
 		"44.8,1,1e-07,0.0000001,1E+20,100000000000000000000,1e+21,1_0\n",
 	},
 	{"dates", rowOf(`s="1"`, "59", "61", "61.5", "-1", "2958465", "2958466"), nil, "1900-02-28,1900-03-01,1900-03-01 12:00:00,-1,9999-12-31,2958466\n"},
-	{"times", rowOf(`s="2"`, "0", "0.50000579", "1", "-0.5"), nil, "00:00:00,12:00:00.5,1,-0.5\n"},
+	{"times", rowOf(`s="2"`, "0", "0.50000579", "1", "-0.5"), nil, "00:00:00,12:00:00.5,1900-01-01 00:00:00,-0.5\n"},
 	{
 		"other types", rowOf(`t="d" s="1"`, "2024-02-29T12:00:00Z") + rowOf(`t="e"`, "#N/A") + rowOf(`t="str" s="1"`, "1.0"), nil,
 		"2024-02-29T12:00:00Z\n#N/A\n1.0\n",
@@ -306,7 +323,7 @@ func TestSharedStringsCannotMultiplyBeyondTheLimit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = Open(bytes.NewReader(file.Bytes()), int64(file.Len()), "")
+		_, err = Open(bytes.NewReader(file.Bytes()), int64(file.Len()), "", edition.Newest)
 		if (err != nil) != wantErr || wantErr && !strings.Contains(err.Error(), "a row of the workbook could expand") {
 			t.Errorf("%d columns: %v", columns, err)
 		}

@@ -23,8 +23,6 @@ type Reader struct {
 	scanner scanner
 	utf8    tabular.Transcoder
 	options tabular.FileOptions
-	// IsSheet means that the text comes from a spreadsheet.
-	IsSheet bool
 }
 
 // Columns implements tabular.RecordReader.
@@ -175,7 +173,7 @@ func (c *Reader) completeRecord(fields []string) []string {
 	// A cell that is stored as a number always has a decimal point, whatever the notation of the text cells.
 	convert := func(columns []int, mark byte) {
 		for _, i := range columns {
-			if i < len(fields) && !(c.IsSheet && tabular.IsJSONNumber(fields[i])) {
+			if i < len(fields) && !(c.scanner.isSheet && tabular.IsJSONNumber(fields[i])) {
 				fields[i] = dialect.Convert(fields[i], mark)
 			}
 		}

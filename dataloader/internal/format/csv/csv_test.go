@@ -84,3 +84,20 @@ func tableCSV(records int) string {
 	}
 	return b.String()
 }
+
+func TestErrorsInASheetNameTheRow(t *testing.T) {
+	for isSheet, want := range map[bool]string{false: "a:5: ", true: "a:3: "} {
+		rules := newestRules
+		rules.IsSheet = isSheet
+		r, err := NewReader("a", strings.NewReader("x,\"two\nlines\"\n1,\"a\nb\"\noops,c\n"), rules, tabular.FileOptions{})
+		if err == nil {
+			err = r.Bind("two\nlines", false, []string{"x"})
+		}
+		for err == nil {
+			_, err = r.ReadRecord(make([]float32, 1))
+		}
+		if !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("sheet %v: got %q, want the prefix %q", isSheet, err, want)
+		}
+	}
+}

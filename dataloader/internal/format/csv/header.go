@@ -16,7 +16,7 @@ import (
 // NewReader detects the separator and determines the columns, from the header or from rules. name is used in messages.
 // The caller binds the layout next.
 func NewReader(name string, text io.Reader, rules tabular.Rules, options tabular.FileOptions) (c *Reader, err error) {
-	c = &Reader{Layout: tabular.Layout{Name: name}, scanner: scanner{in: Preprocess(text, &options)}, options: options}
+	c = &Reader{Layout: tabular.Layout{Name: name}, scanner: scanner{in: Preprocess(text, &options), isSheet: rules.IsSheet}, options: options}
 	lenient := rules.Edition.Has(edition.LooseText)
 	givenHeader := rules.GivenHeader
 	if givenHeader == nil && rules.Requested != nil && !c.scanner.firstLineHasAny(rules.Requested) {

@@ -23,6 +23,7 @@ type scanner struct {
 	in        io.Reader
 	separator byte
 	lenient   bool  // Stray quotes are accepted; see fieldWithStrayQuotes.
+	isSheet   bool  // The text comes from a spreadsheet, so lines are numbered like its rows.
 	err       error // the error that ended in
 	buffer    []byte
 
@@ -231,6 +232,9 @@ func (s *scanner) quotedField(c *cursor) (last bool, err error) {
 			}
 			if err != nil {
 				return false, err
+			}
+			if s.isSheet {
+				s.line-- // A line break in a cell starts no row.
 			}
 			s.unquoted = append(append(s.unquoted, c.rest...), '\n')
 			c.line, c.rest, c.end, raw = line, line, c.end+size, ""
