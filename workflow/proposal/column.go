@@ -18,15 +18,15 @@ type valueCount struct {
 }
 
 // idName matches the names of identifier columns. The last three alternatives are the names of pandas row indexes.
-var idName = lazyregexp.New(`(^|_|-)(id|ID|Id)$|[a-z](ID|Id)$|^$|^Unnamed: 0$|^__index_level_[0-9]+__$`)
+var idName = lazyregexp.New(`(^|[_. -])(id|ID|Id)$|[a-z](ID|Id)$|^$|^Unnamed: 0$|^__index_level_[0-9]+__$`)
 
 // rowName matches the names of columns that are row numbers if their values are unique. The row order may leak the
 // label.
-var rowName = lazyregexp.New(`(?i)^(index|level_0|row|row[ _]?(number|num|nr|no))$`)
+var rowName = lazyregexp.New(`(?i)^(index|level_0|row|row[_. -]?(number|num|nr|no))$`)
 
 // cycleName matches the names of cyclic integer columns. Hour 23 is next to hour 0, but as quantities they would be
 // farthest apart.
-var cycleName = lazyregexp.New(`(?i)(^|_|-)(hour|hr|weekday|day_?of_?week|dow|month|mnth|quarter|season)$`)
+var cycleName = lazyregexp.New(`(?i)(^|[_. -])(hour|hr|weekday|day[_. -]?of[_. -]?week|dow|month|mnth|quarter|season)$`)
 
 // beginsWithNumber matches values that look like a quantity or a time of day, such as 5 kg, (5.20) and 13:05, but not
 // 4f2a91.

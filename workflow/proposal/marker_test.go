@@ -34,3 +34,13 @@ func TestCodesThatLookMissing(t *testing.T) {
 		}
 	}
 }
+
+// Setting missing_values to the markers of the training data would make the model reject the other default markers.
+func TestFoundMarkersDoNotReplaceTheDefaults(t *testing.T) {
+	p, text := propose(t, inspect(t, "x,y", func(r *rand.Rand, i int) string {
+		return fmt.Sprintf("%s,%f", []string{"#DIV/0!", "1.5", "2.5"}[i%3], r.Float64())
+	}))
+	if _, isSet := p.Settings()["missing_values"]; isSet || !strings.Contains(text, `  # missing_values: ["#DIV/0!"]`) {
+		t.Errorf("missing_values is set, or the marker is not mentioned:\n%s", text)
+	}
+}

@@ -33,8 +33,8 @@ type Proposal struct {
 	Group string
 	// Read has the options with which the files were read.
 	Read dataloader.ReadOptions
-	// Header has the column names if the files have no header row. MissingValues are the strings that mark a missing
-	// value.
+	// Header has the column names if the files have no header row. MissingValues are the default missing-value
+	// markers that occur in them.
 	Header, MissingValues []string
 	// BadRecords is an upper bound on the unreadable records among those that were profiled: a record with two invalid
 	// values counts twice. Bad has examples of the errors.
@@ -173,7 +173,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	p.allowBadRecords(profile.Unreadable, profile.Errors...)
 	emptyLabelError := "column " + target.Name + ": the label is empty"
 	if p.MissingValues != nil {
-		emptyLabelError += " or listed in missing_values; if that value is a class, remove it from the list"
+		emptyLabelError += " or a missing-value marker; if that value is a class, set missing_values without it"
 	}
 	p.allowBadRecords(target.Missing, emptyLabelError)
 	pair := findRatings(profile, labelIndex)
@@ -320,9 +320,6 @@ func (p *Proposal) Settings() map[string]any {
 	}
 	if p.Read != (dataloader.ReadOptions{}) {
 		settings["read"] = p.Read
-	}
-	if p.MissingValues != nil {
-		settings["missing_values"] = p.MissingValues
 	}
 	for name, decisions := range map[string][]Decision{"ignore": p.Ignore, "categories": p.Categories} {
 		var values []string

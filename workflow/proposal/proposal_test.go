@@ -66,6 +66,8 @@ func TestColumns(t *testing.T) {
 		"hours are cyclic":                     {integerColumn("pickup_hour", 24), []string{"- pickup_hour"}},
 		"weekdays are cyclic":                  {integerColumn("dayOfWeek", 7), []string{"- dayOfWeek"}},
 		"ids are categorical":                  {integerColumn("shop_id", 40), []string{"- shop_id"}},
+		"a space separates the words of an id": {integerColumn("Customer ID", 1000), []string{"ignore:\n        - Customer ID #"}},
+		"spaces separate the words of a cycle": {integerColumn("Day of Week", 7), []string{"- Day of Week"}},
 		"zero-padded codes are categorical":    {paddedColumn("zip", 40), []string{"categories: # Each distinct value gets a row in the embedding table.\n        - zip"}},
 		"a pandas index is ignored":            {integerColumn("__index_level_0__", 1000), []string{"ignore:\n        - __index_level_0__"}},
 		"row numbers are ignored":              {integerColumn("row", 1000), []string{"ignore:\n        - row"}},

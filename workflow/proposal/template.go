@@ -64,7 +64,7 @@ steps:
 {{- end}}
 {{- end}}
 {{- if .MissingValues}}
-      missing_values: {{names .MissingValues}} # Strings that are treated as missing, like an empty field.
+      # missing_values: {{names .MissingValues}} # These strings occur, and are missing by default. Set it to replace all the defaults.
 {{- end}}
 {{- if .Features}}
       missing: mean # Imputes missing numbers{{if .Gaps}} (found in {{count .Gaps "column"}}){{else}}, in case a prediction request has any{{end}}.
@@ -313,7 +313,8 @@ func HeaderWarning(p *dataloader.Profile) string {
 	numNumeric, numNumericNames, numIndexNames := 0, 0, 0 // numeric columns, those whose name is a number, and those whose name is their index
 	for i, c := range p.Columns {
 		if i > 0 && c.Name == "" && c.Type != "" {
-			return fmt.Sprintf("column %d: has values but no name; check for an extra line above the header", i+1)
+			return fmt.Sprintf("column %d: has values but no name, and is used like any other; "+
+				"name it, or check for a merged header cell or an extra line above the header", i+1)
 		}
 		if c.Numbers == nil {
 			continue
