@@ -23,14 +23,14 @@ func TestDecisionsListTheEndOfTheLastRollout(t *testing.T) {
 		}
 	}
 	decide := func(version int, action weirv1.DeploymentAction, reason string) {
-		l.mustApply(t, isDeploy("", deployVersion(version, `,"traffic":0.1`)))
+		l.mustApply(t, deployEntry("", deployVersion(version, `,"traffic":0.1`)))
 		l.serve(t, uint64(version))
 		l.mustApply(t, deploymentAction(action, func(r *weirv1.ChangeDeploymentRequest) { r.Reason = reason }))
 	}
 	want("")
 	decide(2, rollback, "slower")
 	want("price@2 false slower")
-	l.mustApply(t, isDeploy("", deployVersion(2, `,"traffic":0.1`)))
+	l.mustApply(t, deployEntry("", deployVersion(2, `,"traffic":0.1`)))
 	want("")
 	l.serve(t, 2)
 	l.mustApply(t, deploymentAction(rollback, nil))

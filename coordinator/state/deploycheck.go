@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -18,7 +20,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/serve/traffic"
 	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/protobuf/proto"
 )
 
 // The state machine cannot read the blob store, so the leader checks whether a new model version takes the same inputs
@@ -169,9 +170,7 @@ func (c change) settleRollout(run *weirv1.Run, step *weirv1.Step) {
 		rollout := d.Trial
 		d.Trial = nil
 		if rollout.Ready {
-			c.addNote(d, &weirv1.DeploymentNote{
-				What: deploy.NoteRolledBack, Text: c.phrase.Step(step), Model: rollout.Version.Model, Version: rollout.Version.Version, Change: rollout.Change,
-			})
+			c.noteRollback(d, rollout, c.phrase.Step(step), "")
 			return
 		}
 		c.concludeDeploy(d, rollout.Version, deploy.NoteFailed, c.phrase.Step(step))
@@ -242,7 +241,7 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK:
 		if rollout != nil {
 			c.notifyDecision(d, outcomeRolledBack, request.Reason, user)
-			return c.abortRollout(d, request.Reason, nil)
+			return c.abortRollout(d, request.Reason, user, nil)
 		}
 		if len(d.Earlier) == 0 {
 			return fmt.Errorf("%w: deployment %s has no previous version to roll back to", rules.ErrInvalid, d.Name)

@@ -23,7 +23,7 @@ func stepDeploying(version int, extra string) *weirv1.Step {
 func requestDeploying(d *weirv1.Deployment, version int, more string) *weirv1.Entry {
 	config := stepDeploying(version, more).Config
 	keep := `"` + strings.Join(workflow.UnnamedSettings(config), `","`) + `"`
-	return isDeploy(d.Digest, &weirv1.Deploying{Config: strings.TrimSuffix(config, "}") + `,"keep":[` + keep + "]}", Secret: []byte("s")})
+	return deployEntry(d.Digest, &weirv1.Deploying{Config: strings.TrimSuffix(config, "}") + `,"keep":[` + keep + "]}", Secret: []byte("s")})
 }
 
 func shownSettings(d *weirv1.Deployment) map[string]string {

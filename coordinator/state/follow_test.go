@@ -19,7 +19,7 @@ func (l *log) follow(t *testing.T) (points []string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l.mustApply(t, isDeploy("", &weirv1.Deploying{Config: string(config), Compared: check.Current.GetDigest()}))
+		l.mustApply(t, deployEntry("", &weirv1.Deploying{Config: string(config), Compared: check.Current.GetDigest()}))
 		points = append(points, check.Config.Model.Point)
 	}
 	return points
@@ -32,7 +32,7 @@ func TestDeploymentFollowsTrainingJob(t *testing.T) {
 	training.Config = `{"replicas": 4, "partitions": 6, "checkpoint_keep": 1}`
 	l.mustApply(t, submit("A", training))
 	ids := l.start(t)
-	l.mustApply(t, isDeploy("", &weirv1.Deploying{Config: `{"name": "live", "training": "A/train", "model": {"name": "live"}, "replicas": 1}`}))
+	l.mustApply(t, deployEntry("", &weirv1.Deploying{Config: `{"name": "live", "training": "A/train", "model": {"name": "live"}, "replicas": 1}`}))
 	commit := func(version uint64) {
 		t.Helper()
 		l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{

@@ -15,9 +15,9 @@ func TestCandidateFollowsTrainingJob(t *testing.T) {
 		training.Config = `{"replicas": 4, "partitions": 6, "checkpoint_keep": 1}`
 		l.mustApply(t, submit("A", training))
 		l.start(t)
-		l.mustApply(t, isDeploy("", &weirv1.Deploying{Config: `{"model": {"name": "live", "version": 1, "digest": "frozen"}, "replicas": 1}`}))
+		l.mustApply(t, deployEntry("", &weirv1.Deploying{Config: `{"model": {"name": "live", "version": 1, "digest": "frozen"}, "replicas": 1}`}))
 		l.mustApply(t, loadedEntry("live", 1, "frozen", ""))
-		l.mustApply(t, isDeploy("", &weirv1.Deploying{Compared: "frozen", Config: `{"training": "A/train", "model": {"name": "live"}, "replicas": 1, "test": {}}`}))
+		l.mustApply(t, deployEntry("", &weirv1.Deploying{Compared: "frozen", Config: `{"training": "A/train", "model": {"name": "live"}, "replicas": 1, "test": {}}`}))
 		advance := func(version uint64) *weirv1.Route {
 			digest := fmt.Sprint("c", version)
 			l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{

@@ -24,7 +24,7 @@ func TestDeployStepWaitsForTheGateways(t *testing.T) {
 				t.Fatalf("%q: the next step does not wait for the gateways: %v", extra, run.Steps)
 			}
 			steps[0].Problem = warning
-			l.mustApply(t, isDeploy("", steps...))
+			l.mustApply(t, deployEntry("", steps...))
 			run := l.run(t, "T")
 			if outputs := run.Steps[0].Outputs; run.Steps[1].State != weirv1.StepState_STEP_STATE_QUEUED ||
 				outputs["version"] != "2" || !strings.Contains(outputs["notes"], warning) || len(l.Switching()) > 0 {
@@ -50,7 +50,7 @@ func TestCancellingTheWaitForGatewaysKeepsTheVersion(t *testing.T) {
 	l.serve(t, 2)
 	late := l.Switching()
 	l.mustApply(t, cancel("T"))
-	l.mustApply(t, isDeploy("", late...))
+	l.mustApply(t, deployEntry("", late...))
 	l.want(t, "2")
 	step := l.run(t, "T").Steps[0]
 	if step.State != weirv1.StepState_STEP_STATE_CANCELLED || len(step.Outputs) > 0 || !strings.Contains(step.Reason, "version 2 was already deployed") {

@@ -15,13 +15,14 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/proto"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus/wal"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/stateview"
-	"google.golang.org/protobuf/encoding/protodelim"
-	"google.golang.org/protobuf/proto"
 )
 
 var record = flag.Bool("record", false, "record a history with this release")
@@ -126,7 +127,7 @@ func randomHistory(t *testing.T) (history []recordedEntry) {
 		if checks := w.DeployChecks(); len(checks) > 0 {
 			entry = approveChecks(checks)
 		} else if steps := w.Switching(); len(steps) > 0 {
-			entry = isDeploy("", steps...)
+			entry = deployEntry("", steps...)
 		}
 		_ = w.apply(entry) // This also sets its time. Rejected entries are part of the history.
 		history = append(history, recordedEntry{proto.CloneOf(entry), digestOf(t, w.Machine)})

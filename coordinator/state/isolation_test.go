@@ -127,7 +127,7 @@ func TestLateCacheHitDoesNotEndAStartedStep(t *testing.T) {
 
 func TestVersionCannotBePromotedBeforeItIsLoaded(t *testing.T) {
 	l := priceCluster(t)
-	l.mustApply(t, isDeploy("", deployVersion(2, `,"traffic":0.1`)))
+	l.mustApply(t, deployEntry("", deployVersion(2, `,"traffic":0.1`)))
 	if err := l.apply(deploymentAction(promote, nil)).Err; !errors.Is(err, rules.ErrInvalid) {
 		t.Errorf("promotion while loading: %v", err)
 	}

@@ -14,7 +14,7 @@ func TestLayoutsAvoidNodesOfEarlierReleases(t *testing.T) {
 	if stateview.SupportsLayout(l.Machine, nil) || !stateview.SupportsLayout(l.Machine, &weirv1.ServedVersion{Layout: layout}) {
 		t.Error("with an old node, only a deployment that has a layout may get one")
 	}
-	l.mustApply(t, isDeploy("", &weirv1.Deploying{Config: config("a", `, "isolated": true`), Layout: layout}))
+	l.mustApply(t, deployEntry("", &weirv1.Deploying{Config: config("a", `, "isolated": true`), Layout: layout}))
 	if l.place(t); len(stateview.Desired(l.Machine)) > 0 {
 		t.Fatalf("the old node got %v", stateview.Desired(l.Machine))
 	}

@@ -10,6 +10,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+	"pgregory.net/rapid"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/coordinator/state"
@@ -17,9 +21,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-	"pgregory.net/rapid"
 )
 
 // log applies entries to a machine, one second apart.
@@ -57,7 +58,7 @@ func (l *log) apply(entry *weirv1.Entry) state.Result {
 		result.Events = append(result.Events, l.apply(approveChecks(checks)).Events...)
 	}
 	if steps := l.Switching(); len(steps) > 0 && !l.lagging {
-		result.Events = append(result.Events, l.apply(isDeploy("", steps...)).Events...)
+		result.Events = append(result.Events, l.apply(deployEntry("", steps...)).Events...)
 	}
 	return result
 }

@@ -26,7 +26,7 @@ func TestSharedModelHidesItsOrigin(t *testing.T) {
 
 func TestHiddenDeploymentShadowsOnlyOtherModels(t *testing.T) {
 	l := priceCluster(t)
-	l.mustApply(t, isDeploy("", deployVersion(1, `,"name":"till"`)))
+	l.mustApply(t, deployEntry("", deployVersion(1, `,"name":"till"`)))
 	speech := l.For(rbac.Teams{"speech"})
 	if !speech.Shadowed("till@1") || speech.Shadowed("price@1") || speech.Shadowed("none@1") || l.Shadowed("till@1") {
 		t.Error("only till, a deployment of the model price, shadows a name, and only for another team")

@@ -188,7 +188,7 @@ func TestSuspendedScheduleNotifiesOnce(t *testing.T) {
 func TestDeploymentAlertsAreNotRepeated(t *testing.T) {
 	l := priceCluster(t)
 	l.mustApply(t, putDestination("pager"))
-	l.mustApply(t, isDeploy("", deployVersion(2, `,"test":{"share":0.5},"notify":[{"to":"pager"}]`)))
+	l.mustApply(t, deployEntry("", deployVersion(2, `,"test":{"share":0.5},"notify":[{"to":"pager"}]`)))
 	l.serve(t, 2)
 	alert := func(event, subject, outcome string) {
 		condition := &weirv1.DeploymentCondition{Deployment: "price", Event: event, Subject: subject, Outcome: outcome}
@@ -205,7 +205,7 @@ func TestDeploymentAlertsAreNotRepeated(t *testing.T) {
 	}
 	l.mustApply(t, deploymentAction(promote, nil))
 	l.serve(t, 2)
-	l.mustApply(t, isDeploy("d2", deployVersion(3, `,"traffic":0.1,"keep":["notify"]`)))
+	l.mustApply(t, deployEntry("d2", deployVersion(3, `,"traffic":0.1,"keep":["notify"]`)))
 	l.serve(t, 3)
 	l.mustApply(t, deploymentAction(rollback, nil))
 	wantNotifications(t, l.Machine, func(n *weirv1.Notification) string { return strings.TrimPrefix(n.Title, "Deployment price: version ") },

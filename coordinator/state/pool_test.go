@@ -29,7 +29,7 @@ func deployConfigs(compared string, configs ...string) *weirv1.Entry {
 	for i, config := range configs {
 		requests[i] = &weirv1.Deploying{Config: config}
 	}
-	return isDeploy(compared, requests...)
+	return deployEntry(compared, requests...)
 }
 
 // config returns the settings of a deployment of version 1 of the model m, followed by settings.

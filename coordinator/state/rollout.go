@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -15,7 +17,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/serve/traffic"
 	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/protobuf/proto"
 )
 
 // A deploy either replaces the current version or starts a rollout of a candidate beside it. In both cases processes
@@ -103,7 +104,7 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 	}
 	// Otherwise afterSwap concludes the rollout.
 	if isDecided := d.Trial.GetReady() && deploy.SameVersion(d.Trial.Version, version) && !req.config.Tried(); !isDecided {
-		if err := c.abortRollout(d, c.phrase(wording.Replaced, version.Version), req.run); err != nil {
+		if err := c.abortRollout(d, c.phrase(wording.Replaced, version.Version), req.user, req.run); err != nil {
 			return nil, err
 		}
 	}
@@ -298,9 +299,9 @@ func (c change) sharePhrase(rollout *weirv1.Trial, receives, shadows *wording.Co
 	return c.phrase(receives, percent)
 }
 
-// abortRollout ends the rollout of a deployment, if any, and returns all traffic to the current version. within is as
-// for finishWaitingStep.
-func (c change) abortRollout(d *weirv1.Deployment, reason string, within *weirv1.Run) error {
+// abortRollout ends the rollout of a deployment, if any, and returns all traffic to the current version. user is
+// empty unless a user asked for that. within is as for finishWaitingStep.
+func (c change) abortRollout(d *weirv1.Deployment, reason, user string, within *weirv1.Run) error {
 	rollout := d.Trial
 	if rollout == nil {
 		return nil
@@ -308,14 +309,22 @@ func (c change) abortRollout(d *weirv1.Deployment, reason string, within *weirv1
 	c.concludeFollowedTest(d, false)
 	d.Trial = nil
 	if rollout.Ready {
-		c.addNote(d, &weirv1.DeploymentNote{
-			What: deploy.NoteRolledBack, Text: reason, Model: rollout.Version.Model, Version: rollout.Version.Version, Change: rollout.Change,
-		})
+		c.noteRollback(d, rollout, reason, user)
 		failure := fmt.Sprintf("version %d was taken back%s", rollout.Version.Version, deploy.ReasonSuffix(c.plain(reason)))
 		return c.finishWaitingStep(d, rollout, rollout.Waiting, failure, within)
 	}
 	c.concludeDeploy(d, rollout.Version, deploy.NoteFailed, reason)
 	return c.finishWaitingStep(d, rollout, rollout.Waiting, c.plain(reason), within)
+}
+
+// noteRollback records that a rollout has ended without a promotion.
+func (c change) noteRollback(d *weirv1.Deployment, rollout *weirv1.Trial, reason, user string) {
+	version := rollout.Version
+	note := &weirv1.DeploymentNote{What: deploy.NoteRolledBack, Text: reason, Model: version.Model, Version: version.Version, Change: rollout.Change}
+	if c.Has(rules.RollbackUsers) {
+		note.User = user
+	}
+	c.addNote(d, note)
 }
 
 // afterSwap updates the history after a version has replaced previous, which is nil for the first version. isRollback

@@ -6,18 +6,25 @@ import (
 	"strings"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
-	"pgregory.net/rapid"
 )
 
 // priceCluster returns a cluster that serves version 1 of the model price, and has registered versions 1 to 3.
 func priceCluster(t *testing.T) *log {
 	t.Helper()
+	return priceClusterAt(t, newLog().format)
+}
+
+func priceClusterAt(t *testing.T, format uint32) *log {
+	t.Helper()
 	l := newLog()
+	l.format = format
 	l.mustApply(t, nodeJoined("n1"))
 	for i := 1; i <= 3; i++ {
 		id := fmt.Sprintf("R%d", i)
@@ -26,7 +33,7 @@ func priceCluster(t *testing.T) *log {
 		exported := fmt.Sprintf(`{"name":"price","prefix":"models/price/%d","digest":"d%d"}`, i, i)
 		l.mustApply(t, outputs(ids[len(ids)-1], map[string]string{"model": exported}))
 	}
-	l.mustApply(t, isDeploy("", deployVersion(1, "")))
+	l.mustApply(t, deployEntry("", deployVersion(1, "")))
 	l.serve(t, 1)
 	return l
 }
@@ -39,7 +46,7 @@ func deployVersion(version int, extra string) *weirv1.Deploying {
 	}
 }
 
-func isDeploy(compared string, requests ...*weirv1.Deploying) *weirv1.Entry {
+func deployEntry(compared string, requests ...*weirv1.Deploying) *weirv1.Entry {
 	for _, w := range requests {
 		if compared != "" {
 			w.Compared = compared
@@ -66,9 +73,9 @@ func deploymentAction(action weirv1.DeploymentAction, mutate func(*weirv1.Change
 }
 
 const (
-	promote   = weirv1.DeploymentAction_DEPLOYMENT_ACTION_PROMOTE
-	rollback  = weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK
-	nodeUsage = weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC
+	promote  = weirv1.DeploymentAction_DEPLOYMENT_ACTION_PROMOTE
+	rollback = weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK
+	setShare = weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC
 )
 
 // want checks the served versions, written as "1" or "1 and 10 % of 2".
@@ -90,11 +97,11 @@ func (l *log) want(t *testing.T, want string) *weirv1.Deployment {
 
 func TestCandidateGetsTrafficOnceLoaded(t *testing.T) {
 	l := priceCluster(t)
-	l.mustApply(t, isDeploy("", deployVersion(2, `,"traffic":0.1`)))
+	l.mustApply(t, deployEntry("", deployVersion(2, `,"traffic":0.1`)))
 	l.want(t, "1")
 	l.serve(t, 2)
 	l.want(t, "1 and 10 % of 2")
-	l.mustApply(t, deploymentAction(nodeUsage, func(r *weirv1.ChangeDeploymentRequest) { r.Share = 0.25 }))
+	l.mustApply(t, deploymentAction(setShare, func(r *weirv1.ChangeDeploymentRequest) { r.Share = 0.25 }))
 	l.want(t, "1 and 25 % of 2")
 	l.mustApply(t, deploymentAction(promote, nil))
 	l.serve(t, 2)
@@ -114,7 +121,7 @@ func TestCandidateGetsTrafficOnceLoaded(t *testing.T) {
 func TestRollbackVisitsVersionsInReverseOrder(t *testing.T) {
 	l := priceCluster(t)
 	for _, step := range []struct{ from, to int }{{1, 2}, {2, 1}, {1, 3}} {
-		l.mustApply(t, isDeploy(fmt.Sprintf("d%d", step.from), deployVersion(step.to, "")))
+		l.mustApply(t, deployEntry(fmt.Sprintf("d%d", step.from), deployVersion(step.to, "")))
 		l.serve(t, uint64(step.to))
 	}
 	for _, version := range []uint64{1, 2, 1} {
@@ -126,7 +133,7 @@ func TestRollbackVisitsVersionsInReverseOrder(t *testing.T) {
 
 func TestRolloutIsRolledBack(t *testing.T) {
 	l := priceCluster(t)
-	l.mustApply(t, isDeploy("", deployVersion(2, `,"canary":{}`)))
+	l.mustApply(t, deployEntry("", deployVersion(2, `,"canary":{}`)))
 	l.serve(t, 2)
 	d := l.want(t, "1 and 1 % of 2")
 	// A decision for a different traffic share is stale.
@@ -141,10 +148,26 @@ func TestRolloutIsRolledBack(t *testing.T) {
 	}
 }
 
+// A note without a user means that the coordinators decided.
+func TestHistoryNamesWhoEndedARollout(t *testing.T) {
+	for format, want := range map[uint32]string{6: "", 7: "bob"} {
+		l := priceClusterAt(t, format)
+		l.mustApply(t, deployEntry("", deployVersion(2, `,"traffic":0.1`)))
+		l.serve(t, 2)
+		entry := deploymentAction(rollback, nil)
+		entry.GetChangeDeployments().User = "bob"
+		l.mustApply(t, entry)
+		notes := l.want(t, "1").Notes
+		if last := notes[len(notes)-1]; last.What != "taken back" || last.User != want {
+			t.Errorf("format %d: its history ends with %v", format, last)
+		}
+	}
+}
+
 func TestVersionThatCannotBeLoadedChangesNothing(t *testing.T) {
 	for _, extra := range []string{"", `,"traffic":0.5`, `,"shadow":1`} {
 		l := priceCluster(t)
-		l.mustApply(t, isDeploy("", deployVersion(2, extra)))
+		l.mustApply(t, deployEntry("", deployVersion(2, extra)))
 		l.mustApply(t, servedEntry(2, "it is damaged"))
 		d := l.want(t, "1")
 		if last := d.Notes[len(d.Notes)-1]; last.What != "failed" || last.Text != "it is damaged" || last.User != "ann" {
@@ -156,8 +179,8 @@ func TestVersionThatCannotBeLoadedChangesNothing(t *testing.T) {
 // Concurrent deploys of the same version all complete.
 func TestIdenticalDeploysCompleteTogether(t *testing.T) {
 	l := priceCluster(t)
-	l.mustApply(t, isDeploy("", deployVersion(2, "")))
-	l.mustApply(t, isDeploy("", deployVersion(2, "")))
+	l.mustApply(t, deployEntry("", deployVersion(2, "")))
+	l.mustApply(t, deployEntry("", deployVersion(2, "")))
 	l.serve(t, 2)
 	for _, note := range l.want(t, "2").Notes {
 		if note.What != "serving" {
@@ -168,10 +191,10 @@ func TestIdenticalDeploysCompleteTogether(t *testing.T) {
 
 func TestDeployIsRejectedDuringABTest(t *testing.T) {
 	l := priceCluster(t)
-	l.mustApply(t, isDeploy("", deployVersion(2, `,"test":{}`)))
+	l.mustApply(t, deployEntry("", deployVersion(2, `,"test":{}`)))
 	l.serve(t, 2)
 	l.want(t, "1 and 50 % of 2")
-	if result := l.apply(isDeploy("", deployVersion(3, ""))); result.Err == nil || !strings.Contains(result.Err.Error(), "promote it or take it back first") {
+	if result := l.apply(deployEntry("", deployVersion(3, ""))); result.Err == nil || !strings.Contains(result.Err.Error(), "promote it or take it back first") {
 		t.Errorf("another version in the middle of a test: %v", result.Err)
 	}
 	l.want(t, "1 and 50 % of 2")
@@ -179,7 +202,7 @@ func TestDeployIsRejectedDuringABTest(t *testing.T) {
 
 func TestComparisonWithAnotherVersionIsRefused(t *testing.T) {
 	l := priceCluster(t)
-	if result := l.apply(isDeploy("d0", deployVersion(2, ""))); !errors.Is(result.Err, rules.ErrStale) {
+	if result := l.apply(deployEntry("d0", deployVersion(2, ""))); !errors.Is(result.Err, rules.ErrStale) {
 		t.Errorf("deploy after a stale comparison: got %v, want ErrStale", result.Err)
 	}
 }
@@ -229,8 +252,8 @@ func TestStepAwaitsTheDecision(t *testing.T) {
 		{"rolled back", "", func(l *log) {
 			l.mustApply(t, deploymentAction(rollback, func(r *weirv1.ChangeDeploymentRequest) { r.Reason = "Too slow." }))
 		}, weirv1.RunState_RUN_STATE_FAILED, "version 2 was taken back: Too slow."},
-		{"deployed directly", "", func(l *log) { l.mustApply(t, isDeploy("d1", deployVersion(2, ""))) }, weirv1.RunState_RUN_STATE_SUCCEEDED, ""},
-		{"superseded", "", func(l *log) { l.mustApply(t, isDeploy("d1", deployVersion(3, ""))) }, weirv1.RunState_RUN_STATE_FAILED, "version 2 was taken back: version 3 is deployed"},
+		{"deployed directly", "", func(l *log) { l.mustApply(t, deployEntry("d1", deployVersion(2, ""))) }, weirv1.RunState_RUN_STATE_SUCCEEDED, ""},
+		{"superseded", "", func(l *log) { l.mustApply(t, deployEntry("d1", deployVersion(3, ""))) }, weirv1.RunState_RUN_STATE_FAILED, "version 2 was taken back: version 3 is deployed"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := priceCluster(t)
@@ -260,11 +283,11 @@ func TestIdenticalRolloutContinues(t *testing.T) {
 	l := priceCluster(t)
 	l.skipChecks = true
 	canary := `,"canary":{"steps":[0.1,0.5]}`
-	l.mustApply(t, isDeploy("d1", deployVersion(2, canary)))
+	l.mustApply(t, deployEntry("d1", deployVersion(2, canary)))
 	l.serve(t, 2)
-	l.mustApply(t, deploymentAction(nodeUsage, func(r *weirv1.ChangeDeploymentRequest) { r.Share = 0.5 }))
+	l.mustApply(t, deploymentAction(setShare, func(r *weirv1.ChangeDeploymentRequest) { r.Share = 0.5 }))
 	before := l.want(t, "1 and 50 % of 2").Trial.Id
-	l.mustApply(t, isDeploy("d1", deployVersion(2, canary)))
+	l.mustApply(t, deployEntry("d1", deployVersion(2, canary)))
 	if after := l.want(t, "1 and 50 % of 2").Trial.Id; after != before {
 		t.Error("the canary restarted")
 	}
@@ -275,7 +298,7 @@ func TestIdenticalRolloutContinues(t *testing.T) {
 	if run := l.run(t, "T"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 		t.Errorf("a step that requests the same rollout is %v", run.State)
 	}
-	l.mustApply(t, isDeploy("d1", deployVersion(2, `,"canary":{"steps":[0.2,0.5]}`)))
+	l.mustApply(t, deployEntry("d1", deployVersion(2, `,"canary":{"steps":[0.2,0.5]}`)))
 	l.serve(t, 2)
 	l.want(t, "1 and 20 % of 2")
 }
@@ -283,7 +306,7 @@ func TestIdenticalRolloutContinues(t *testing.T) {
 // A deploy that specifies memory gets dedicated processes.
 func TestExplicitMemoryIsolatesDeployment(t *testing.T) {
 	l := priceCluster(t)
-	l.mustApply(t, isDeploy("d1", deployVersion(2, `,"memory":1073741824`)))
+	l.mustApply(t, deployEntry("d1", deployVersion(2, `,"memory":1073741824`)))
 	if next := stateview.Deployments(l.Machine, "")[0].Next; !next.GetIsolated() || next.GetResources().GetMemoryBytes() != 1<<30 {
 		t.Errorf("next is %v", next)
 	}
@@ -307,8 +330,8 @@ func TestPromotionMovesAlias(t *testing.T) {
 	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: alias}})
 	named := deployVersion(1, "")
 	named.Alias = "champion"
-	l.mustApply(t, isDeploy("", named))
-	l.mustApply(t, isDeploy("", deployVersion(2, `,"traffic":0.1`)))
+	l.mustApply(t, deployEntry("", named))
+	l.mustApply(t, deployEntry("", deployVersion(2, `,"traffic":0.1`)))
 	l.serve(t, 2)
 	l.mustApply(t, deploymentAction(promote, nil))
 	l.serve(t, 2)
@@ -326,7 +349,7 @@ func randomRollout(t *rapid.T, l *log, number uint64) *weirv1.Entry {
 	case 0:
 		how := rapid.SampledFrom([]string{"", `,"traffic":0.1`, `,"test":{}`, `,"canary":{}`, `,"shadow":1`, `,"canary":{"steps":[]}`}).Draw(t, "how")
 		config := fmt.Sprintf(`{"model":{"name":"m","version":%d,"digest":"d%[1]d","prefix":"models/m/%[1]d"},"name":"d","replicas":%d%s}`, number, number%3, how)
-		return isDeploy("", &weirv1.Deploying{Config: config, Compared: found.GetDigest(), Secret: []byte("s")})
+		return deployEntry("", &weirv1.Deploying{Config: config, Compared: found.GetDigest(), Secret: []byte("s")})
 	case 1:
 		version := rapid.SampledFrom([]*weirv1.ServedVersion{found.GetNext().GetVersion(), trial.GetVersion()}).Draw(t, "version")
 		problem := rapid.SampledFrom([]string{"", "", "damaged"}).Draw(t, "problem")
@@ -348,7 +371,7 @@ func TestDeploymentFollowsItsAlias(t *testing.T) {
 		return &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: &weirv1.SetAliasRequest{Kind: access.KindModel, Name: "price", Alias: "champion", Version: version}}}
 	}
 	l.mustApply(t, champion(2))
-	l.mustApply(t, isDeploy("", first))
+	l.mustApply(t, deployEntry("", first))
 	l.serve(t, 2)
 	l.want(t, "2")
 	if found, _ := stateview.FollowerUpdates(l.Machine); len(found) != 0 {
@@ -363,7 +386,7 @@ func TestDeploymentFollowsItsAlias(t *testing.T) {
 		}
 		next := deployVersion(int(version), `,"follow":true`)
 		next.Alias, next.Problem = "champion", problem
-		l.mustApply(t, isDeploy("d2", next))
+		l.mustApply(t, deployEntry("d2", next))
 		if found, _ := stateview.FollowerUpdates(l.Machine); len(found) != 0 {
 			t.Fatalf("version %d is proposed again", version)
 		}

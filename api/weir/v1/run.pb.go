@@ -4605,8 +4605,8 @@ func (x *DeploymentSettings) GetDrift() *DriftSettings {
 type DeploymentNote struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Time  *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
-	// "deploying", "serving", "failed", "trying" (rollout started), "share" (traffic share changed) or "taken back"
-	// (rolled back).
+	// "deploying", "serving", "failed", "trying" (rollout started), "share" (traffic share changed), "taken back" (rolled
+	// back) or "settings" (settings changed).
 	What string `protobuf:"bytes,2,opt,name=what,proto3" json:"what,omitempty"`
 	// Human-readable detail; may be empty.
 	Text    string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`

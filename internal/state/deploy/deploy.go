@@ -8,12 +8,13 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/notify"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/serve/traffic"
 	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/protobuf/proto"
 )
 
 // CurrentVersion returns the current version of a deployment, or nil.
@@ -97,6 +98,7 @@ const (
 	NoteRollout    = "trying"
 	NoteShare      = "share"
 	NoteRolledBack = "taken back"
+	NoteSettings   = "settings"
 )
 
 // ReasonSuffix returns a reason as the end of a message, or "" if there is none.

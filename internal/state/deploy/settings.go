@@ -107,9 +107,6 @@ func labelsSetting(d *weirv1.Deployment) string {
 	return "{" + strings.Join(parts, ", ") + "}"
 }
 
-// NoteSettings is the kind of note that lists changed settings.
-const NoteSettings = "settings"
-
 // ReportSettings adds the settings that a deploy step has changed to its outputs, as notes.
 func ReportSettings(outputs map[string]string, run *weirv1.Run, step *weirv1.Step, d *weirv1.Deployment) {
 	var notes []string

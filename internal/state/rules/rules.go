@@ -244,4 +244,6 @@ const (
 	RestartNotes Rule = 7
 	// Codes: events and deployment histories store codes with arguments instead of sentences. See package wording.
 	Codes Rule = 7
+	// RollbackUsers: the history of a deployment names the user who ended a rollout.
+	RollbackUsers Rule = 7
 )

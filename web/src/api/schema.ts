@@ -2569,7 +2569,7 @@ export interface components {
             /** @description Login name of the user who requested the change. */
             user?: string;
             version?: number;
-            /** @description "deploying", "serving", "failed", "trying" (rollout started), "share" (traffic share changed) or "taken back" (rolled back). */
+            /** @description "deploying", "serving", "failed", "trying" (rollout started), "share" (traffic share changed), "taken back" (rolled back) or "settings" (settings changed). */
             what?: string;
         };
         /** @description DeploymentSettings holds the settings that apply regardless of the served version. */
