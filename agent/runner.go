@@ -226,7 +226,8 @@ func explainExit(status *weirv1.TaskStatus, spec *weirv1.TaskSpec, cause error, 
 	case cause == taskspec.ErrUnwanted:
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	case cause != nil:
-		exit.Message, exit.WithNode = cause.Error(), true
+		exit.WithNode = true
+		taskspec.SetLossReason(exit, cause.Error())
 	case exit.GetOutOfMemory(): // A shell may exit with 0 although part of its pipeline was killed.
 		if spec.GetRole() == weirv1.Role_ROLE_PS {
 			exit.Message = strings.Replace(exit.GetMessage(), "resources.memory", "resources.servers.memory", 1)

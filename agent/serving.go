@@ -181,7 +181,8 @@ func (a *Agent) reportServingExit(ctx context.Context, t *task, pid int, exit *w
 	case cause == taskspec.ErrUnwanted:
 		status.State = weirv1.TaskState_TASK_STATE_ENDED
 	case cause != nil:
-		exit.Message, exit.WithNode = cause.Error(), true
+		exit.WithNode = true
+		taskspec.SetLossReason(exit, cause.Error())
 	}
 	a.logExit(status)
 	a.setStatus(t, status)
@@ -201,7 +202,7 @@ func (a *Agent) survivingTasks() (ids []string) {
 }
 
 // errOutdated stops a serving process of another release.
-var errOutdated = errors.New("was started by a different release than the agent's")
+var errOutdated = errors.New("it was started by a different release than the agent's")
 
 const (
 	upgradePollInterval = 100 * time.Millisecond

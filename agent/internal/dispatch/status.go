@@ -107,15 +107,13 @@ func (d *Dispatcher) checkExit(t *task, info engine.TaskInfo, known bool, listed
 		} else if info.Exit != nil {
 			status.Exit = proto.CloneOf(info.Exit)
 		}
-		if exit := status.Exit; exit.Code == 0 && exit.Signal == "" && !exit.OutOfMemory {
-			exit.Message = "was lost: " + cmp.Or(exit.Message, "reason unknown") // the message follows the task's name
-		}
+		taskspec.SetLossReason(status.Exit, status.Exit.Message)
 	} else if status = proto.CloneOf(status); status.GetExit().GetWithNode() {
 		if !gone && now.Sub(t.readAt) < reasonTimeout {
 			return
 		}
 		if message := info.Exit.GetMessage(); message != "" {
-			status.Exit.Message = message
+			taskspec.SetLossReason(status.Exit, message)
 		}
 	}
 	if context.Cause(t.ctx) == taskspec.ErrUnwanted {

@@ -3,6 +3,7 @@
 package taskspec
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -23,6 +24,15 @@ func Skipped(spec *weirv1.TaskSpec, cause error) *weirv1.TaskStatus {
 	return &weirv1.TaskStatus{
 		TaskId: spec.GetTaskId(), State: weirv1.TaskState_TASK_STATE_ENDED,
 		Exit: &weirv1.Exit{Message: "not started: " + cause.Error()},
+	}
+}
+
+// SetLossReason records why a process was lost. The message of an exit follows its code or signal; without those it follows
+// the name of the process, and so needs a verb.
+func SetLossReason(exit *weirv1.Exit, reason string) {
+	exit.Message = reason
+	if exit.Code == 0 && exit.Signal == "" && !exit.OutOfMemory {
+		exit.Message = "was lost: " + cmp.Or(reason, "reason unknown")
 	}
 }
 

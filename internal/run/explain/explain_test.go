@@ -106,6 +106,11 @@ func TestFailureReportsRootCause(t *testing.T) {
 			kindNode, "fetch failed: the command on b3 was lost when its node restarted", "weir run retry 7",
 		},
 		{
+			"a command that its agent killed while it stopped",
+			Facts{Run: failedRun(&weirv1.Step{Name: "fetch", Operator: "command"}, &weirv1.Failure{Attempt: 1, Task: task("fetch/1/command/0/1", 9, &weirv1.Exit{Signal: "SIGTERM", Message: "the node's agent was stopped", WithNode: true})}), ErrorLine: -1},
+			kindNode, "fetch failed: the command on b3 was lost: the node's agent was stopped", "weir run retry 7",
+		},
+		{
 			"some runs of a sweep",
 			Facts{Run: failedRun(sweep, &weirv1.Failure{Attempt: 1, Message: "1 of 2 runs did not succeed"}), Failed: inner, Path: []string{"trial"}, Lines: keyError, ErrorLine: errorLine},
 			kindExit, "trial failed in 1 of 2 runs, first in run 8 with rate 0.2: clean failed: KeyError: 'age'", "weir submit FILE --from-run 7",

@@ -9,13 +9,14 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/taskid"
-	"google.golang.org/protobuf/proto"
 )
 
 // The values of weirv1.Cause.Kind.
@@ -261,6 +262,9 @@ func (f Facts) describeCause(c *weirv1.Cause) string {
 		}
 		return fmt.Sprintf(" failed: %s was killed by %s, which Weir did not send", subject, c.Task.GetExit().GetSignal())
 	case kindNode:
+		if exit := c.Task.GetExit(); exit.GetCode() != 0 || exit.GetSignal() != "" { // The message is a reason, without a verb.
+			return fmt.Sprintf(" failed: %s was lost: %s", subject, c.Message)
+		}
 		return fmt.Sprintf(" failed: %s %s", subject, c.Message)
 	}
 	if c.Message == "" {

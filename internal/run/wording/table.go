@@ -23,7 +23,7 @@ var table = []entry{
 	// Tasks and nodes.
 	{"was given up: its node was silent", "was abandoned: its node stopped responding"},
 	{"was given up: the agent of its node was stopped", "was abandoned: its node's agent was stopped"},
-	{"goes on elsewhere: its node is drained", "is rescheduled: its node is being drained"},
+	{"goes on elsewhere: its node is drained", "was evicted: its node is being drained"},
 	{"goes on from what is saved: the cluster was restored", "restarts from its last checkpoint: the cluster was restored"},
 	{"it has lost node ", "it lost node "},
 	{"ended without outputs", "exited without writing its outputs"},

@@ -10,6 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
@@ -18,8 +21,6 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // maxShownFiles is the maximum number of logged files that 'weir run show' lists.
@@ -286,6 +287,8 @@ func describeExit(exit *weirv1.Exit) string {
 		return exit.GetSignal()
 	case exit.GetCode() == 0 && wording.Stalled.In(exit.GetMessage()): // The failure was recorded before the kill.
 		return "stalled"
+	case exit.GetCode() == 0 && exit.GetWithNode():
+		return "no exit code"
 	}
 	return fmt.Sprintf("exit code %d", exit.GetCode())
 }
