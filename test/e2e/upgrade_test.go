@@ -54,6 +54,16 @@ func buildRelease(t *testing.T, commit string) string {
 	return binary
 }
 
+// The soak runs this test first, because the first builds take longer than the upgrade tests.
+func TestReleasesBuild(t *testing.T) {
+	soak.Only(t)
+	for _, release := range earlierReleases {
+		if r := run(t, buildRelease(t, release), baseEnvironment(t.TempDir()), "version"); r.code != 0 {
+			t.Errorf("release %s does not run: %s", release, r.stderr)
+		}
+	}
+}
+
 // runsSnapshot returns a deterministic encoding of all runs as the leader reports them.
 func (p *controlPlane) runsSnapshot() []byte {
 	p.t.Helper()

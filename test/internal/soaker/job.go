@@ -35,6 +35,8 @@ type job struct {
 
 	// tests holds the names of tests, separated by spaces, by package directory. They run with the long sizes.
 	tests map[string]string
+	// setupTest is one of the tests. It fills a cache for the others, and so runs during the setup too.
+	setupTest string
 	// tag is a build tag that the tests need.
 	tag string
 	// race holds the patterns, separated by spaces, of packages whose short tests run under the race detector.
@@ -72,6 +74,9 @@ func (j job) scripts() (setup, run string) {
 	if slices.ContainsFunc(j.testNames(), func(name string) bool { return strings.HasPrefix(name, "TestPython") }) {
 		setup += ` && test/python/install "$PWD/` + pythonDir + `"`
 		environment += `WEIR_TEST_PYTHON=1 WEIR_PYTHON="$PWD/` + pythonDir + `/bin/python" `
+	}
+	if j.setupTest != "" {
+		setup += " && " + environment + "go test -vet=off -count 1 -timeout 0 -run '^" + j.setupTest + "$' " + packages
 	}
 	return setup, environment + goTest + "-v -run '^(" + strings.Join(j.testNames(), "|") + ")$' " + packages
 }

@@ -56,8 +56,9 @@ var jobs = []job{
 		TestOverloadDoesNotStopTraining`)},
 	{name: "coordinators", minutes: 3, contents: "leader kills, full disks and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
 		TestFullDisksLoseNoAcceptedRuns TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
-	{name: "upgrade", minutes: 4, contents: "rolling upgrades from every release, and their agents", tests: e2e(`TestRollingUpgrade
-		TestActiveStateWithEarlierAgents TestTrainingContinuesDuringUpgrade TestLegacyPortsServeAfterAnUpgrade`)},
+	{name: "upgrade", minutes: 4, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
+		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestTrainingContinuesDuringUpgrade
+		TestLegacyPortsServeAfterAnUpgrade`)},
 	{name: "network", minutes: 3, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
