@@ -70,7 +70,7 @@ if TYPE_CHECKING:
         retries: int
         """Number of times the whole step is retried after a failure. Default: 1, or 0 for commands."""
         restarts: int
-        """Number of times lost processes are replaced within one attempt. The count is reset whenever a training job makes new progress, and when a command commits a higher step or saves a checkpoint with new content. A command that sets 'processes' restarts all of its processes together. Default: 10 for the train operator, 3 for commands that set 'processes', otherwise 0."""
+        """Number of times lost processes are replaced within one attempt. A worker or server whose work others take over does not count. The count is reset whenever a training job makes new progress, and when a command commits a higher step or saves a checkpoint with new content. A command that sets 'processes' restarts all of its processes together. Default: 10 for the train operator, 3 for commands that set 'processes', otherwise 0."""
         timeout: str
         """Time limit for one attempt, such as 30m. Default: no limit."""
         cache: bool

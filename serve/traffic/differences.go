@@ -41,6 +41,13 @@ func addTimes(a, b []uint64) []uint64 {
 	return a
 }
 
+func requests(n uint64) string {
+	if n == 1 {
+		return "1 request"
+	}
+	return humanize.Count(n) + " requests"
+}
+
 // Describe returns the sums with a human-readable summary.
 func Describe(sums *weirv1.AnswersCompared) Differences {
 	d := Differences{Sums: sums}
@@ -48,7 +55,7 @@ func Describe(sums *weirv1.AnswersCompared) Differences {
 		d.Text = "No predictions have been compared yet."
 		return d
 	}
-	d.Text = fmt.Sprintf("Both versions served %s requests.", humanize.Count(sums.Requests))
+	d.Text = fmt.Sprintf("Both versions served %s.", requests(sums.Requests))
 	if sums.Classes > 0 {
 		d.Text += fmt.Sprintf(" The predicted class matches for %s of records.", formatPercent(rate(sums.Same, sums.Classes)))
 	}
@@ -61,7 +68,7 @@ func Describe(sums *weirv1.AnswersCompared) Differences {
 		d.Text += "."
 	}
 	if sums.Failed > 0 {
-		d.Text += fmt.Sprintf(" The candidate failed on %s requests that the current version served.", humanize.Count(sums.Failed))
+		d.Text += fmt.Sprintf(" The candidate failed on %s that the current version served.", requests(sums.Failed))
 	}
 	var old, candidate Times
 	old.Add(sums.ControlTimes)

@@ -76,7 +76,7 @@ func Compare(runs []*weirv1.Run, o Options) (*weirv1.CompareRunsResponse, error)
 	read := rows(data, func(d map[string]string) map[string]string { return d }, func(digest string) string { return digest })
 	for _, r := range read {
 		if strings.HasPrefix(r.name, evaluatedPrefix) && r.differs() && !slices.Contains(r.values, "") {
-			c.Warnings = append(c.Warnings, fmt.Sprintf("%s evaluated different records in these runs, so its metrics are not comparable",
+			c.Warnings = append(c.Warnings, fmt.Sprintf("%s evaluated different files or splits in these runs, so its metrics may not be comparable",
 				strings.TrimPrefix(r.name, evaluatedPrefix)))
 		}
 	}

@@ -94,7 +94,7 @@ func TestComparisonShowsDifferences(t *testing.T) {
 		t.Errorf("runs with two rates: %v", c)
 	}
 	c = compare(t, one, other)
-	if len(c.Data) != 1 || len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "different records") {
+	if len(c.Data) != 1 || len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "different files or splits") {
 		t.Errorf("runs that were scored on other records: %v", c)
 	}
 	if strings.Contains(c.Sentence, "better") || strings.Contains(c.Sentence, "same auc") {

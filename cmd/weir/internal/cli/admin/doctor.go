@@ -246,7 +246,7 @@ func clusterFindings(cluster *weirv1.ShowClusterResponse, clientVersion string) 
 }
 
 // uncheckedNote describes what cannot be checked from inside the cluster.
-const uncheckedNote = "whether your applications can reach port 8000 on the nodes, and users can reach port 7070 on the coordinators"
+const uncheckedNote = "whether your applications can reach the serving port of the nodes (default 8000), and users the coordinators (default 7070)"
 
 // checkAllMachines runs diagnostics on every machine of the cluster and prints the findings.
 func checkAllMachines(ctx context.Context, out io.Writer, format output.Format) error {

@@ -24,7 +24,7 @@ func newRunCompareCommand() *cobra.Command {
 		Use:   "compare RUN...",
 		Short: "Compare the parameters and metrics of runs",
 		Long: `Show the parameters and data that differ between runs, and all of their metrics. A warning
-is printed if the runs were evaluated on different records.
+is printed if the runs were evaluated on different files or splits.
 
 A sweep, or a run with nested MLflow runs, is expanded to its child runs. For more than
 eight runs, the output shows hyperparameter importance and the best runs.`,

@@ -89,6 +89,8 @@ func cancelRuns(ctx context.Context, cmd *cobra.Command, client weirv1.ControlCl
 		text := "run %d is %s\n"
 		if run.GetEndedAt() == nil {
 			text = "run %d is still %s because it has steps that always run; cancel it again to stop them too\n"
+		} else if state := run.GetState(); state == weirv1.RunState_RUN_STATE_SUCCEEDED || state == weirv1.RunState_RUN_STATE_FAILED {
+			text = "run %d has already %s\n"
 		}
 		fmt.Fprintf(cmd.OutOrStdout(), text, run.GetNumber(), output.Enum(run.GetState()))
 	}

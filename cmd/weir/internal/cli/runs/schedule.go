@@ -198,7 +198,7 @@ func formatNext(s *weirv1.Schedule, now time.Time) string {
 	case s.GetNext() == nil:
 		return "-"
 	default:
-		return fmt.Sprintf("%s, in %s", next.Local().Format("Mon 2 Jan 15:04"), output.Duration(next.Sub(now)))
+		return fmt.Sprintf("%s, in %s", next.Local().Format("Mon 2 Jan 15:04 MST"), output.Duration(next.Sub(now)))
 	}
 }
 
