@@ -26,6 +26,8 @@ def on_config(config: MkDocsConfig) -> None:
 
 def on_page_markdown(markdown: str, page: Page, config: MkDocsConfig, **_: object) -> str:
     """Point links that leave docs/ at the repository, and unescape pipes in code in tables, as GitHub does."""
+    if page.file.src_uri == "reference/http.md":
+        page.meta["search"] = {"boost": 0.2}  # Its hundreds of schema names would otherwise outrank the guides.
 
     def resolve(link: re.Match[str]) -> str:
         path = posixpath.normpath(posixpath.join("docs", posixpath.dirname(page.file.src_uri), link[0]))

@@ -287,8 +287,8 @@ func describeExit(exit *weirv1.Exit) string {
 		return exit.GetSignal()
 	case exit.GetCode() == 0 && wording.Stalled.In(exit.GetMessage()): // The failure was recorded before the kill.
 		return "stalled"
-	case exit.GetCode() == 0 && exit.GetWithNode():
-		return "no exit code"
+	case exit.GetCode() == 0 && exit.GetWithNode(): // The code is unknown, or does not mean success.
+		return "interrupted"
 	}
 	return fmt.Sprintf("exit code %d", exit.GetCode())
 }
