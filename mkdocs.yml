@@ -10,7 +10,10 @@ validation:
   unrecognized_links: warn
   anchors: warn
 hooks: [tools/site/hooks.py]
-plugins: [search]
+plugins:
+  - search:
+      # The default splits only at spaces and hyphens, so "sso" would not find "(SSO)".
+      separator: '[\s\-,:;!?=\[\]()"`/]+|\.(?!\d)|&[lg]t;'
 theme:
   name: material
   font: false # Do not load fonts from a third party.
