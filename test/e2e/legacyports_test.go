@@ -39,7 +39,7 @@ func TestLegacyPortsServeAfterAnUpgrade(t *testing.T) {
 	addresses := freePorts(t, 3) // consecutive, because the old agent picks the lowest free ports of its range
 	_, firstPort, _ := net.SplitHostPort(addresses[0])
 	home := t.TempDir()
-	t.Cleanup(func() { stopGateways(home) })
+	t.Cleanup(func() { stopServing(home) })
 	environment := baseEnvironment(home, "WEIR_TOKEN="+planeToken, "WEIR_ADDR="+strings.Join(p.addresses, ","))
 	startAgent := func(program string) (stop func()) {
 		agent := exec.Command(program, "agent", "--name", "n1", "--coordinators", strings.Join(p.addresses, ","), "--serve-port", firstPort,

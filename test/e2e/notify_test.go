@@ -97,7 +97,7 @@ func TestNotificationsArriveDespiteReceiversAndLeaderKills(t *testing.T) {
 	t.Parallel()
 	p := startControlPlane(t, "local", []string{t.TempDir(), t.TempDir(), t.TempDir()})
 	home := t.TempDir()
-	t.Cleanup(func() { stopGateways(home) })
+	t.Cleanup(func() { stopServing(home) })
 	addresses := strings.Join(p.addresses, ",")
 	environment := baseEnvironment(home, "WEIR_TOKEN="+planeToken, "WEIR_ADDR="+addresses)
 	agent := exec.Command(p.binary, "agent", "--name", "n1", "--coordinators", addresses, "--serve-port", "0",

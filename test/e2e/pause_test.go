@@ -261,7 +261,7 @@ func pausableTwoNodeCluster(t *testing.T) *pausableCluster {
 	home := t.TempDir()
 	var serving []int
 	t.Cleanup(func() { // Gateways and serving processes outlive their agents.
-		stopGateways(home)
+		stopServing(home)
 		for _, pid := range serving {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // It may have exited already.
 		}

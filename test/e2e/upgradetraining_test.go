@@ -57,7 +57,7 @@ func (a *planeAgents) start(name, program string) {
 	a.t.Helper()
 	home := filepath.Join(rootDir, "agent-"+name)
 	if a.running[name] == nil {
-		a.t.Cleanup(func() { stopGateways(home) })
+		a.t.Cleanup(func() { stopServing(home) })
 	}
 	if err := os.MkdirAll(home, 0o755); err != nil {
 		a.t.Fatal(err)
@@ -78,14 +78,20 @@ func (a *planeAgents) start(name, program string) {
 	a.running[name] = command
 }
 
-// stopGateways terminates the gateways that outlive the agents with the given home directory. There is one for each
-// serving directory.
-func stopGateways(home string) {
-	paths, _ := filepath.Glob(filepath.Join(home, ".local", "state", "weir", "serving", "*", "gateway.json")) // The pattern is valid.
-	for _, slot := range paths {
-		var record gatewayRecord
-		if content, err := os.ReadFile(slot); err == nil && json.Unmarshal(content, &record) == nil && record.PID > 0 {
-			_ = syscall.Kill(record.PID, syscall.SIGTERM) // It may have exited already.
+// stopServing terminates the gateways and serving processes that outlive the agents with the given home directory.
+func stopServing(home string) {
+	for _, pattern := range []string{"*/gateway.json", "*/tasks/*/record.json"} {
+		paths, _ := filepath.Glob(filepath.Join(home, ".local", "state", "weir", "serving", pattern)) // The pattern is valid.
+		for _, path := range paths {
+			var record struct {
+				PID   int               // of a gateway
+				Trace struct{ PID int } // of a serving process
+			}
+			if content, err := os.ReadFile(path); err == nil && json.Unmarshal(content, &record) == nil {
+				if pid := max(record.PID, record.Trace.PID); pid > 0 {
+					_ = syscall.Kill(pid, syscall.SIGTERM) // It may have exited already.
+				}
+			}
 		}
 	}
 }
