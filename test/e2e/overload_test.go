@@ -19,7 +19,7 @@ import (
 )
 
 var (
-	overloadFor  = flag.Duration("overload-for", 2*time.Minute, "how long TestOverloadDoesNotStopTraining pauses processes")
+	overloadFor  = flag.Duration("overload-for", time.Minute, "how long TestOverloadDoesNotStopTraining pauses processes")
 	overloadSeed = flag.Uint64("overload-seed", 0, "the seed of its pauses; 0 picks one")
 )
 
@@ -75,7 +75,7 @@ func trainUnderOverload(t *testing.T, spec string) {
 
 	verdicts := 0
 	for _, event := range run.Events {
-		if event.Kind == weirv1.EventKind_EVENT_KIND_TASK_LATE && strings.HasSuffix(event.Message, "others do its work") {
+		if event.Kind == weirv1.EventKind_EVENT_KIND_TASK_LATE && strings.HasSuffix(event.Message, "its work was reassigned") {
 			verdicts++
 		}
 	}

@@ -3,7 +3,7 @@ package main
 // e2e returns the tests of a job that has only end-to-end tests.
 func e2e(names string) map[string]string { return map[string]string{"test/e2e": names} }
 
-// jobs is the soak. A job takes at most eight minutes, and all together at most 100. If one outgrows its time, split it
+// jobs is the soak. A job takes at most eight minutes, and all together at most 110. If one outgrows its time, split it
 // or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 1, contents: "the training protocol with fresh seeds", tests: map[string]string{
@@ -12,7 +12,7 @@ var jobs = []job{
 	{name: "planted", minutes: 2, contents: "planted bugs and needless partition moves in the simulator", tag: "planted", tests: map[string]string{
 		"training/sim": "TestPlantedBugsAreFound TestRestlessPartitions",
 	}},
-	{name: "mutants", minutes: 6, contents: "mutation tests", tests: map[string]string{
+	{name: "mutants", minutes: 7, contents: "mutation tests", tests: map[string]string{
 		"test/mutation": "TestMutantsAreCaught",
 	}},
 	{name: "race-control", minutes: 4, contents: "the race detector on the coordinator and its clients", race: "./coordinator/... ./client/... ./workflow/..."},
@@ -52,11 +52,11 @@ var jobs = []job{
 		TestDrillAsyncModes`)},
 	{name: "kills", minutes: 2, contents: "kills of every role during training, and faulty nodes", tests: e2e(`TestClusterSurvivesKillOfAnyRole
 		TestRunsAvoidFaultyNodes`)},
-	{name: "pauses", minutes: 5, contents: "paused processes and overload", tests: e2e(`TestPauses TestSuspendedProcessDoesNotStallTraining
-		TestOverloadDoesNotStopTraining`)},
+	{name: "pauses", minutes: 5, contents: "paused processes", tests: e2e("TestPauses TestSuspendedProcessDoesNotStallTraining")},
+	{name: "overload", minutes: 4, contents: "training on an overloaded machine", tests: e2e("TestOverloadDoesNotStopTraining")},
 	{name: "coordinators", minutes: 3, contents: "leader kills, full disks and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
 		TestFullDisksLoseNoAcceptedRuns TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
-	{name: "upgrade", minutes: 4, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
+	{name: "upgrade", minutes: 7, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
 		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestTrainingContinuesDuringUpgrade
 		TestLegacyPortsServeAfterAnUpgrade`)},
 	{name: "network", minutes: 3, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
@@ -69,7 +69,7 @@ var jobs = []job{
 	{name: "profiles", minutes: 3, contents: "planted bottlenecks and stragglers", tests: map[string]string{
 		"test/hosts": "TestProfileNamesEachBottleneck TestPythonProfileNamesSlowData TestStragglersAreRelieved",
 	}},
-	{name: "sharing", minutes: 5, contents: "preemption, noisy neighbors, and job throughput beside Slurm", tests: e2e(`TestTrainingYieldsToOtherWork
+	{name: "sharing", minutes: 6, contents: "preemption, noisy neighbors, and job throughput beside Slurm", tests: e2e(`TestTrainingYieldsToOtherWork
 		TestNoisyNeighbor TestSpeedOfJobs`)},
 	{name: "serving", minutes: 2, contents: "kills and rollouts under load, and the Triton client", tests: e2e(`TestSwapsUnderLoad TestTritonClient
 		TestNoRequestFailsWhenProcessesAreKilled TestGatewayRecoversFromKills TestChallengerReplacesLightGBMModel`)},

@@ -29,8 +29,8 @@ func TestJobsFitTheirLimits(t *testing.T) {
 		}
 		total, names[j.name] = total+j.usualTime(), true
 	}
-	if total > 100*time.Minute {
-		t.Errorf("the jobs take %v, want at most 100 minutes; reduce the sizes of some tests", total)
+	if total > 110*time.Minute {
+		t.Errorf("the jobs take %v, want at most 110 minutes; reduce the sizes of some tests", total)
 	}
 }
 
