@@ -169,7 +169,7 @@ func TestTrainingContinuesDuringUpgrade(t *testing.T) {
 				t.Cleanup(func() { agents.stop(name) })
 			}
 			spec := filepath.Join(t.TempDir(), "long.yaml")
-			const epochs = 1800 // about 2.5 times as long as replacing every process of the cluster
+			const epochs = 600 // 27,000 steps, of which replacing every process of the cluster takes about 6,000
 			if err := os.WriteFile(spec, fmt.Appendf(nil, longTraining, data, epochs), 0o600); err != nil {
 				t.Fatal(err)
 			}
