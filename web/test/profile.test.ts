@@ -35,12 +35,18 @@ test('the profile has a bar and a heat map for each process', async ({ page, wei
     `x,y\n${Array.from({ length: 200 }, (_, i) => `${i % 17},${i % 17 > 8 ? 'a' : 'b'}`).join('\n')}\n`,
   )
   const output = await weir('submit', await write('profiled.yaml', training), '-p', `data=${data}`, '--fresh', '--watch', '-o', 'json')
-  await page.goto(`/runs/${(JSON.parse(output) as { number: number }).number}?tab=profile`)
+  const { number } = JSON.parse(output) as { number: number }
+  await page.goto(`/runs/${number}?tab=profile`)
   const table = page.getByRole('table', { name: 'Time by process' })
   await expect(table.getByRole('row', { name: /worker 0/ }).getByRole('img', { name: /Compute \d+%/ })).toBeVisible()
 
   await page.route('**/runs/*/profile*', (route) => route.fulfill({ json: largeJob() }))
+  // Whether a real job is slow enough for a verdict depends on the machine.
+  const json = await (await page.request.get(`/api/v1/runs/${number}`)).json()
+  for (const step of json.run.steps) step.verdict = largeJob().verdict
+  await page.route(`**/api/v1/runs/${number}`, (route) => route.fulfill({ json }))
   await page.reload()
+  await expect(page.getByRole('link', { name: 'Why is it slow?' })).toBeVisible()
   await expect(table.getByRole('row')).toHaveCount(81)
   await expect(table.getByRole('row', { name: /worker 37/ }).getByRole('img', { name: /Paused 53%/ })).toBeVisible()
   await checkPage('run-profile')

@@ -76,7 +76,7 @@ export function Deployment({ name }: { name: string }) {
                 keyboard={false}
               />
             </section>
-            <section aria-label="Endpoints" className="serving-endpoints">
+            <section aria-label="Endpoints">
               <h2>Endpoints</h2>
               <p>
                 {plural(d?.replicas ?? 0, 'replica', 'replicas')} of{' '}
