@@ -49,12 +49,10 @@ func (m mutant) source(t *testing.T) string {
 	return edit.First(string(content), m.original, m.replacement)
 }
 
-func forEachMutant(t *testing.T, f func(*testing.T, mutant)) {
-	all := maps.Clone(mutants)
-	maps.Copy(all, libraryMutants)
-	for _, area := range slices.Sorted(maps.Keys(all)) {
+func forEachMutant(t *testing.T, byArea map[string][]mutant, f func(*testing.T, mutant)) {
+	for _, area := range slices.Sorted(maps.Keys(byArea)) {
 		t.Run(area, func(t *testing.T) {
-			for _, m := range all[area] {
+			for _, m := range byArea[area] {
 				t.Run(m.name, func(t *testing.T) { f(t, m) })
 			}
 		})
@@ -62,7 +60,9 @@ func forEachMutant(t *testing.T, f func(*testing.T, mutant)) {
 }
 
 func TestMutantsApply(t *testing.T) {
-	forEachMutant(t, func(t *testing.T, m mutant) {
+	all := maps.Clone(mutants)
+	maps.Copy(all, libraryMutants)
+	forEachMutant(t, all, func(t *testing.T, m mutant) {
 		if _, err := parser.ParseFile(token.NewFileSet(), m.file, m.source(t), parser.SkipObjectResolution); err != nil {
 			t.Error(err)
 		}
@@ -84,11 +84,14 @@ func TestMutantsApply(t *testing.T) {
 	})
 }
 
-func TestMutantsAreCaught(t *testing.T) {
+func TestMutantsAreCaught(t *testing.T)        { checkCaught(t, mutants) }
+func TestLibraryMutantsAreCaught(t *testing.T) { checkCaught(t, libraryMutants) }
+
+func checkCaught(t *testing.T, byArea map[string][]mutant) {
 	soak.Only(t)
 	controlDir := t.TempDir()
 	controls := make(map[string]string) // Paths of unmutated test binaries, by package directory.
-	forEachMutant(t, func(t *testing.T, m mutant) {
+	forEachMutant(t, byArea, func(t *testing.T, m mutant) {
 		dir, test := m.target()
 		if controls[dir] == "" {
 			controls[dir] = build(t, dir, filepath.Join(controlDir, dir))
