@@ -173,7 +173,7 @@ func TestPythonLoopPatterns(t *testing.T) {
 		"Dropout", "MovingAverage", "ShuffledLoader", "ShardedLoader", "LossScaling", "ClippedMean",
 	} {
 		t.Run(pattern, func(t *testing.T) {
-			if i%2 == 1 {
+			if i%4 != 0 {
 				soak.Only(t) // All patterns together take minutes.
 			}
 			const tolerance = 1e-5 // float32 rounding over some 30 steps

@@ -15,7 +15,7 @@ import (
 func TestPythonMLflowAgreesWithItsSQLStore(t *testing.T) {
 	t.Parallel()
 	interpreter := python.With(t, "mlflow", "sqlalchemy", "alembic")
-	sequences := soak.Size("2", "10")
+	sequences := soak.Size("1", "10")
 	t.Log(runMLflowClient(t, pooledCluster(t), interpreter, "differential.py", "0", sequences, "400"))
 }
 

@@ -32,7 +32,8 @@ func (c *cluster) runPython(t *testing.T, python, dir string, arguments ...strin
 		t.Fatal(err)
 	}
 	command := exec.CommandContext(t.Context(), python, arguments...)
-	command.Dir, command.Env = dir, append(c.environment, "PYTHONPATH="+source, "PATH="+programs+":"+os.Getenv("PATH"))
+	// OpenMP threads spin while they wait for each other, which makes small fits many times slower on a busy machine.
+	command.Dir, command.Env = dir, append(c.environment, "PYTHONPATH="+source, "PATH="+programs+":"+os.Getenv("PATH"), "OMP_NUM_THREADS=1")
 	var stderr strings.Builder
 	command.Stderr = &stderr
 	out, err := command.Output()

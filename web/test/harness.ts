@@ -65,7 +65,9 @@ export const test = base.extend<Fixtures>({
         if (rules?.length === 0) continue
         // The default mode opens a second page for each analysis, which only pages with frames need.
         const axe = new AxeBuilder({ page }).setLegacyMode().options({ resultTypes: ['violations'] })
-        const { violations } = await (rules ? axe.withRules(rules) : axe).analyze()
+        if (rules) axe.withRules(rules)
+        else if (width < 1280) axe.disableRules('color-contrast') // It takes half of the time, and colors do not depend on the width.
+        const { violations } = await axe.analyze()
         const found = violations.map((v) => `${v.id}: ${v.help}\n${v.nodes.map((n) => `  ${n.target}: ${n.failureSummary}`).join('\n')}`)
         expect(found.join('\n'), `axe, ${name}, ${colorScheme}, ${width} pixels wide`).toBe('')
       }
