@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weir-ml/weir/agent/internal/procfs"
 )
 
 // forkedPrograms tracks the programs that the fork server started for a task. They are not descendants of the task's
@@ -21,18 +23,8 @@ func (f forkedPrograms) sample(parent, group int) (bytesUsed uint64) {
 	if parent == 0 {
 		return 0
 	}
-	var children []byte                                                 // the kernel lists children per thread
-	threads, _ := os.ReadDir("/proc/" + strconv.Itoa(parent) + "/task") // empty after the process exits, here and below
-	for _, thread := range threads {
-		list, _ := os.ReadFile("/proc/" + strconv.Itoa(parent) + "/task/" + thread.Name() + "/children")
-		children = append(append(children, list...), ' ')
-	}
 	var serverBytes uint64
-	for _, field := range bytes.Fields(children) {
-		pid, err := strconv.Atoi(string(field))
-		if err != nil {
-			continue
-		}
+	for _, pid := range procfs.Children(parent) {
 		if pgid, err := unix.Getpgid(pid); err != nil || pgid != group {
 			continue
 		}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weir-ml/weir/agent/internal/procfs"
 )
 
 func sysProcAttr() *syscall.SysProcAttr {
@@ -157,17 +159,9 @@ func treeUsage(pid int) (bytesUsed, ticks uint64) {
 		return 0, 0
 	}
 	bytesUsed, ticks = privateMemory(fields), cpuTicks(pid)
-
-	directory := "/proc/" + strconv.Itoa(pid)
-	threads, _ := os.ReadDir(directory + "/task")
-	for _, thread := range threads {
-		children, _ := os.ReadFile(directory + "/task/" + thread.Name() + "/children")
-		for _, child := range bytes.Fields(children) {
-			if child, err := strconv.Atoi(string(child)); err == nil {
-				childBytes, childTicks := treeUsage(child)
-				bytesUsed, ticks = bytesUsed+childBytes, ticks+childTicks
-			}
-		}
+	for _, child := range procfs.Children(pid) {
+		childBytes, childTicks := treeUsage(child)
+		bytesUsed, ticks = bytesUsed+childBytes, ticks+childTicks
 	}
 	return bytesUsed, ticks
 }

@@ -1,5 +1,5 @@
-// Package procfs reads the small text files of /proc, /sys and similar directories. It takes an fs.FS, so that tests can
-// supply the files.
+// Package procfs reads the small text files of /proc, /sys and similar directories. Most functions take an fs.FS, so that
+// tests can supply the files.
 package procfs
 
 import (
@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"fmt"
 	"io/fs"
+	"os"
 	"strconv"
 	"strings"
 )
@@ -29,4 +30,19 @@ func Field(root fs.FS, file, name string) (uint64, error) {
 		}
 	}
 	return 0, fmt.Errorf("%s has no line %s", file, name)
+}
+
+// Children returns the child processes of a process. It returns nil after the process exits, and on systems without /proc.
+func Children(pid int) (children []int) {
+	dir := "/proc/" + strconv.Itoa(pid) + "/task/" // The kernel lists children per thread.
+	threads, _ := os.ReadDir(dir)
+	for _, thread := range threads {
+		list, _ := os.ReadFile(dir + thread.Name() + "/children")
+		for field := range bytes.FieldsSeq(list) {
+			if child, err := strconv.Atoi(string(field)); err == nil {
+				children = append(children, child)
+			}
+		}
+	}
+	return children
 }

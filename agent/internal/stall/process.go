@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/weir-ml/weir/agent/internal/procfs"
 	"github.com/weir-ml/weir/agent/internal/taskenv"
 )
 
@@ -50,14 +51,7 @@ func processTree(pid int) (tree []proc) {
 		p.name, p.state = stat[start+1:end], stat[end+2]
 		p.rank, p.worker = taskenv.Lookup(environment, "RANK"), taskenv.Lookup(environment, "TORCHELASTIC_ERROR_FILE")
 		tree = append(tree, p)
-		threads, _ := os.ReadDir(p.path("task"))
-		for _, thread := range threads {
-			for child := range strings.FieldsSeq(p.read("task/" + thread.Name() + "/children")) {
-				if child, err := strconv.Atoi(child); err == nil {
-					pids = append(pids, child)
-				}
-			}
-		}
+		pids = append(pids, procfs.Children(p.pid)...)
 	}
 	return tree
 }
