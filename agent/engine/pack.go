@@ -7,6 +7,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"io"
+	"slices"
 )
 
 // Pack encodes one list of orders per allocation as gzipped, line-wrapped base64, so that a job script can hold the
@@ -21,14 +22,8 @@ func Pack(orders [][][]byte) (string, error) {
 		return "", fmt.Errorf("engine: encode task specs: %w", err)
 	}
 	const width = 120
-	var text bytes.Buffer
-	for rest := base64.StdEncoding.EncodeToString(packed.Bytes()); rest != ""; rest = rest[min(width, len(rest)):] {
-		text.WriteString(rest[:min(width, len(rest))])
-		if len(rest) > width {
-			text.WriteByte('\n')
-		}
-	}
-	return text.String(), nil
+	lines := slices.Collect(slices.Chunk(base64.StdEncoding.AppendEncode(nil, packed.Bytes()), width))
+	return string(bytes.Join(lines, []byte("\n"))), nil
 }
 
 // Unpack decodes the output of Pack to one JSON list of orders per allocation. It passes plain JSON through unchanged.

@@ -73,9 +73,7 @@ func New(cfg Config, client *apiserver.Client) (*Engine, error) {
 	if cfg.Image == "" {
 		return nil, errors.New("the kubernetes engine needs a container image with the Weir binary")
 	}
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	t, err := parseTemplate(cfg.Template)
 	if err != nil {
 		return nil, err

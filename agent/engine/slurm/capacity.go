@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -76,10 +77,7 @@ func inPartition(machines []machine, partition string) (found []machine) {
 	names := strings.Split(partition, ",")
 	known := make(map[string]bool)
 	for _, m := range machines {
-		matches := partition == "" && m.isDefault
-		for _, name := range names {
-			matches = matches || name != "" && name == m.partition
-		}
+		matches := partition == "" && m.isDefault || m.partition != "" && slices.Contains(names, m.partition)
 		if matches && !known[m.name] {
 			known[m.name] = true
 			found = append(found, m)

@@ -76,9 +76,7 @@ func New(cfg Config) (*Engine, error) {
 		}
 		return '-'
 	}, cfg.Node)
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
+	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	// The partition also determines the node's capacity, so it is not enough that sbatch reads the variable.
 	cfg.Partition = cmp.Or(cfg.Partition, os.Getenv("SBATCH_PARTITION"))
 	if names := ignoredVariables(os.Environ()); len(names) > 0 {

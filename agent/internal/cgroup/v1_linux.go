@@ -76,8 +76,7 @@ func (v hierarchyV1) open(name string, lim limits) (Group, error) {
 func resourcesV1(lim limits) *specs.LinuxResources {
 	resources := &specs.LinuxResources{CPU: &specs.LinuxCPU{}, Memory: &specs.LinuxMemory{}}
 	if lim.cpuMillis > 0 {
-		shares := max(lim.cpuMillis*1024/1000, 2) // an ordinary thread has 1024 shares; the minimum is 2
-		resources.CPU.Shares = &shares
+		resources.CPU.Shares = new(max(lim.cpuMillis*1024/1000, 2)) // an ordinary thread has 1024 shares; the minimum is 2
 	}
 	if lim.enforceQuota && lim.cpuMillis > 0 {
 		quota, period := quotaMicros(lim.cpuMillis), uint64(periodMicros)

@@ -129,8 +129,7 @@ func (v hierarchyV2) open(name string, lim limits) (Group, error) {
 func resourcesV2(lim limits) *cgroup2.Resources {
 	resources := &cgroup2.Resources{CPU: &cgroup2.CPU{}, Memory: &cgroup2.Memory{}}
 	if lim.cpuMillis > 0 {
-		weight := min(max(lim.cpuMillis/10, 1), 10_000) // the default weight, 100, equals that of one thread
-		resources.CPU.Weight = &weight
+		resources.CPU.Weight = new(min(max(lim.cpuMillis/10, 1), 10_000)) // the default weight, 100, equals that of one thread
 	}
 	if lim.enforceQuota && lim.cpuMillis > 0 {
 		quota, period := quotaMicros(lim.cpuMillis), uint64(periodMicros)

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/redact"
 )
 
@@ -92,9 +93,5 @@ const maxReasonRunes = 200
 // LastLine returns the last nonblank line, truncated. For a failed command, that is usually its error message. The
 // report of a launcher such as torchrun is replaced by the error of the rank.
 func (l *lineWriter) LastLine() string {
-	text := []rune(strings.ToValidUTF8(strings.TrimSpace(l.reason.last), "\uFFFD"))
-	if len(text) > maxReasonRunes {
-		return string(text[:maxReasonRunes-1]) + "…"
-	}
-	return string(text)
+	return humanize.Truncate(strings.ToValidUTF8(strings.TrimSpace(l.reason.last), "\uFFFD"), maxReasonRunes)
 }
