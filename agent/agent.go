@@ -203,10 +203,7 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher proce
 		device.SetCapacity(cfg.Resources, cfg.Devices)
 	}
 	cfg.TaskLogLevel, cfg.TaskLogFormat = cmp.Or(cfg.TaskLogLevel, "info"), cmp.Or(cfg.TaskLogFormat, "text")
-	logger := cfg.Logger
-	if logger == nil {
-		logger = slog.New(slog.DiscardHandler)
-	}
+	logger := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	taskPorts := cfg.ServePorts
 	if _, ok := launcher.(process.Detacher); ok && cfg.Serving != "" && taskPorts.First < taskPorts.Last {
 		taskPorts.First++ // the first port is the gateway's
@@ -474,4 +471,15 @@ func (a *Agent) takeReports() []*weirv1.NodeReport {
 	}
 	a.fileReplies, a.diagnostics = nil, nil
 	return reports
+}
+
+// background calls run in a new goroutine. stop cancels its context and waits until it has returned.
+func background(ctx context.Context, run func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { run(ctx) })
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 	"unicode"
 
@@ -176,21 +175,15 @@ func (u *checkpointUploader) start() (end func(exitedCleanly, stopped bool)) {
 			}
 		}
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for interval := saveInterval; ; {
-			if !wait.Sleep(ctx, interval) {
-				return
-			}
+	stopScans := background(context.Background(), func(ctx context.Context) {
+		for interval := saveInterval; wait.Sleep(ctx, interval); {
 			startTime := time.Now()
 			u.scan(ctx, false)
 			interval = max(saveInterval, saveFactor*time.Since(startTime))
 		}
 	})
 	return func(exitedCleanly, stopped bool) {
-		cancel()
-		wg.Wait()
+		stopScans()
 		if !exitedCleanly || stopped {
 			ctx, cancel := context.WithTimeout(context.Background(), lastSaveTimeout)
 			defer cancel()

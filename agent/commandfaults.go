@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"sync"
 	"syscall"
 	"time"
 
@@ -51,9 +50,7 @@ func (r *runner) injectFaults(ctx context.Context, spec *weirv1.TaskSpec, tree p
 		return func() {}
 	}
 	faults := r.leader.faults(spec.GetTaskId())
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() {
+	return background(ctx, func(ctx context.Context) {
 		for {
 			select {
 			case <-ctx.Done():
@@ -66,7 +63,6 @@ func (r *runner) injectFaults(ctx context.Context, spec *weirv1.TaskSpec, tree p
 			}
 		}
 	})
-	return func() { cancel(); wg.Wait() }
 }
 
 func injectFault(ctx context.Context, f fault.Fault, tree processTree, checkpoints func() stall.Stamp, log io.Writer) {

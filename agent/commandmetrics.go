@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/weir-ml/weir/agent/internal/process"
@@ -55,12 +54,9 @@ func (r *runner) collectMetrics(launch *process.Launch) (end func()) {
 	c := newCollector(r.store, launch.Spec.GetTaskId(), filepath.Join(dir, "metrics.jsonl"), launch.Stderr)
 	c.user = launch.User
 	launch.Environment = append(launch.Environment, "WEIR_METRICS="+c.path)
-	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
-	wg.Go(func() { c.run(ctx) })
+	stop := background(context.Background(), c.run)
 	return func() {
-		cancel()
-		wg.Wait()
+		stop()
 		c.finish(context.Background())
 		_ = os.RemoveAll(dir) // best effort
 	}
@@ -100,10 +96,7 @@ func newCollector(store blob.Store, taskID, path string, log io.Writer) *collect
 
 // run periodically uploads new points until ctx is canceled.
 func (c *collector) run(ctx context.Context) {
-	for start := time.Now(); ; {
-		if !wait.Sleep(ctx, max(metricsInterval, time.Since(start)/metricsDivisor)) {
-			return
-		}
+	for start := time.Now(); wait.Sleep(ctx, max(metricsInterval, time.Since(start)/metricsDivisor)); {
 		c.read(false)
 		_ = c.write(ctx) // retried in the next iteration
 	}

@@ -58,7 +58,6 @@ const capacityInterval = 30 * time.Second
 // adopts them all.
 func (a *Agent) runEngine(ctx context.Context) error {
 	connCtx, disconnect := context.WithCancel(ctx)
-	defer disconnect()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer disconnect()

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -85,13 +84,11 @@ func (a *Agent) diagnoseHealth() *weirv1.Examined {
 func (a *Agent) watchHealth() (stop func()) {
 	a.health.SetProbes(a.probes()...)
 	a.health.Check()
-	done := make(chan struct{})
-	var wg sync.WaitGroup
-	wg.Go(func() {
+	return background(context.Background(), func(ctx context.Context) {
 		ticks := time.Tick(probeInterval)
 		for notFull := time.Now(); ; {
 			select {
-			case <-done:
+			case <-ctx.Done():
 				return
 			case <-ticks:
 			}
@@ -106,10 +103,6 @@ func (a *Agent) watchHealth() (stop func()) {
 			}
 		}
 	})
-	return func() {
-		close(done)
-		wg.Wait()
-	}
 }
 
 // evict kills the task that uses the most scratch space, if tasks are what fills the disk.

@@ -96,15 +96,9 @@ func (r *runner) openForkServer(dir string, venv pyenv.Venv) (_ *plugin.ForkServ
 		_ = source.Close() // it has no readers
 		return nil, func() {}
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	go func() { // exits when stop is called
-		parent.Run(ctx)
-		close(done)
-	}()
+	stopServer := background(context.Background(), parent.Run)
 	return parent, func() {
-		cancel()
-		<-done
+		stopServer()
 		_ = source.Close() // it has no readers left
 	}
 }

@@ -199,10 +199,7 @@ func (r *runner) runSlot(ctx context.Context, order Order, messages *engine.Mess
 // awaitReplacement polls an inbox and returns the order of a replacement task, or nil if ctx is canceled. It calls stop
 // when the current task must stop.
 func (r *runner) awaitReplacement(ctx context.Context, inbox *engine.Inbox, interval time.Duration, stop func()) []byte {
-	for {
-		if !wait.Sleep(ctx, interval) {
-			return nil
-		}
+	for wait.Sleep(ctx, interval) {
 		end, replacement, err := inbox.Poll(ctx)
 		if err != nil && ctx.Err() == nil {
 			r.logger.Debug("cannot read messages from the agent", "error", err)
@@ -214,4 +211,5 @@ func (r *runner) awaitReplacement(ctx context.Context, inbox *engine.Inbox, inte
 			return replacement
 		}
 	}
+	return nil
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
 	"syscall"
 	"time"
 
@@ -73,14 +72,11 @@ func (s *stallWatch) start(ctx context.Context, tree processTree, running *weirv
 			TaskId: running.TaskId, State: weirv1.TaskState_TASK_STATE_RUNNING, Pid: running.Pid, Software: running.Software, Idle: idle,
 		})
 	}
-	watchCtx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() {
+	return background(ctx, func(watchCtx context.Context) {
 		if s.watchdog.Run(watchCtx) && ctx.Err() != nil {
 			tree.signal(syscall.SIGKILL)
 		}
 	})
-	return func() { cancel(); wg.Wait() }
 }
 
 // processTree is the process of a task with its descendants.

@@ -3,7 +3,6 @@ package agent
 import (
 	"cmp"
 	"context"
-	"sync"
 
 	"github.com/weir-ml/weir/agent/internal/process"
 )
@@ -13,13 +12,7 @@ func (a *Agent) recordUsage() (stop func()) {
 	if _, ok := a.launcher.(process.Local); !ok {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
-	wg.Go(func() { a.meter.Run(ctx, a.cfg.Node, a.store, a.reserved, a.logger) })
-	return func() {
-		cancel()
-		wg.Wait()
-	}
+	return background(context.Background(), func(ctx context.Context) { a.meter.Run(ctx, a.cfg.Node, a.store, a.reserved, a.logger) })
 }
 
 // reserved returns the total reservation of the tasks that have not exited.
