@@ -112,7 +112,6 @@ func runFleet(ctx context.Context, address, token string, pid int, budget time.D
 	}
 	baseMemory := memoryOfProcess(pid)
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	streams := make([]atomic.Pointer[agentStream], size)
 	var senders sync.WaitGroup
 	defer senders.Wait()

@@ -1,8 +1,6 @@
 package bench
 
 import (
-	"bufio"
-	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -44,9 +42,8 @@ func describeHost(version string) Conditions {
 // cpuModel returns the CPU model name from /proc/cpuinfo.
 func cpuModel() string {
 	content, _ := os.ReadFile("/proc/cpuinfo") // Linux only
-	lines := bufio.NewScanner(bytes.NewReader(content))
-	for lines.Scan() {
-		if name, value, _ := strings.Cut(lines.Text(), ":"); strings.TrimSpace(name) == "model name" {
+	for line := range strings.Lines(string(content)) {
+		if name, value, _ := strings.Cut(line, ":"); strings.TrimSpace(name) == "model name" {
 			return strings.TrimSpace(value)
 		}
 	}
@@ -55,18 +52,16 @@ func cpuModel() string {
 
 // peakMemory returns the peak RSS of this process in bytes since it started or since resetPeakMemory, or 0 if
 // unavailable.
-func peakMemory() int64 { return memoryOf("VmHWM:") }
+func peakMemory() int64 { return fieldOfStatus("self", "VmHWM:") }
 
 // currentMemory returns the RSS of this process in bytes.
-func currentMemory() int64 { return memoryOf("VmRSS:") }
+func currentMemory() int64 { return fieldOfStatus("self", "VmRSS:") }
 
 // resetPeakMemory resets the value of peakMemory, if the OS supports it.
 func resetPeakMemory() { _ = os.WriteFile("/proc/self/clear_refs", []byte("5"), 0) }
 
 // memoryOfProcess returns the RSS of another process in bytes.
 func memoryOfProcess(pid int) int64 { return fieldOfStatus(strconv.Itoa(pid), "VmRSS:") }
-
-func memoryOf(field string) int64 { return fieldOfStatus("self", field) }
 
 func fieldOfStatus(process, field string) int64 {
 	content, _ := os.ReadFile("/proc/" + process + "/status") // Linux only

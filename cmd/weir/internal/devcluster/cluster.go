@@ -87,9 +87,6 @@ type cluster struct {
 	Storage string `json:"storage,omitempty"`
 
 	directory string
-	servePort int
-	logLevel  string
-	logFormat string
 	options   Options
 	// metricsPorts holds a port for each coordinator and one for the first agent.
 	metricsPorts []int
@@ -262,10 +259,7 @@ func cleanDirectory(directory string) error {
 
 // openCluster loads the cluster in a data directory, or creates one.
 func openCluster(directory string, options Options) (*cluster, error) {
-	cluster := &cluster{
-		options: options, directory: directory, servePort: options.ServePort,
-		logLevel: cmp.Or(options.LogLevel, "info"), logFormat: cmp.Or(options.LogFormat, "text"),
-	}
+	cluster := &cluster{options: options, directory: directory}
 	path := filepath.Join(directory, clusterFile)
 	content, err := os.ReadFile(path)
 	switch {
@@ -405,7 +399,7 @@ func (c *cluster) children() []*child {
 		name := AgentName(i)
 		dir, prefix, servePort, metricsAddress := name, name+"-", 0, ""
 		if i == 0 {
-			dir, prefix, servePort, metricsAddress = "agent", "", c.servePort, metrics[NumCoordinators]
+			dir, prefix, servePort, metricsAddress = "agent", "", c.options.ServePort, metrics[NumCoordinators]
 		}
 		agent := c.child(name, "agent", "--coordinators", strings.Join(c.loginContext().Addresses, ","), "--storage", c.storage(),
 			"--serve-port", strconv.Itoa(servePort), "--task-ports", "0", "--dir", filepath.Join(c.directory, dir),
@@ -429,7 +423,7 @@ func AgentName(i int) string {
 
 func (c *cluster) child(name string, args ...string) *child {
 	environment := append([]string{
-		"WEIR_TOKEN=" + c.Token, "WEIR_LOG_LEVEL=" + c.logLevel, "WEIR_LOG_FORMAT=" + c.logFormat,
+		"WEIR_TOKEN=" + c.Token, "WEIR_LOG_LEVEL=" + cmp.Or(c.options.LogLevel, "info"), "WEIR_LOG_FORMAT=" + cmp.Or(c.options.LogFormat, "text"),
 		"WEIR_WHILE_LOCKED=" + filepath.Join(c.directory, lockFile), bootstrap.DevelopmentVariable + "=true",
 	}, c.options.Environment...)
 	if c.options.Faults != "" {

@@ -98,7 +98,6 @@ func (p *Plan) Draw(seed uint64, shape Shape) (injections []Injection, skipped [
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	if p.Each != "" {
-		var reasons []string
 		for _, info := range fault.AllPoints() {
 			for _, role := range info.Roles {
 				if info.Only == fault.InCommands {
@@ -106,13 +105,12 @@ func (p *Plan) Draw(seed uint64, shape Shape) (injections []Injection, skipped [
 				}
 				f := Fault{Role: role, Fault: fault.Fault{Kind: p.Each, Point: info.Point, For: p.drawDuration(p.Each, random)}}
 				if reason := shape.skipReason(f); reason != "" {
-					reasons = append(reasons, string(role)+"@"+string(info.Point)+": "+reason)
+					skipped = append(skipped, string(role)+"@"+string(info.Point)+": "+reason)
 					continue
 				}
 				injections = append(injections, shape.injectionFor(f, random))
 			}
 		}
-		skipped = append(skipped, reasons...)
 	}
 	if p.Random.Faults == 0 {
 		return injections, skipped

@@ -144,13 +144,8 @@ func resolveLoginTarget(cmd *cobra.Command, target string) (login.Cluster, error
 		}
 		c.Addresses = append(c.Addresses, host)
 	}
-	if authority, err := pki.ParseDigest(credential); err == nil && hasCredential {
+	if authority, err := pki.ParseDigest(credential); err == nil || !hasCredential { // Without a credential, authority is empty.
 		c.Token, err = browserLogin(cmd, c.Addresses[0], authority)
-		return c, err
-	}
-	if !hasCredential {
-		var err error
-		c.Token, err = browserLogin(cmd, c.Addresses[0], "")
 		return c, err
 	}
 	c.Token = credential

@@ -23,10 +23,6 @@ import (
 // NewEngineTaskCommand returns the hidden command 'weir task', which engines run in Slurm jobs and Kubernetes pods.
 func NewEngineTaskCommand() *cobra.Command {
 	var opts engineTaskOptions
-	task := &cobra.Command{
-		Use: "task", Short: "Run tasks that Kubernetes or Slurm has scheduled on this machine", Hidden: true, Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
-	}
 	run := &cobra.Command{
 		Use:   "run",
 		Short: "Supervise tasks without an agent and write their status to the blob store",
@@ -40,7 +36,8 @@ func NewEngineTaskCommand() *cobra.Command {
 	flags.StringVar(&opts.cfg.Host, "host", "", "address at which other machines reach the tasks (default: the local address used to reach the coordinators)")
 	flags.StringVar(&opts.cfg.Directory, "dir", "", "empty work directory for the tasks (default: a temporary directory)")
 	flags.StringVar(&opts.cfg.Cache, "cache", "", "cache directory shared by the tasks on this machine (default: a per-user temporary directory)")
-	task.AddCommand(run, newInstallCommand())
+	task := cmdline.NewGroup("task", "Run tasks that Kubernetes or Slurm has scheduled on this machine", run, newInstallCommand())
+	task.Hidden = true
 	return task
 }
 

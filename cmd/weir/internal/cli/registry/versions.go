@@ -26,24 +26,22 @@ import (
 type Kind struct {
 	Name string // as in the API
 	Noun string
-	// Versions returns the version numbers of an entry, oldest first, and its aliases.
-	Versions func(ctx context.Context, client weirv1.ControlClient, name string) (numbers []uint64, aliases map[string]uint64, err error)
 }
 
 var (
-	Models = Kind{"model", "model", func(ctx context.Context, client weirv1.ControlClient, name string) ([]uint64, map[string]uint64, error) {
-		response, err := client.ListModels(ctx, &weirv1.ListModelsRequest{Model: name})
-		return versionNumbers(response.GetVersions(), err)
-	}}
-	Datasets  = Kind{"data", "dataset", versionLister("data")}
-	workflows = Kind{"workflow", "workflow", versionLister("workflow")}
+	Models    = Kind{"model", "model"}
+	Datasets  = Kind{"data", "dataset"}
+	workflows = Kind{"workflow", "workflow"}
 )
 
-func versionLister(kind string) func(context.Context, weirv1.ControlClient, string) ([]uint64, map[string]uint64, error) {
-	return func(ctx context.Context, client weirv1.ControlClient, name string) ([]uint64, map[string]uint64, error) {
-		response, err := client.ListVersions(ctx, &weirv1.ListVersionsRequest{Kind: kind, Name: name})
+// Versions returns the version numbers of an entry, oldest first, and its aliases.
+func (k Kind) Versions(ctx context.Context, client weirv1.ControlClient, name string) (numbers []uint64, aliases map[string]uint64, err error) {
+	if k == Models {
+		response, err := client.ListModels(ctx, &weirv1.ListModelsRequest{Model: name})
 		return versionNumbers(response.GetVersions(), err)
 	}
+	response, err := client.ListVersions(ctx, &weirv1.ListVersionsRequest{Kind: k.Name, Name: name})
+	return versionNumbers(response.GetVersions(), err)
 }
 
 func versionNumbers[V interface {

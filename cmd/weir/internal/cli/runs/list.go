@@ -200,11 +200,7 @@ func listRuns(list runList, fields []filter.Field, now time.Time) output.List {
 }
 
 // titleOf returns a run's workflow name, followed by its MLflow run name if it has one.
-func titleOf(run interface {
-	GetWorkflow() string
-	GetName() string
-},
-) string {
+func titleOf(run *weirv1.RunSummary) string {
 	if run.GetName() == "" {
 		return humanize.Truncate(output.OneLine(run.GetWorkflow()), output.MaxTitle)
 	}

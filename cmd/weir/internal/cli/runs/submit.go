@@ -257,12 +257,10 @@ func parseSettings(values []string) (map[string]string, error) {
 func parseFault(text string) (*weirv1.Fault, error) {
 	formatErr := exitcode.Usagef("--fault %s: invalid format; "+
 		"use step/role/index@N, such as train/ps/0@200, or add an injection point, such as train/ps/0@held:200", text)
-	target, version, ok := strings.Cut(text, "@")
-	point, atPoint, hasPoint := strings.Cut(version, ":")
-	if hasPoint {
-		version = atPoint
-	} else {
-		point = ""
+	target, at, ok := strings.Cut(text, "@")
+	point, version, hasPoint := strings.Cut(at, ":")
+	if !hasPoint {
+		point, version = "", at
 	}
 	parts := strings.Split(target, "/")
 	if !ok || len(parts) < 3 {

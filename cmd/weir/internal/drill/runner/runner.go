@@ -122,10 +122,9 @@ func (r *runner) run(ctx context.Context) (*drill.Result, error) {
 			return result, err
 		}
 		if len(result.Violations()) > 0 || time.Since(start) >= r.Duration {
-			break
+			return result, nil
 		}
 	}
-	return result, nil
 }
 
 // injectAll runs training jobs until every injection has been applied or skipped, or a guarantee is violated.
