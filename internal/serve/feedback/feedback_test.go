@@ -56,7 +56,7 @@ func (g gateway) predict(rollout *weirv1.Trial, name string) string {
 
 func (g gateway) sendFeedback(t *testing.T, rollout *weirv1.Trial, want int, body string) string {
 	t.Helper()
-	code, response := g.HandleFeedback(t.Context(), rollout, []byte(body))
+	code, response := g.Handle(t.Context(), &weirv1.Route{Trial: rollout}, []byte(body))
 	if code != want || !json.Valid(response) {
 		t.Fatalf("%s: got %d %s, want %d", body, code, response, want)
 	}
@@ -288,7 +288,7 @@ func FuzzJournals(f *testing.F) {
 	f.Add([]byte{255, 255, 255, 255, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, content []byte) {
 		read := 0
-		for _, events := range splitByRollout(content, "n") {
+		for _, events := range splitFrames(content) {
 			read += len(events)
 		}
 		if read > len(content)*4 {

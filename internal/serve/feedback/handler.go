@@ -60,11 +60,6 @@ func (v *value) UnmarshalJSON(content []byte) error {
 	return nil
 }
 
-// HandleFeedback is Handle for a rollout without a deployment. It accepts no request IDs.
-func (j *Journal) HandleFeedback(ctx context.Context, rollout *weirv1.Trial, body []byte) (code int, response []byte) {
-	return j.Handle(ctx, &weirv1.Route{Trial: rollout}, body)
-}
-
 // Handle stores the body of a POST /v2/models/NAME/feedback request, and returns an HTTP status and a JSON body once it
 // is on disk. route is nil for a model that is not deployed.
 //
@@ -205,7 +200,7 @@ func parse(body []byte) ([]item, error) {
 	var kind *json.UnmarshalTypeError
 	switch {
 	case errors.As(err, &kind):
-		return nil, fmt.Errorf(`%s must not be %s; an item has the form {"prediction": "…", "value": 1}`, fieldName(kind.Field), kind.Value)
+		return nil, fmt.Errorf(`%s must not be %s; an item has the form {"prediction": "…", "value": 1}`, cmp.Or(kind.Field, "the body"), kind.Value)
 	case err != nil:
 		return nil, fmt.Errorf("invalid body: %w", err)
 	case decoder.More():
@@ -214,10 +209,6 @@ func parse(body []byte) ([]item, error) {
 		return nil, fmt.Errorf("too many items (%d); send at most %d per request", len(items), maxItems)
 	}
 	return items, nil
-}
-
-func fieldName(name string) string {
-	return cmp.Or(name, "the body")
 }
 
 var errRolloutFinished = errors.New("the rollout has finished")

@@ -1,6 +1,7 @@
 package feedback
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -39,6 +40,8 @@ func LabelDir(id uint64) string { return fmt.Sprintf("labels/%016x/", id) }
 // LabelSegmentDir is the subdirectory of LabelDir for segments that have been uploaded.
 const LabelSegmentDir = "journal/"
 
+func labelSegmentKey(id uint64, name string) string { return LabelDir(id) + LabelSegmentDir + name }
+
 // LabelUploader moves the label journals of a node's gateways to the blob store, and tracks how far it has come (J16).
 // Only StoredUntil may be called concurrently with Upload.
 type LabelUploader struct {
@@ -57,19 +60,8 @@ type LabelUploader struct {
 // Upload is like the function Upload.
 func (u *LabelUploader) Upload(ctx context.Context) error {
 	start := uint64(time.Now().UnixMicro())
-	from, _ := proto.Marshal(&weirv1.LabelEvents{Node: strings.ToValidUTF8(u.Node, "?")}) // Marshaling valid UTF-8 cannot fail.
-	open, err := uploadAll(filepath.Join(u.Dir, labelDirName), func(name string, journal []byte) error {
-		for id, events := range splitFrames(journal) {
-			compressed, err := compress(append(events, from...))
-			if err != nil {
-				return err
-			}
-			if err := u.Store.Put(ctx, LabelDir(id)+LabelSegmentDir+name, compressed); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+	origin := &weirv1.LabelEvents{Node: strings.ToValidUTF8(u.Node, "?")}
+	open, err := uploadAll(ctx, filepath.Join(u.Dir, labelDirName), u.Store, origin, labelSegmentKey)
 	if err != nil {
 		return err
 	}
@@ -94,9 +86,6 @@ func DecodeLabelSegment(content []byte) (*weirv1.LabelEvents, error) {
 	events := new(weirv1.LabelEvents)
 	return events, decompress(content, events)
 }
-
-// HashID returns the hash by which feedback refers to a request ID.
-func HashID(id string) uint64 { return hashID(id) }
 
 // labelJournal records the requests and feedback of deployments that have labels (J14). Callers write to the file
 // themselves, so there is no queue to overflow, and an event survives a kill as soon as its write returns.
@@ -142,10 +131,7 @@ func (l *labelJournal) complete() (err error) {
 	if l.written = 0; l.files.file != nil {
 		err = l.files.file.Sync()
 	}
-	if closeErr := l.files.rotate(); err == nil {
-		err = closeErr
-	}
-	return err
+	return cmp.Or(err, l.files.rotate())
 }
 
 // RecordRequest journals a request whose response is about to be sent. records is the LoggedRecords that the serving
@@ -225,8 +211,5 @@ func (l *labelJournal) rotate() (err error) {
 	completed := &labelJournal{files: &journalFiles{file: l.files.file}}
 	l.files.file, l.written, l.isFull = nil, 0, backlog > maxLabelBacklog
 	l.mu.Unlock()
-	if syncErr := completed.complete(); syncErr != nil {
-		return syncErr
-	}
-	return err
+	return cmp.Or(completed.complete(), err)
 }

@@ -180,11 +180,11 @@ func TestJoinSamplesBeyondItsMemory(t *testing.T) {
 	const requests = 40_000
 	micros := uint64(now.UnixMicro())
 	for i := range requests {
-		p := &weirv1.RequestPredictions{Id: hashID(fmt.Sprint(i)), Time: micros, Records: 1, Values: []uint64{hashClass("true")}}
+		p := &weirv1.RequestPredictions{Id: HashID(fmt.Sprint(i)), Time: micros, Records: 1, Values: []uint64{hashClass("true")}}
 		j.add(&weirv1.TrialNews{Predictions: []*weirv1.VersionPredictions{{Classifier: true, Requests: []*weirv1.RequestPredictions{p}}}})
 	}
 	for i := range requests {
-		j.add(&weirv1.TrialNews{Outcomes: []*weirv1.RequestFeedback{{Id: hashID(fmt.Sprint(i)), Time: micros, Label: fmt.Sprint(i%4 > 0)}}})
+		j.add(&weirv1.TrialNews{Outcomes: []*weirv1.RequestFeedback{{Id: HashID(fmt.Sprint(i)), Time: micros, Label: fmt.Sprint(i%4 > 0)}}})
 		if j.bytes > j.maxBytes+1024 {
 			t.Fatalf("%d bytes after %d labels", j.bytes, i)
 		}

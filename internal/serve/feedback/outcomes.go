@@ -47,7 +47,7 @@ func (it *item) outcomes(values map[string]float64, now time.Time) (list []*weir
 	}
 	add := func(record *uint32, name string, l label, value float64) {
 		list = append(list, &weirv1.RequestFeedback{
-			Id: hashID(it.ID), Record: record, Time: uint64(now.UnixMicro()), Name: name, Label: string(l), Value: value,
+			Id: HashID(it.ID), Record: record, Time: uint64(now.UnixMicro()), Name: name, Label: string(l), Value: value,
 		})
 	}
 	if it.Label != "" {

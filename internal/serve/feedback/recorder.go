@@ -65,7 +65,7 @@ func NewRecorder(store blob.Store, logger *slog.Logger) *Recorder {
 
 // Record adds the predictions of a request to the next upload. It never blocks on I/O.
 func (r *Recorder) Record(s Served, now time.Time) {
-	p := &weirv1.RequestPredictions{Id: hashID(s.ID), Time: uint64(now.UnixMicro()), Records: uint32(s.Records), Shadow: s.Shadow, Scores: s.Scores}
+	p := &weirv1.RequestPredictions{Id: HashID(s.ID), Time: uint64(now.UnixMicro()), Records: uint32(s.Records), Shadow: s.Shadow, Scores: s.Scores}
 	for _, label := range s.Labels {
 		p.Values = append(p.Values, hashClass(label))
 	}
@@ -156,7 +156,8 @@ func (r *Recorder) countLost(deployment string, events *weirv1.TrialNews) {
 // DeploymentID returns the id under which a deployment's predictions and feedback are stored, as if it were a rollout.
 func DeploymentID(name string) string { return "deployment/" + name }
 
-func hashID(id string) uint64 { return xxhash.Sum64String(id) }
+// HashID returns the hash by which feedback refers to a request ID.
+func HashID(id string) uint64 { return xxhash.Sum64String(id) }
 
 // hashClass identifies a class regardless of its spelling: true, "True" and 1.0 are equal, as in a data file.
 func hashClass(label string) uint64 { return xxhash.Sum64String(model.PlainValue(label)) }

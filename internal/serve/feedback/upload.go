@@ -22,23 +22,26 @@ import (
 // with the node's name. The agent calls it every UploadInterval, and the next call resumes after an error. It is
 // idempotent: a journal that is uploaded again after a crash gets the same keys.
 func Upload(ctx context.Context, dir string, store blob.Store, node string) error {
-	_, err := uploadAll(dir, func(name string, journal []byte) error {
-		for rollout, events := range splitByRollout(journal, node) {
-			compressed, err := compress(events)
+	_, err := uploadAll(ctx, dir, store, &weirv1.TrialNews{Nodes: []string{strings.ToValidUTF8(node, "?")}}, segmentKey)
+	return err
+}
+
+// uploadAll stores each completed journal in dir as one segment per id, with origin appended, and then deletes it. It
+// returns the names of the other journals.
+func uploadAll(ctx context.Context, dir string, store blob.Store, origin proto.Message, keyOf func(id uint64, name string) string) (open []string, err error) {
+	from, _ := proto.Marshal(origin) // Marshaling valid UTF-8 cannot fail.
+	put := func(name string, journal []byte) error {
+		for id, events := range splitFrames(journal) {
+			compressed, err := compress(append(events, from...))
 			if err != nil {
 				return err
 			}
-			if err := store.Put(ctx, segmentKey(rollout, name), compressed); err != nil {
+			if err := store.Put(ctx, keyOf(id, name), compressed); err != nil {
 				return err
 			}
 		}
 		return nil
-	})
-	return err
-}
-
-// uploadAll passes each completed journal in dir to put, and then deletes it. It returns the names of the others.
-func uploadAll(dir string, put func(name string, journal []byte) error) (open []string, err error) {
+	}
 	entries, err := os.ReadDir(dir) // sorted by name, so each gateway's journals are in order
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("feedback: %w", err)
@@ -90,16 +93,6 @@ func splitFrames(journal []byte) map[uint64][]byte {
 			break
 		}
 		all[rollout], journal = append(all[rollout], events...), rest
-	}
-	return all
-}
-
-// splitByRollout is splitFrames with the node's name appended to each rollout's payload.
-func splitByRollout(journal []byte, node string) map[uint64][]byte {
-	all := splitFrames(journal)
-	from, _ := proto.Marshal(&weirv1.TrialNews{Nodes: []string{strings.ToValidUTF8(node, "?")}}) // Marshaling valid UTF-8 cannot fail.
-	for rollout := range all {
-		all[rollout] = append(all[rollout], from...)
 	}
 	return all
 }
