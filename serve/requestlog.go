@@ -71,13 +71,12 @@ func newRequestLogger(store blob.Store, logger *slog.Logger) *requestLogger {
 // newLogEntry describes a successful request. fill adds its content.
 func newLogEntry(j *job) *logEntry {
 	r, values := &j.observed.records, j.observed.values
-	entry := &logEntry{
+	return &logEntry{
 		logKey: logKey{j.model.name, j.model.version.GetVersion(), j.request.KeepColumns}, model: j.model.loadedModel,
 		time: j.times.arrivedAt, token: j.request.Prediction, id: j.query.ID(), requestID: j.request.RequestID,
 		records: model.Records{Count: j.query.Records.Count},
 		bytes:   int64(len(j.request.Body) + 4*len(r.Features) + 4*len(values) + tensorBytes(j.query.Tensors) + tensorBytes(j.result.Tensors)),
 	}
-	return entry
 }
 
 // fill copies the records out of the job's buffers, which are reused.

@@ -90,10 +90,7 @@ func tooLarge(limit int64) *protocol.StatusError {
 
 // readError converts an error that occurred after n bytes of a body to a client error.
 func readError(err error, n int) *protocol.StatusError {
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, os.ErrDeadlineExceeded):
+	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return protocol.Errorf(http.StatusRequestTimeout, "timed out reading the request after %d bytes", n)
 	}
 	return protocol.Errorf(http.StatusBadRequest, "read the request after %d bytes: %v", n, err)

@@ -210,8 +210,10 @@ func (c *grpcCall) receive() (message []byte, release func(), rejection *protoco
 // send writes one message, compressed with gzip if the client uses gzip and the message is large enough.
 func (c *grpcCall) send(message []byte) error {
 	frame := make([]byte, prefixBytes, prefixBytes+len(message))
+	if c.encoding == "gzip" {
+		c.w.Header().Set("Grpc-Encoding", "gzip") // Only the first message sends it, and later ones may be compressed.
+	}
 	if c.encoding == "gzip" && len(message) >= minCompressedBytes {
-		c.w.Header().Set("Grpc-Encoding", "gzip") // ignored after the first message
 		frame[0] = 1
 		compressed := bytes.NewBuffer(frame)
 		w, _ := gzip.NewWriterLevel(compressed, gzip.BestSpeed) // The level is valid.
@@ -219,9 +221,6 @@ func (c *grpcCall) send(message []byte) error {
 		_ = w.Close()
 		frame = compressed.Bytes()
 	} else {
-		if c.encoding == "gzip" {
-			c.w.Header().Set("Grpc-Encoding", "gzip") // Later messages may be compressed.
-		}
 		frame = append(frame, message...)
 	}
 	binary.BigEndian.PutUint32(frame[1:], uint32(len(frame)-prefixBytes))

@@ -57,11 +57,7 @@ type class struct {
 func newClasses(names []string) []class {
 	classes := make([]class, len(names))
 	for i, name := range names {
-		content, err := json.Marshal(name)
-		if err != nil {
-			panic(err) // a string always marshals
-		}
-		classes[i] = class{name, content}
+		classes[i] = class{name, appendString(nil, name)}
 	}
 	return classes
 }

@@ -116,7 +116,7 @@ func (e *Endpoint) results() []field {
 			f.Description = "The predicted value."
 		case r.Name == model.LabelOutput && len(s.Classes) > 0:
 			if f.Description = "The predicted class."; f.Types == protocol.JSONString && r.IsScalar {
-				f.Example = quote(s.Classes[0])
+				f.Example = sample.QuoteJSON(s.Classes[0])
 			}
 		default:
 			f.Description = "An output of the imported model."
@@ -133,14 +133,9 @@ func exampleRecord(inputs []field) string {
 		if f.Example == "" {
 			return ""
 		}
-		members[i] = quote(f.Name) + ": " + f.Example
+		members[i] = sample.QuoteJSON(f.Name) + ": " + f.Example
 	}
 	return "{" + strings.Join(members, ", ") + "}"
-}
-
-func quote(text string) string {
-	content, _ := json.Marshal(text) // A string always marshals.
-	return string(content)
 }
 
 // TypeText describes the field's type to a reader.

@@ -44,9 +44,9 @@ func newFrameWriter[F comparable](conn net.Conn, encode func(F) proto.Message) *
 	return &frameWriter[F]{conn: conn, encode: encode, wake: make(chan struct{}, 1), templates: make(map[F]uint16)}
 }
 
-// sendMessage queues a message whose content is the prefixes followed by body. It returns false if the connection is closed.
+// sendMessage queues a message whose content is the prefixes followed by body. It does nothing if the connection is closed.
 // A message larger than maxChunkBytes is not copied, so body must not change until it is sent or discarded.
-func (fw *frameWriter[F]) sendMessage(template F, h header, body []byte, prefixes ...string) bool {
+func (fw *frameWriter[F]) sendMessage(template F, h header, body []byte, prefixes ...string) {
 	for _, prefix := range prefixes {
 		h.size += uint32(len(prefix))
 	}
@@ -58,7 +58,7 @@ func (fw *frameWriter[F]) sendMessage(template F, h header, body []byte, prefixe
 		_ = fw.conn.Close() // best effort
 	}
 	if fw.closed {
-		return false
+		return
 	}
 	h.template = fw.templateIndex(template)
 	if h.total <= maxChunkBytes {
@@ -74,7 +74,6 @@ func (fw *frameWriter[F]) sendMessage(template F, h header, body []byte, prefixe
 		fw.large = append(fw.large, &remainder{request: h.request, content: body})
 	}
 	wait.Notify(fw.wake)
-	return true
 }
 
 // discard stops sending a large message, after which its body may be reused.

@@ -71,11 +71,11 @@ func exampleOf(port model.Port, in *weirv1.ModelInput, field string, ok bool) st
 	case ok && port.Kind == model.KindNumber && number.MatchString(trimmed):
 		return trimmed
 	case ok:
-		return quoteJSON(field)
+		return QuoteJSON(field)
 	case port.Kind == model.KindNumber:
 		return "10"
 	case len(in.Known) > 0:
-		return quoteJSON(in.Known[0])
+		return QuoteJSON(in.Known[0])
 	case port.Kind == model.KindTime:
 		return `"2006-01-02 15:04"`
 	case port.Kind == model.KindList:
@@ -83,7 +83,7 @@ func exampleOf(port model.Port, in *weirv1.ModelInput, field string, ok bool) st
 	case port.Kind == model.KindText, port.Kind == model.KindRawText:
 		return `"some words"`
 	case port.Kind == model.KindCategory:
-		return quoteJSON(strings.ToUpper(port.Name))
+		return QuoteJSON(strings.ToUpper(port.Name))
 	}
 	value := "0"
 	if port.Datatype == model.DatatypeText {
@@ -103,7 +103,8 @@ func exampleOf(port model.Port, in *weirv1.ModelInput, field string, ok bool) st
 	return value
 }
 
-func quoteJSON(text string) string {
+// QuoteJSON returns text as a JSON string.
+func QuoteJSON(text string) string {
 	content, err := json.Marshal(text)
 	if err != nil {
 		panic(err) // a string always marshals
@@ -153,7 +154,7 @@ func requestBody(d *weirv1.DescribeModelResponse) string {
 			values[i] = in.Example
 		}
 		tensors = append(tensors, fmt.Sprintf(`{"name": %s, "shape": [1, %d], "datatype": %q, "data": [%s]}`,
-			quoteJSON(model.FeaturesInput), n, model.DatatypeFloat, strings.Join(values, ", ")))
+			QuoteJSON(model.FeaturesInput), n, model.DatatypeFloat, strings.Join(values, ", ")))
 		inputs = inputs[n:]
 	}
 	for _, in := range inputs {
@@ -166,7 +167,7 @@ func requestBody(d *weirv1.DescribeModelResponse) string {
 			datatype = model.DatatypeText
 		}
 		tensors = append(tensors, fmt.Sprintf(`{"name": %s, "shape": [%s], "datatype": %q, "data": [%s]}`,
-			quoteJSON(in.Name), strings.Join(shape, ", "), datatype, coerce(datatype, json.RawMessage(in.Example))))
+			QuoteJSON(in.Name), strings.Join(shape, ", "), datatype, coerce(datatype, json.RawMessage(in.Example))))
 	}
 	return `{"inputs": [` + strings.Join(tensors, ",\n    ") + "]}"
 }

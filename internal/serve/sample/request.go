@@ -82,7 +82,7 @@ func Request(s *model.Signature, records []string, parameters Parameters) ([]byt
 // coerce quotes a number or boolean for a string tensor. The model decodes both forms identically.
 func coerce(datatype string, value json.RawMessage) json.RawMessage {
 	if datatype == model.DatatypeText && !strings.ContainsRune(`"[{n`, rune(value[0])) {
-		return json.RawMessage(quoteJSON(string(value)))
+		return json.RawMessage(QuoteJSON(string(value)))
 	}
 	return value
 }
