@@ -240,8 +240,6 @@ func newReplicaSet(o *objective, assigned []uint32, gradients ...[]float32) *rep
 			r.gradient = make([]float32, o.gradientLen(int(leaf)))
 		}
 		s.replicas = append(s.replicas, r)
-	}
-	for _, r := range s.replicas {
 		s.singles = append(s.singles, subtree{r.shard, shard.Subtree{Lo: r.index, Hi: r.index + 1}})
 	}
 	s.cover = o.cover(assigned)

@@ -166,12 +166,16 @@ func (w *metricWriter) collect(o *objective, client *paramserver.Client) error {
 	return nil
 }
 
-// addScores queues the validation scores of a version whose loss was already collected.
-func (w *metricWriter) addScores(o *objective, version uint64, values map[string]float64) {
+// addScores collects the loss values, and then queues the validation scores of a version.
+func (w *metricWriter) addScores(o *objective, client *paramserver.Client, version uint64, values map[string]float64) error {
+	if err := w.collect(o, client); err != nil {
+		return err
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.pending = append(w.pending, series.Point{Step: o.stepOf(version), Time: time.Now(), Values: values})
 	w.collected = max(w.collected, version)
+	return nil
 }
 
 // add queues a point.

@@ -56,17 +56,12 @@ type processPool struct {
 
 // openProcessPool starts the program named in config, and completes config with the program's model description. If
 // another worker has already stored a description, that one is used. It returns nil for a model of built-in layers.
-func openProcessPool(
-	ctx context.Context, cfg Config, step Step, session Session, config *workflow.TrainConfig, from *warmstart.Model,
-) (pool *processPool, err error) {
+func openProcessPool(ctx context.Context, cfg Config, step Step, config *workflow.TrainConfig, from *warmstart.Model) (pool *processPool, err error) {
 	if config.Model.Program == nil {
 		return nil, nil
 	}
-	reportBlocked := func(reason string) {
-		session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Obstacle{Obstacle: &weirv1.Obstacle{Reason: reason}}})
-	}
-	reportBlocked(config.Model.Title() + " is starting")
-	defer reportBlocked("")
+	step.Leader.SetObstacle(config.Model.Title() + " is starting")
+	defer step.Leader.SetObstacle("")
 	dir, cleanup, err := unpackCode(ctx, cfg, step)
 	if err != nil {
 		return nil, err

@@ -37,11 +37,7 @@ func (t *trainer) observeLoss(client *paramserver.Client, version uint64, isLead
 	if loss == nil || !isLead {
 		return nil
 	}
-	if err := t.series.collect(&t.objective, client); err != nil {
-		return err
-	}
-	t.series.addScores(&t.objective, version, map[string]float64{stream.LossMetric: shortestFloat(float32(loss.Loss))})
-	return nil
+	return t.series.addScores(&t.objective, client, version, map[string]float64{stream.LossMetric: shortestFloat(float32(loss.Loss))})
 }
 
 // reportLosses returns the losses that accompany the checkpoint of a version, or nil if the job has no stream.

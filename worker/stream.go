@@ -201,11 +201,7 @@ func (t *trainer) logScores(client *paramserver.Client, version uint64) error {
 		}
 	}
 	f.scores, f.scored = nil, 0
-	if err := t.series.collect(&t.objective, client); err != nil {
-		return err
-	}
-	t.series.addScores(&t.objective, version, values)
-	return nil
+	return t.series.addScores(&t.objective, client, version, values)
 }
 
 // finishStream adds the segments to the model's training history and to the outputs.

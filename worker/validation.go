@@ -11,6 +11,7 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/runtime/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
@@ -154,10 +155,9 @@ func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, 
 	for name, value := range metrics {
 		values[scorePrefix+name] = value
 	}
-	if err := t.series.collect(&t.objective, client); err != nil {
+	if err := t.series.addScores(&t.objective, client, version, values); err != nil {
 		return false, err
 	}
-	t.series.addScores(&t.objective, version, values)
 	if err := t.series.writeWithRetry(ctx); err != nil {
 		return false, err
 	}
@@ -182,13 +182,8 @@ func (t *trainer) bestModel(ctx context.Context) (trained model.Trained, rows in
 	if err != nil {
 		return trained, 0, operator.CheckpointError(fmt.Errorf("best checkpoint: %w", err))
 	}
-	for _, part := range manifest.Parts {
-		for _, table := range part.Tables[:min(len(part.Tables), 1)] {
-			rows += table.Rows
-		}
-	}
 	return model.Trained{
 		Checkpoint: manifest.Key(), Version: manifest.Version, Digest: manifest.ModelDigest, Spec: t.config.Model, Schema: t.config.Data.Schema,
 		History: t.history(manifest.Version), TrainingData: operator.TrainingData(t.config.Data),
-	}, rows, nil
+	}, int(reader.NumRows(manifest)), nil
 }

@@ -68,11 +68,7 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 	}
 	added := config.Columns
 	if added == nil {
-		for _, name := range names {
-			if !slices.Contains(keys, name) {
-				added = append(added, name)
-			}
-		}
+		added = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(keys, name) })
 	}
 	for _, name := range added {
 		if !slices.Contains(names, name) {

@@ -98,7 +98,6 @@ type transformation struct {
 	unique      *distinctRecords
 	groups      *groups // nil unless records are grouped
 	selected    []int   // indices of the output columns, among the grouped columns if there are groups
-	names       []string
 
 	read int
 }
@@ -382,7 +381,7 @@ func (t *transformation) planColumns() error {
 	return nil
 }
 
-// selectColumns resolves the output columns and their names.
+// selectColumns resolves the output columns and checks that the renamed ones exist.
 func (t *transformation) selectColumns() (err error) {
 	if t.config.Columns != nil {
 		if t.selected, err = t.columnIndices(t.config.Columns); err != nil {
@@ -398,13 +397,6 @@ func (t *transformation) selectColumns() (err error) {
 			return fmt.Errorf("rename: %w", err)
 		}
 	}
-	for _, index := range t.selected {
-		name := t.columns[index].Name
-		if renamed := t.config.Rename[name]; renamed != "" {
-			name = renamed
-		}
-		t.names = append(t.names, name)
-	}
 	return nil
 }
 
@@ -413,7 +405,7 @@ func (t *transformation) outputFields() []dataloader.Field {
 	fields := make([]dataloader.Field, len(t.selected))
 	for i, index := range t.selected {
 		fields[i] = t.columns[index]
-		fields[i].Name = t.names[i]
+		fields[i].Name = cmp.Or(t.config.Rename[fields[i].Name], fields[i].Name)
 	}
 	return fields
 }
