@@ -37,9 +37,9 @@ func (c *compiler) compileChildRuns(f syntax.Field, sig *signature) *weirv1.Step
 	control, body := splitStep(f.Value)
 	value, _ := c.checker.Check(stepType, control, operator.Location{Path: "steps." + f.Name, At: f.At, Early: true})
 	when, isHandler := c.compileCondition(f.Value.Get("when"))
-	numSamples := samplesOf(value)
+	numSamples := intOr(searchOf(value)["draws"], 0) // 0 for all combinations
 	loop := c.compileEach(f.Value.Get("each"), numSamples > 0)
-	children := &weirv1.Children{Loop: sig.isLoop, Body: c.bodyOf(f.Name), Halving: usesHalving(value)}
+	children := &weirv1.Children{Loop: sig.isLoop, Body: c.bodyOf(f.Name), Halving: searchOf(value)["halving"] == true}
 	sig.children = children
 	children.MaxFailures = c.compileMaxFailures(f)
 	config := make(map[string]any)
@@ -88,11 +88,11 @@ func (c *compiler) compileChildRuns(f syntax.Field, sig *signature) *weirv1.Step
 	return step
 }
 
-// samplesOf returns the number of combinations that a random search samples, or 0 for all.
-func samplesOf(step any) int {
+// searchOf returns the "search" settings among the checked fields of a step, or nil.
+func searchOf(step any) map[string]any {
 	settings, _ := step.(map[string]any)
 	search, _ := settings["search"].(map[string]any)
-	return intOr(search["draws"], 0)
+	return search
 }
 
 // bodyOf returns the location of a step's body; see Children.body.

@@ -152,13 +152,6 @@ func RoundSize(children *weirv1.Children) (runs int, extent string) {
 	return runs, rounds[round].name
 }
 
-// usesHalving reports whether the checked fields of a step enable successive halving.
-func usesHalving(step any) bool {
-	settings, _ := step.(map[string]any)
-	search, _ := settings["search"].(map[string]any)
-	return search["halving"] == true
-}
-
 // checkSearch validates the "search" of a loop against the steps of its body.
 func (c *compiler) checkSearch(f syntax.Field, children *weirv1.Children, numSamples int, steps []*weirv1.Step) {
 	search := f.Value.Get("search")

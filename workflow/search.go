@@ -35,11 +35,10 @@ var pruneSetting = Setting{Name: "prune", Since: edition.AdaptiveSearch, Doc: "S
 // compileAdaptive compiles "sampler" and "prune" into children.Search, and reports whether the loop has either.
 // settings are the checked fields of the loop, and steps its body.
 func (c *compiler) compileAdaptive(f syntax.Field, settings any, children *weirv1.Children, steps []*weirv1.Step) bool {
-	fields, _ := settings.(map[string]any)
-	options, _ := fields["search"].(map[string]any)
+	options := searchOf(settings)
 	n, s := f.Value.Get("search"), new(weirv1.Search)
 	if options["sampler"] == search.TPE {
-		if s.Sampler = search.TPE; samplesOf(settings) == 0 {
+		if s.Sampler = search.TPE; intOr(options["draws"], 0) == 0 {
 			c.Report(n.Get("sampler").At, "'sampler: tpe' requires 'samples', the number of trials")
 		}
 	}

@@ -36,11 +36,11 @@ func (c *compiler) compileSecrets(step *weirv1.Step, f syntax.Field) {
 	switch n.Form {
 	case syntax.FormList:
 		for _, item := range n.Items {
-			uses, nodes = append(uses, &weirv1.SecretUse{Variable: secretText(item), Name: secretText(item)}), append(nodes, item)
+			uses, nodes = append(uses, &weirv1.SecretUse{Variable: item.StringValue(), Name: item.StringValue()}), append(nodes, item)
 		}
 	case syntax.FormMapping:
 		for _, f := range n.Fields {
-			uses, nodes = append(uses, &weirv1.SecretUse{Variable: f.Name, Name: secretText(f.Value)}), append(nodes, f.Value)
+			uses, nodes = append(uses, &weirv1.SecretUse{Variable: f.Name, Name: f.Value.StringValue()}), append(nodes, f.Value)
 		}
 	default:
 		c.Report(n.At, "'secrets' must be a list of names such as [HF_TOKEN], or a mapping from variables to names, got %s", n)
@@ -65,9 +65,4 @@ func (c *compiler) compileSecrets(step *weirv1.Step, f syntax.Field) {
 	}
 	slices.SortFunc(uses, func(a, b *weirv1.SecretUse) int { return strings.Compare(a.Variable, b.Variable) })
 	step.Secrets = uses
-}
-
-func secretText(n *syntax.Node) string {
-	text, _ := n.Value.(string) // Other values yield "", which is not a valid name.
-	return text
 }

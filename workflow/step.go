@@ -224,12 +224,9 @@ func LimitsDisk(step *weirv1.Step) bool {
 }
 
 func resourcesOf(settings map[string]any) *weirv1.Resources {
-	var cpu float64
-	switch value := settings["cpu"].(type) {
-	case float64:
-		cpu = value
-	default:
-		cpu = float64(syntax.ToUint64(value))
+	cpu, isFloat := settings["cpu"].(float64)
+	if !isFloat {
+		cpu = float64(syntax.ToUint64(settings["cpu"]))
 	}
 	r := &weirv1.Resources{CpuMillis: uint32(cpu*1000 + 0.5), MemoryBytes: syntax.ToUint64(settings["memory"]), Gpus: uint32(intOr(settings["gpus"], 0))}
 	if disk := settings["disk"]; disk != nil {

@@ -2,6 +2,7 @@ package proposal
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
@@ -56,16 +57,9 @@ func Spellings(c dataloader.Column) (remarks []string) {
 
 // quotedList formats values as "a", "b" and "c".
 func quotedList(values []string) string {
-	var list strings.Builder
+	quoted := make([]string, len(values))
 	for i, value := range values {
-		switch {
-		case i == 0:
-		case i == len(values)-1:
-			list.WriteString(" and ")
-		default:
-			list.WriteString(", ")
-		}
-		fmt.Fprintf(&list, "%q", value)
+		quoted[i] = strconv.Quote(value)
 	}
-	return list.String()
+	return humanize.List(quoted, "and")
 }
