@@ -449,10 +449,7 @@ func (c *valueCounter) summary(limit int) (distinct int, estimated bool, frequen
 		}
 	}
 	slices.SortFunc(frequent, func(a, b ValueCount) int {
-		if a.Records != b.Records {
-			return b.Records - a.Records
-		}
-		return strings.Compare(a.Value, b.Value)
+		return cmp.Or(b.Records-a.Records, strings.Compare(a.Value, b.Value))
 	})
 	frequent = frequent[:min(len(frequent), limit)]
 	if c.sample == nil {

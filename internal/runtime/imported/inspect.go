@@ -407,13 +407,8 @@ func detectBatchSize(ctx context.Context, m Model, size, count int, sample probe
 		return 0, err
 	}
 	all, err := m.Run(ctx, inputs)
-	if err != nil || len(all) != len(outputs) {
+	if err != nil || !slices.EqualFunc(all, outputs, approxEqual) {
 		return size, nil
-	}
-	for i := range all {
-		if !approxEqual(all[i], outputs[i]) {
-			return size, nil
-		}
 	}
 	return 0, nil
 }

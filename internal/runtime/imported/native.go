@@ -52,7 +52,7 @@ func (n *native) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.
 	for i, t := range unsqueezeColumns(inputs, n.declared) {
 		var err error
 		if all[i], err = toDense(t); err != nil {
-			return nil, inputError(n.signature, i, err)
+			return nil, protocol.Errorf(http.StatusBadRequest, "input %q: %v", n.signature.Inputs[i].Name, err)
 		}
 	}
 	results, err := n.graph.Run(all)
@@ -66,8 +66,4 @@ func (n *native) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.
 		}
 	}
 	return outputs, nil
-}
-
-func inputError(s *model.Signature, input int, err error) error {
-	return protocol.Errorf(http.StatusBadRequest, "input %q: %v", s.Inputs[input].Name, err)
 }

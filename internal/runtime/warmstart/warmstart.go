@@ -6,6 +6,7 @@
 package warmstart
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -51,7 +52,7 @@ type Model struct {
 func Open(ctx context.Context, store blob.Store, config *workflow.TrainConfig) (*Model, error) {
 	w := &Model{store: store, chained: config.Data.Schema.Edition.Has(edition.ChainedJobs)}
 	if config.Mode == "" || config.Mode == workflow.ModeSync { // In other modes, optimizers keep separate update counts.
-		w.History.Optimizer, w.History.RowOptimizer = config.Optimizer.Name, rowOptimizer(config)
+		w.History.Optimizer, w.History.RowOptimizer = config.Optimizer.Name, cmp.Or(config.Table.Optimizer.Name, config.Optimizer.Name)
 	}
 	if len(config.From) > 0 && string(config.From) != "null" {
 		if err := w.resolve(ctx, config.From); err != nil {
@@ -167,13 +168,6 @@ func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
 		w.updates, w.History.Updates = prev.Updates, prev.Updates
 	}
 	return nil
-}
-
-func rowOptimizer(config *workflow.TrainConfig) string {
-	if name := config.Table.Optimizer.Name; name != "" {
-		return name
-	}
-	return config.Optimizer.Name
 }
 
 // rejectSeenFiles returns an error if the base model was trained on any of the job's files.
