@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
@@ -145,5 +146,16 @@ func TestPythonRuntimes(t *testing.T) {
 		if d := native.Description.Signature.Difference(other.Description.Signature); d != "" && !strings.HasPrefix(d, "class") {
 			t.Errorf("%s: %s", name, d)
 		}
+	}
+}
+
+// A model directory is often a Git checkout, or has been imported by Python.
+func TestListFilesSkipsHiddenDirectoriesAndBytecode(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.CopyFS(dir, fstest.MapFS{".git/HEAD": {}, "__pycache__/net.pyc": {}, "layers/net.py": {}, "weights": {}}); err != nil {
+		t.Fatal(err)
+	}
+	if paths, err := listFiles(dir); err != nil || len(paths) != 2 || paths["layers/net.py"] == "" || paths["weights"] == "" {
+		t.Errorf("got %v, %v; want layers/net.py and weights", paths, err)
 	}
 }

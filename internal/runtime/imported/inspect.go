@@ -442,10 +442,12 @@ func floatAt(t protocol.Tensor, offset int) float64 {
 func listFiles(dir string) (map[string]string, error) {
 	paths := make(map[string]string)
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() && path != dir && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "__pycache__") {
-			return errors.Join(err, skipIf(err == nil))
-		}
-		if entry.Type().IsRegular() {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && path != dir && (strings.HasPrefix(entry.Name(), ".") || entry.Name() == "__pycache__"):
+			return fs.SkipDir
+		case entry.Type().IsRegular():
 			name, err := filepath.Rel(dir, path)
 			paths[filepath.ToSlash(name)] = path
 			return err
@@ -453,11 +455,4 @@ func listFiles(dir string) (map[string]string, error) {
 		return nil
 	})
 	return paths, err
-}
-
-func skipIf(skip bool) error {
-	if skip {
-		return fs.SkipDir
-	}
-	return nil
 }
