@@ -38,12 +38,7 @@ func NewCheckpointCommand() *cobra.Command {
 		Example: `  weir checkpoint show 01MAS6GX8M7YJRMFWYPKPNZWHY/train/000000000144-1`,
 		Args:    cobra.ExactArgs(1),
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-			if c, err := findCommandCheckpoint(ctx, client, args[0]); c != nil || err != nil {
-				return errors.Join(err, format.Write(cmd.OutOrStdout(), c, func(w io.Writer) error { return printCommandCheckpoint(w, c) }))
-			}
-			return withCheckpoint(ctx, client, args[0], func(_ blob.Store, m *checkpoint.Manifest) error {
-				return format.Write(cmd.OutOrStdout(), m, func(w io.Writer) error { return printManifest(w, m) })
-			})
+			return showCheckpoint(ctx, client, cmd.OutOrStdout(), format, args[0])
 		}),
 	}
 	output.AddFlag(show, &format)
@@ -74,9 +69,22 @@ func listCheckpoints(ctx context.Context, client weirv1.ControlClient, args []st
 	return l, err
 }
 
+func showCheckpoint(ctx context.Context, client weirv1.ControlClient, out io.Writer, format output.Format, name string) error {
+	if c, err := findCommandCheckpoint(ctx, client, name); err != nil {
+		return err
+	} else if c != nil {
+		return format.Write(out, c, func(w io.Writer) error { return printCommandCheckpoint(w, c) })
+	}
+	return withCheckpoint(ctx, client, name, func(_ blob.Store, m *checkpoint.Manifest) error {
+		return format.Write(out, m, func(w io.Writer) error { return printManifest(w, m) })
+	})
+}
+
 func verifyCheckpoint(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-	if c, err := findCommandCheckpoint(ctx, client, args[0]); c != nil || err != nil {
-		return errors.Join(err, verifyCommandCheckpoint(ctx, client, cmd.OutOrStdout(), c))
+	if c, err := findCommandCheckpoint(ctx, client, args[0]); err != nil {
+		return err
+	} else if c != nil {
+		return verifyCommandCheckpoint(ctx, client, cmd.OutOrStdout(), c)
 	}
 	return withCheckpoint(ctx, client, args[0], func(store blob.Store, m *checkpoint.Manifest) error {
 		if err := m.Verify(ctx, store); err != nil {

@@ -9,9 +9,11 @@ import (
 	"os"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 )
 
 // clusterWithStore is a cluster that only reports the URL of its store.
@@ -41,6 +43,25 @@ func TestCheckpointCommandsExplainMissingStoreAccess(t *testing.T) {
 		saved := &weirv1.Checkpoint{Manifest: "checkpoints/A/fit/1/state", File: "state"}
 		if err := verifyCommandCheckpoint(t.Context(), cluster, io.Discard, saved); !errors.Is(err, errAdminsOnly) {
 			t.Errorf("command, key %q: %v", key, err)
+		}
+	}
+}
+
+// failingCluster is a cluster that cannot list checkpoints.
+type failingCluster struct{ weirv1.ControlClient }
+
+func (failingCluster) ListCheckpoints(context.Context, *weirv1.ListCheckpointsRequest, ...grpc.CallOption) (*weirv1.ListCheckpointsResponse, error) {
+	return nil, io.ErrUnexpectedEOF
+}
+
+func TestCheckpointCommandsStopIfListingFails(t *testing.T) {
+	const name = "A/train/1"
+	for _, err := range []error{
+		showCheckpoint(t.Context(), failingCluster{}, io.Discard, output.Format(""), name),
+		verifyCheckpoint(t.Context(), new(cobra.Command), failingCluster{}, []string{name}),
+	} {
+		if !errors.Is(err, io.ErrUnexpectedEOF) {
+			t.Errorf("got %v, want the error of the cluster", err)
 		}
 	}
 }
