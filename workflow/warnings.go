@@ -159,6 +159,6 @@ func CodeWarning(column string, markers []string) string {
 	others := slices.DeleteFunc(append([]string{}, markers...), func(text string) bool { return text == model.AmbiguousMarker })
 	list, _ := json.Marshal(others) // Strings always encode.
 	return fmt.Sprintf(`column %s: %q is treated as a missing value; if it is a real value, `+
-		`set missing_values: %s in the split, or settings={"split.missing_values": %[3]s} in Python`,
+		`set missing_values: %s in the split, or settings={"split.missing_values": %[3]s} in Python, and replace %[2]q in numeric columns with empty fields`,
 		column, model.AmbiguousMarker, list)
 }
