@@ -451,6 +451,11 @@ func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 		t.Error("the cluster's key was sent to an endpoint that a user chose")
 	}
 
+	_, example, _ := strings.Cut(vera.must(t, "model", "show", "loans"), "curl ")
+	if !strings.Contains(example, "Authorization: Bearer") {
+		t.Errorf("the example request has no token, which the gateway requires: %s", example)
+	}
+
 	vera.must(t, "data", "share", "payroll", "speech")
 	vera.must(t, "model", "share", "loans", "speech")
 	for name, try := range map[string]attempt{

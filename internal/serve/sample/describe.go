@@ -113,8 +113,9 @@ func QuoteJSON(text string) string {
 }
 
 // AddCommands sets d's example 'weir predict' and curl commands, unless they would be too long to read. name identifies
-// the model to 'weir predict'. host (as host:port) and path locate it at a gateway.
-func AddCommands(d *weirv1.DescribeModelResponse, name, host, path string) {
+// the model to 'weir predict'. host (as host:port) and path locate it at a gateway, and needsToken is set if that gateway
+// requires a token even from its own machine.
+func AddCommands(d *weirv1.DescribeModelResponse, name, host, path string, needsToken bool) {
 	if len(d.Takes) > maxLength {
 		return
 	}
@@ -138,8 +139,12 @@ func AddCommands(d *weirv1.DescribeModelResponse, name, host, path string) {
 	} else if flat {
 		d.Command = "weir predict " + name + " " + Argument(fields)
 	}
+	curl := "curl -s"
+	if needsToken {
+		curl += ` -H "Authorization: Bearer $(weir api --token)"`
+	}
 	if host != "" {
-		d.Curl = fmt.Sprintf("curl -s http://%s%s/infer -d %s", host, path, quote(requestBody(d)))
+		d.Curl = fmt.Sprintf("%s http://%s%s/infer -d %s", curl, host, path, quote(requestBody(d)))
 	}
 }
 

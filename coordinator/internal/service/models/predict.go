@@ -79,7 +79,7 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 			host = gateways[0]
 		}
 	})
-	sample.AddCommands(response, request.GetModel(), host, sample.ModelPath(request.GetModel()))
+	sample.AddCommands(response, request.GetModel(), host, sample.ModelPath(request.GetModel()), ownership.HasSeveralTeams(c.Term))
 	return response, nil
 }
 
