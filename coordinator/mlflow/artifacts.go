@@ -137,10 +137,7 @@ func Files(ctx context.Context, store blob.Store, owner, path string) ([]File, e
 			newest[f.Path] = f
 		}
 	}
-	files := make([]File, 0, len(newest))
-	files = slices.AppendSeq(files, maps.Values(newest))
-	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Path, b.Path) })
-	return files, nil
+	return slices.SortedFunc(maps.Values(newest), func(a, b File) int { return strings.Compare(a.Path, b.Path) }), nil
 }
 
 // Find returns the artifact at a path.
@@ -234,20 +231,20 @@ func (s *Service) HasFiles(ctx context.Context, owner string) bool {
 	return s.checkOwner(ctx, owner) == nil
 }
 
-func (s *Service) deleteFiles(ctx context.Context, address string) error {
-	owner, path, err := s.resolveOwner(ctx, address)
+func (s *Service) deleteFiles(_ http.ResponseWriter, r *http.Request) (any, error) {
+	owner, path, err := s.resolveOwner(r.Context(), r.PathValue("path"))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	prefix, err := keyOf(owner, path)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	objects, err := s.store.List(ctx, prefix)
+	objects, err := s.store.List(r.Context(), prefix)
 	for _, o := range objects {
-		err = errors.Join(err, s.store.Delete(ctx, o.Key))
+		err = errors.Join(err, s.store.Delete(r.Context(), o.Key))
 	}
-	return err
+	return emptyResponse{}, err
 }
 
 type wireFile struct {

@@ -129,11 +129,10 @@ type wireExperiment struct {
 }
 
 func (e *experiment) toWire(id string) wireExperiment {
-	w := wireExperiment{
+	return wireExperiment{
 		ID: id, Name: e.name(), Location: cmp.Or(e.Location, filesRoot+id), Lifecycle: lifecycleStage(e.Deleted), Updated: e.Updated, Created: e.Created,
+		Tags: sortedPairs(e.Tags),
 	}
-	w.Tags = sortedPairs(e.Tags)
-	return w
 }
 
 func lifecycleStage(deleted bool) string {
@@ -188,11 +187,7 @@ func (s *Service) createExperiment(ctx context.Context, req *createExperiment) (
 			return nil, failf(codeAlreadyExists, "experiment %q already exists", req.Name)
 		}
 		now := time.Now().UnixMilli()
-		e = &experiment{Names: []string{req.Name}, Location: req.Location, Created: now, Updated: now, Tags: make(map[string]string)}
-		for _, tag := range req.Tags {
-			e.Tags[tag.Key] = tag.Value
-		}
-		return e, nil
+		return &experiment{Names: []string{req.Name}, Location: req.Location, Created: now, Updated: now, Tags: addPairs(nil, req.Tags)}, nil
 	})
 	if err != nil && missed && req.Location == "" && len(req.Tags) == 0 && toAPIError(err).Code == codeAlreadyExists {
 		if e, getErr := s.experiment(ctx, id); getErr == nil && !e.Deleted { // Another client won the race; see missTracker.

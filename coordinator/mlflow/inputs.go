@@ -72,10 +72,7 @@ func (s *Service) logInputs(ctx context.Context, req *logInputs) (any, error) {
 	for _, in := range req.Data {
 		d := &weirv1.LoggedData{
 			Name: in.Data.Name, Digest: in.Data.Digest, SourceType: in.Data.SourceType, Source: truncate(in.Data.Source),
-			Schema: truncate(in.Data.Schema), Profile: truncate(in.Data.Profile), Tags: make(map[string]string),
-		}
-		for _, tag := range in.Tags {
-			d.Tags[tag.Key] = tag.Value
+			Schema: truncate(in.Data.Schema), Profile: truncate(in.Data.Profile), Tags: addPairs(nil, in.Tags),
 		}
 		log.Data = append(log.Data, d)
 	}

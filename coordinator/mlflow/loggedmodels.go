@@ -39,18 +39,6 @@ const (
 	modelReady   = "LOGGED_MODEL_READY"
 )
 
-func (s *Service) modelEndpoints(e map[string]endpoint) {
-	e["POST 2.0/mlflow/logged-models"] = handler(s.createModel)
-	e["POST 2.0/mlflow/logged-models/search"] = handler(s.searchModels)
-	e["GET 2.0/mlflow/logged-models/{model_id}"] = handler(s.getModel)
-	e["PATCH 2.0/mlflow/logged-models/{model_id}"] = handler(s.finalizeModel)
-	e["DELETE 2.0/mlflow/logged-models/{model_id}"] = handler(s.deleteModel)
-	e["POST 2.0/mlflow/logged-models/{model_id}/params"] = handler(s.addModelParams)
-	e["PATCH 2.0/mlflow/logged-models/{model_id}/tags"] = handler(s.tagModel)
-	e["DELETE 2.0/mlflow/logged-models/{model_id}/tags/{tag_key}"] = handler(s.untagModel)
-	e["GET 2.0/mlflow/logged-models/{model_id}/artifacts/directories"] = handler(s.listModelFiles)
-}
-
 type wireModel struct {
 	Info struct {
 		ID            string             `json:"model_id"`

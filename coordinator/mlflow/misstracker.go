@@ -35,14 +35,10 @@ func (t *missTracker) consume(name string, now time.Time) bool {
 	for len(times) > 0 && now.Sub(times[0]) > missTTL {
 		times = times[1:]
 	}
-	if len(times) == 0 {
-		delete(t.misses, name)
-		return false
-	}
-	if times = times[1:]; len(times) == 0 {
-		delete(t.misses, name)
+	if len(times) > 1 {
+		t.misses[name] = times[1:]
 	} else {
-		t.misses[name] = times
+		delete(t.misses, name)
 	}
-	return true
+	return len(times) > 0
 }

@@ -72,6 +72,7 @@ type Query struct {
 type Service struct {
 	cluster     Cluster
 	store       blob.Store
+	routes      map[string]route
 	mux         *http.ServeMux
 	experiments *records[experiment]
 	models      *records[loggedModel]
@@ -91,9 +92,10 @@ func New(cluster Cluster, store blob.Store, team string) *Service {
 		experiments: newRecords[experiment](store, prefix+"experiments/"), models: newRecords[loggedModel](store, prefix+"models/"),
 		registered: newRecords[registeredModel](store, prefix+"registered/"), traces: newRecords[trace](store, prefix+"traces/"),
 	}
-	for pattern, response := range s.endpoints() {
+	s.routes = s.endpoints()
+	for pattern, route := range s.routes {
 		method, path, _ := strings.Cut(pattern, " ")
-		s.mux.Handle(method+" /api/"+path, response)
+		s.mux.Handle(method+" /api/"+path, route.serve)
 	}
 	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		writeError(w, failf(codeEndpointNotFound, "%s %s: Weir does not implement this MLflow endpoint", r.Method, r.URL.Path))

@@ -11,10 +11,13 @@ import (
 
 func TestEveryEndpointHasPermission(t *testing.T) {
 	s := New(nil, blob.Store(nil), rbac.DefaultTeam)
-	for pattern := range s.endpoints() {
-		permission, known := permissions[pattern]
-		if !known || permission.Right < rbac.Viewer {
-			t.Errorf("%s is missing from the permissions table", pattern)
+	for pattern, route := range s.endpoints() {
+		permission := route.permission
+		if permission.Right < rbac.Viewer {
+			t.Errorf("%s requires no role", pattern)
+		}
+		if route.serve == nil {
+			t.Errorf("%s has no handler", pattern)
 		}
 		method, path, _ := strings.Cut(pattern, " ")
 		if method == http.MethodGet && permission != permRead {
@@ -23,11 +26,6 @@ func TestEveryEndpointHasPermission(t *testing.T) {
 		path = strings.NewReplacer("{path...}", "a/b", "{model_id}", "m", "{tag_key}", "k", "{trace_id}", "t").Replace(path)
 		if endpoint, found := s.PermissionFor(method, path); endpoint != pattern || found != permission {
 			t.Errorf("%s %s requires %+v via %q, want %+v", method, path, found, endpoint, permission)
-		}
-	}
-	for pattern := range permissions {
-		if s.endpoints()[pattern] == nil {
-			t.Errorf("%s has no handler", pattern)
 		}
 	}
 	for _, path := range []string{"2.0/mlflow/users/create", "", "%zz"} {

@@ -37,31 +37,6 @@ type registeredModel struct {
 	Versions    map[uint64]*versionMetadata `json:"versions,omitempty"`
 }
 
-func (s *Service) registryEndpoints(e map[string]endpoint) {
-	e["POST 2.0/mlflow/registered-models/create"] = handler(s.createRegistered)
-	e["POST 2.0/mlflow/registered-models/rename"] = handler(s.renameRegistered)
-	e["PATCH 2.0/mlflow/registered-models/update"] = handler(s.updateRegistered)
-	e["DELETE 2.0/mlflow/registered-models/delete"] = handler(s.deleteRegistered)
-	e["GET 2.0/mlflow/registered-models/get"] = handler(s.getRegistered)
-	e["GET 2.0/mlflow/registered-models/search"] = handler(s.searchRegistered)
-	e["POST 2.0/mlflow/registered-models/get-latest-versions"] = handler(s.latestVersions)
-	e["GET 2.0/mlflow/registered-models/get-latest-versions"] = handler(s.latestVersions)
-	e["POST 2.0/mlflow/registered-models/set-tag"] = handler(s.tagRegistered)
-	e["DELETE 2.0/mlflow/registered-models/delete-tag"] = handler(s.untagRegistered)
-	e["POST 2.0/mlflow/registered-models/alias"] = handler(s.setAlias)
-	e["DELETE 2.0/mlflow/registered-models/alias"] = handler(s.deleteAlias)
-	e["GET 2.0/mlflow/registered-models/alias"] = handler(s.versionByAlias)
-	e["POST 2.0/mlflow/model-versions/create"] = handler(s.createVersion)
-	e["PATCH 2.0/mlflow/model-versions/update"] = handler(s.updateVersion)
-	e["POST 2.0/mlflow/model-versions/transition-stage"] = handler(s.stageVersion)
-	e["DELETE 2.0/mlflow/model-versions/delete"] = handler(s.deleteVersion)
-	e["GET 2.0/mlflow/model-versions/get"] = handler(s.getVersion)
-	e["GET 2.0/mlflow/model-versions/search"] = handler(s.searchVersions)
-	e["GET 2.0/mlflow/model-versions/get-download-uri"] = handler(s.versionFiles)
-	e["POST 2.0/mlflow/model-versions/set-tag"] = handler(s.tagVersion)
-	e["DELETE 2.0/mlflow/model-versions/delete-tag"] = handler(s.untagVersion)
-}
-
 type wireRegistered struct {
 	Name        string        `json:"name"`
 	Created     int64         `json:"creation_timestamp"`

@@ -151,10 +151,7 @@ func (s *Service) createRun(ctx context.Context, req *createRun) (any, error) {
 	}
 	run := &weirv1.Run{
 		Workflow: e.name(), State: weirv1.RunState_RUN_STATE_RUNNING, User: req.User, StartedAt: cmp.Or(fromMillis(req.Start), timestamppb.Now()),
-		Tags: make(map[string]string), Logged: &weirv1.Logged{Alone: true, Name: req.Name},
-	}
-	for _, tag := range req.Tags {
-		run.Tags[tag.Key] = tag.Value
+		Tags: addPairs(nil, req.Tags), Logged: &weirv1.Logged{Alone: true, Name: req.Name},
 	}
 	run.User, run.Note = cmp.Or(callerOf(ctx).user, run.Tags[userTag], run.User), run.Tags[noteTag]
 	if tag := run.Tags[nameTag]; tag != "" && req.Name != "" && tag != req.Name {

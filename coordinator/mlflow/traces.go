@@ -15,13 +15,6 @@ type trace struct {
 	Info json.RawMessage `json:"info"`
 }
 
-func (s *Service) traceEndpoints(e map[string]endpoint) {
-	e["POST 3.0/mlflow/traces"] = handler(s.startTrace)
-	e["GET 3.0/mlflow/traces/{trace_id}"] = handler(s.getTrace)
-	e["POST 3.0/mlflow/traces/search"] = handler(s.searchTraces)
-	e["POST 2.0/mlflow/traces/link-to-run"] = handler(func(context.Context, *emptyResponse) (any, error) { return emptyResponse{}, nil })
-}
-
 type traceInfo struct {
 	ID       string `json:"trace_id"`
 	Time     string `json:"request_time"`
@@ -121,4 +114,9 @@ func (s *Service) searchTraces(ctx context.Context, req *searchTraces) (any, err
 		Traces []json.RawMessage `json:"traces"`
 		Next   string            `json:"next_page_token,omitempty"`
 	}{page, next}, err
+}
+
+// linkTraces accepts links from traces to a run, but does not store them.
+func (s *Service) linkTraces(context.Context, *emptyResponse) (any, error) {
+	return emptyResponse{}, nil
 }

@@ -205,17 +205,12 @@ func (s *Service) findVersion(ctx context.Context, req *registeredRequest) (*wei
 	return versions[i], meta, nil
 }
 
-func (s *Service) version(ctx context.Context, req *registeredRequest) (wireVersion, error) {
+func (s *Service) getVersion(ctx context.Context, req *registeredRequest) (any, error) {
 	v, meta, err := s.findVersion(ctx, req)
 	if err != nil {
-		return wireVersion{}, err
+		return nil, err
 	}
-	return versionToWire(v, meta), nil
-}
-
-func (s *Service) getVersion(ctx context.Context, req *registeredRequest) (any, error) {
-	v, err := s.version(ctx, req)
-	return versionResponse{v}, err
+	return versionResponse{versionToWire(v, meta)}, nil
 }
 
 func (s *Service) versionFiles(ctx context.Context, req *registeredRequest) (any, error) {
@@ -225,7 +220,7 @@ func (s *Service) versionFiles(ctx context.Context, req *registeredRequest) (any
 
 // changeVersion applies f atomically to the metadata of an existing version and its model.
 func (s *Service) changeVersion(ctx context.Context, req *registeredRequest, f func(m *registeredModel, v *versionMetadata)) (any, error) {
-	if _, err := s.version(ctx, req); err != nil {
+	if _, _, err := s.findVersion(ctx, req); err != nil {
 		return nil, err
 	}
 	if _, err := s.changeRegistered(ctx, req.Name, func(m *registeredModel) error {
