@@ -342,7 +342,7 @@ func (l *leaderState) registerNode(ctx context.Context, hello *weirv1.NodeHello)
 		hello.Node.Engine, hello.Node.Largest = "", nil
 	}
 	joinEntry := &weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: hello.Node}}
-	if _, err := l.Execute(ctx, joinEntry); err != nil {
+	if err := l.Commit(ctx, joinEntry); err != nil {
 		return nil, err
 	}
 	reported := make(map[string]bool)
@@ -375,8 +375,7 @@ func (l *leaderState) recordHealth(ctx context.Context, node string, health *wei
 	} else {
 		l.Logger().Info("node is healthy again", "node", node)
 	}
-	_, err := l.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChangeNode{ChangeNode: &weirv1.NodeChange{Node: node, Health: health}}})
-	return err
+	return l.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChangeNode{ChangeNode: &weirv1.NodeChange{Node: node, Health: health}}})
 }
 
 // jobUpdates returns the job orders that changed since the last call. Deadlines are sent as remaining time.

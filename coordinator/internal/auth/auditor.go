@@ -65,8 +65,7 @@ func NewAuditor(t *leader.Term) *Auditor {
 			if !t.Has(rules.LogArchive) {
 				return errors.New("not all coordinators are upgraded")
 			}
-			_, err := t.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_AuditBacklog{AuditBacklog: update}})
-			return err
+			return t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_AuditBacklog{AuditBacklog: update}})
 		})
 	}
 	return auditor
@@ -277,6 +276,5 @@ func ChangeAccess(ctx context.Context, t *leader.Term, change *weirv1.AccessChan
 			return status.Error(codes.InvalidArgument, problem)
 		}
 	}
-	_, err := t.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: change}})
-	return err
+	return t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChangeAccess{ChangeAccess: change}})
 }

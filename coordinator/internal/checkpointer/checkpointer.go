@@ -240,7 +240,7 @@ func (c *Committer) commit(
 			Base: manifest.Base(), Best: best, Losses: losses,
 		}}
 	}
-	if _, err := c.term.Execute(ctx, &entry); err != nil {
+	if err := c.term.Commit(ctx, &entry); err != nil {
 		return err
 	}
 	if committed := entry.GetCheckpoint(); committed != nil {
@@ -264,8 +264,7 @@ func ReportDamage(ctx context.Context, t *leader.Term, damage *weirv1.Checkpoint
 			"manifest", damage.GetManifest(), "reason", damage.GetReason(), "error", err)
 		return nil
 	}
-	_, err := t.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Damage{Damage: damage}})
-	return err
+	return t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Damage{Damage: damage}})
 }
 
 // Report identifies the checkpoint that a part or digest belongs to.

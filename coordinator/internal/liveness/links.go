@@ -101,7 +101,7 @@ func (mon *Monitor) routeAround(ctx context.Context, status stateview.TrainingSt
 		if mon.term.Has(rules.Links) {
 			late.Peer = v.Peer.ID
 		}
-		_, err = mon.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Late{Late: late}})
+		err = mon.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Late{Late: late}})
 	}
 	if err != nil {
 		mon.term.Logger().Info("cannot apply the recovery action for a failed link", "task", v.Process.ID, "error", err)

@@ -196,8 +196,7 @@ func StoppedNode(name string) *weirv1.NodeLost {
 func MarkNodeLost(ctx context.Context, t *leader.Term, lost *weirv1.NodeLost) error {
 	t.Logger().Info("node leaving", "node", lost.Name, "reason", lost.Reason)
 	lost.Stopped = lost.Stopped && t.Has(rules.NodesReturn)
-	_, err := t.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_NodeLost{NodeLost: lost}})
-	return err
+	return t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_NodeLost{NodeLost: lost}})
 }
 
 // MarkTasksLost marks all running tasks of a node as lost, except for those in alive.

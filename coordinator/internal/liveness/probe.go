@@ -406,7 +406,7 @@ func (mon *Monitor) proposeLate(ctx context.Context, late *weirv1.TaskLate) {
 	} else {
 		mon.term.Logger().Warn("task is unresponsive; reassigning its work", "task", late.TaskId, "reason", late.Reason)
 	}
-	if _, err := mon.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Late{Late: late}}); err != nil {
+	if err := mon.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Late{Late: late}}); err != nil {
 		mon.term.Logger().Info("task status change not applied yet", "task", late.TaskId, "error", err)
 	}
 }

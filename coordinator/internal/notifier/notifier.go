@@ -106,8 +106,7 @@ func (n *Notifier) addRootCause(ctx context.Context, notification *weirv1.Notifi
 
 // Commit commits a change of destinations or notifications.
 func Commit(ctx context.Context, t *leader.Term, requestID string, change *weirv1.NotifyChange) error {
-	_, err := t.Execute(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_Notify{Notify: change}})
-	return err
+	return t.Commit(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_Notify{Notify: change}})
 }
 
 // Alert commits an alert about a deployment. If that fails, the caller observes the condition again.

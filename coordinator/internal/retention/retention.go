@@ -173,8 +173,7 @@ func (mgr *Manager) archive(ctx context.Context, head runs.Head, records []*weir
 	for _, record := range records {
 		departure.Runs = append(departure.Runs, &weirv1.Departing{RunId: record.Run.Id, ChangedIndex: record.Run.ChangedIndex})
 	}
-	_, err = mgr.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Departure{Departure: departure}})
-	return err
+	return mgr.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Departure{Departure: departure}})
 }
 
 // ArchiveInterval is how often the leader checks for finished runs.
@@ -352,7 +351,7 @@ func (mgr *Manager) expireFiles(ctx context.Context) (more bool, err error) {
 		return false, nil
 	}
 	expiry := &weirv1.Expiry{Until: timestamppb.New(until), Spared: spared}
-	_, err = mgr.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Expiry{Expiry: expiry}})
+	err = mgr.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Expiry{Expiry: expiry}})
 	return len(ended) >= maxExpiredPerRound, err
 }
 
@@ -423,7 +422,7 @@ func (mgr *Manager) purgeRemoved(ctx context.Context) (more bool, err error) {
 	if len(purged.Ids) == 0 {
 		return false, failed
 	}
-	_, err = mgr.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_RunsPurged{RunsPurged: purged}})
+	err = mgr.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_RunsPurged{RunsPurged: purged}})
 	return len(due) == maxPurgedPerRound, errors.Join(failed, err)
 }
 

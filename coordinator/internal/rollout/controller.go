@@ -96,7 +96,7 @@ func (ctl *Controller) decideRollouts(ctx context.Context, now time.Time) {
 	if len(changes.Changes) == 0 {
 		return
 	}
-	if _, err := ctl.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChangeDeployments{ChangeDeployments: changes}}); err != nil {
+	if err := ctl.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChangeDeployments{ChangeDeployments: changes}}); err != nil {
 		ctl.term.Logger().Debug("rollout decisions rejected", "error", err)
 	}
 }
@@ -156,7 +156,7 @@ func (ctl *Controller) autoscale(ctx context.Context, now time.Time) {
 	if len(scales.Scales) == 0 {
 		return
 	}
-	if _, err := ctl.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScaleDeployments{ScaleDeployments: scales}}); err != nil {
+	if err := ctl.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScaleDeployments{ScaleDeployments: scales}}); err != nil {
 		ctl.term.Logger().Debug("replica count changes rejected", "error", err)
 	}
 }

@@ -45,7 +45,7 @@ func (ctl *Controller) finishDeploySteps(ctx context.Context) {
 		if len(steps) == 0 || ctx.Err() != nil {
 			continue
 		}
-		if _, err := ctl.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: &weirv1.Deploys{Deployments: steps}}}); err != nil {
+		if err := ctl.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: &weirv1.Deploys{Deployments: steps}}}); err != nil {
 			ctl.term.Logger().Debug("cannot finish deploy steps", "error", err)
 			wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))
 		}
@@ -74,7 +74,7 @@ func (ctl *Controller) releaseIdleCPU(ctx context.Context) {
 			entry := &weirv1.Entry{Command: &weirv1.Entry_Reservation{Reservation: &weirv1.Reservation{
 				Deployment: d.Deployment, RunId: d.Run.Id, Resources: d.Resources,
 			}}}
-			if _, err := ctl.term.Execute(ctx, entry); err != nil {
+			if err := ctl.term.Commit(ctx, entry); err != nil {
 				retryAt = time.Now().Add(time.Second)
 			}
 		}
@@ -130,7 +130,7 @@ func (ctl *Controller) startDeploySteps(ctx context.Context) {
 			deploys.Deployments = append(deploys.Deployments, &weirv1.Deploying{Config: EncodeConfig(check.Config), Alias: check.Alias})
 		}
 		CheckDeployments(ctx, ctl.term, checks, deploys.Deployments)
-		if _, err := ctl.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: deploys}}); err != nil {
+		if err := ctl.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: deploys}}); err != nil {
 			ctl.term.Logger().Debug("deployments from deploy steps rejected", "error", err)
 			wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))
 		}

@@ -31,8 +31,7 @@ func (s *Manager) decide(ctx context.Context, needed int) error {
 	if len(outcomes) == 0 {
 		return nil
 	}
-	_, err := s.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Served{Served: &weirv1.Servings{Outcomes: outcomes}}})
-	return err
+	return s.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Served{Served: &weirv1.Servings{Outcomes: outcomes}}})
 }
 
 func sizeEntry(size *weirv1.PoolSize) *weirv1.Entry {

@@ -19,7 +19,7 @@ func (s *Manager) resize(ctx context.Context, size poolSize) error {
 	s.term.View(func(m *state.Machine) { alternatives = size.alternatives(m) })
 	var errs []error
 	for _, alternative := range alternatives {
-		_, err := s.term.Execute(ctx, sizeEntry(alternative))
+		err := s.term.Commit(ctx, sizeEntry(alternative))
 		if err == nil {
 			return nil
 		}

@@ -218,7 +218,7 @@ func (s *Scheduler) plan(now time.Time) *schedule.Plan {
 func (s *Scheduler) commit(ctx context.Context, plan *schedule.Plan, now time.Time) (started bool) {
 	if len(plan.Placements) > 0 {
 		s.term.Config().Faults.At(fault.StepPlaced, fault.LatestVersion)
-		_, err := s.term.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Placements{Placements: &weirv1.Placements{Placements: plan.Placements}}})
+		err := s.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Placements{Placements: &weirv1.Placements{Placements: plan.Placements}}})
 		if err != nil { // The plan is stale; compute a new one.
 			s.term.Logger().Debug("placements rejected", "error", err)
 			s.wakeAt(now.Add(consensus.RetryInterval))
@@ -227,7 +227,7 @@ func (s *Scheduler) commit(ctx context.Context, plan *schedule.Plan, now time.Ti
 		s.history.AddStarts(plan.Started, now)
 	}
 	if len(plan.Preemptions) > 0 {
-		if _, err := s.term.Execute(ctx, gangplan.Preemptions(plan)); err != nil {
+		if err := s.term.Commit(ctx, gangplan.Preemptions(plan)); err != nil {
 			s.term.Logger().Info("preemptions rejected", "error", err)
 		}
 		s.wakeAt(now.Add(consensus.RetryInterval)) // The entry may be a no-op that triggers no round.
@@ -268,7 +268,7 @@ func (s *Scheduler) record(ctx context.Context, entry *weirv1.Entry) {
 	if !s.term.Has(rules.Queue) {
 		return
 	}
-	if _, err := s.term.Execute(ctx, entry); err != nil && ctx.Err() == nil {
+	if err := s.term.Commit(ctx, entry); err != nil && ctx.Err() == nil {
 		s.term.Logger().Info("cannot save the queue state for the next leader", "error", err)
 	}
 }

@@ -32,7 +32,7 @@ import (
 
 // Change commits a change of stored secrets.
 func Change(ctx context.Context, t *leader.Term, requestID string, change *weirv1.SecretsChange) error {
-	_, err := t.Execute(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_ChangeSecrets{ChangeSecrets: change}})
+	err := t.Commit(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_ChangeSecrets{ChangeSecrets: change}})
 	return leader.UserError(err)
 }
 
@@ -202,8 +202,7 @@ func oldRuns(t *leader.Term, last *weirv1.SecretRotation) (names []string) {
 
 // CommitRotation commits the next step of a rotation.
 func CommitRotation(ctx context.Context, t *leader.Term, requestID string, next *weirv1.SecretRotation) error {
-	_, err := t.Execute(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{Rotation: next}}})
-	return err
+	return t.Commit(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{Rotation: next}}})
 }
 
 // rotate advances rotations phase by phase until ctx is canceled.

@@ -87,7 +87,7 @@ func Reuse(ctx context.Context, t *leader.Term, lookups *Lookups, pending []stat
 	if len(found) == 0 {
 		return false
 	}
-	_, err := t.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Reuses{Reuses: &weirv1.Reuses{Steps: found}}})
+	err := t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Reuses{Reuses: &weirv1.Reuses{Steps: found}}})
 	if err != nil && ctx.Err() == nil {
 		t.Logger().Info("cannot reuse cached step results", "error", err)
 	}

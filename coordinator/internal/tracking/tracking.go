@@ -366,8 +366,7 @@ func (tr *Tracker) CheckName(name string) error {
 // SetAlias points an alias at a version. Version 0 removes the alias.
 func (tr *Tracker) SetAlias(ctx context.Context, name, alias string, version uint64) error {
 	request := &weirv1.SetAliasRequest{Kind: access.KindModel, Name: name, Alias: strings.ToLower(alias), Version: version}
-	_, err := tr.termOf(ctx).Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: request}})
-	return err
+	return tr.termOf(ctx).Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_SetAlias{SetAlias: request}})
 }
 
 // RemoveModels removes versions and their aliases, unless any of the versions is in use.
@@ -390,7 +389,7 @@ func (tr *Tracker) RemoveModels(ctx context.Context, versions []*weirv1.ModelVer
 			}
 		}
 		request := &weirv1.RemoveVersionRequest{Kind: access.KindModel, Name: v.Model, Version: v.Version}
-		if _, err := tr.termOf(ctx).Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_RemoveVersion{RemoveVersion: request}}); err != nil {
+		if err := tr.termOf(ctx).Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_RemoveVersion{RemoveVersion: request}}); err != nil {
 			return err
 		}
 	}
@@ -414,7 +413,7 @@ func (tr *Tracker) AddModel(ctx context.Context, name string, files []mlflow.Fil
 		return 0, err
 	}
 	added := &weirv1.NamedVersion{Kind: access.KindModel, Name: name, Value: string(value), Digest: exported.Digest}
-	if _, err := tr.termOf(ctx).Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
+	if err := tr.termOf(ctx).Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
 		return 0, err
 	}
 	number := uint64(0)

@@ -318,6 +318,12 @@ func (t *Term) Execute(ctx context.Context, entry *weirv1.Entry) (state.Result, 
 	return result, t.SuggestTeam(result.Err)
 }
 
+// Commit is Execute for callers that need no result.
+func (t *Term) Commit(ctx context.Context, entry *weirv1.Entry) error {
+	_, err := t.Execute(ctx, entry)
+	return err
+}
+
 // Propose commits an entry without checking the caller's permissions, and adds the training progress that only the leader
 // knows. The error is that of the log; the state machine's is in the result. API handlers use Execute.
 func (t *Term) Propose(ctx context.Context, entry *weirv1.Entry) (state.Result, error) {

@@ -137,7 +137,7 @@ func (c *call) changeNode(ctx context.Context, requestID string, change *weirv1.
 	if err := c.RequireRule(ctx, rule); err != nil {
 		return nil, err
 	}
-	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_ChangeNode{ChangeNode: change}}); err != nil {
+	if err := c.Commit(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_ChangeNode{ChangeNode: change}}); err != nil {
 		return nil, err
 	}
 	return c.findNode(change.Node), nil
@@ -195,7 +195,7 @@ func (h Handler) CreateJoinToken(ctx context.Context, request *weirv1.CreateJoin
 	}
 	token := pki.NewToken(authority.Digest())
 	stored.Id, stored.Hash, stored.ExpiresAt = token.ID, token.Hash(), timestamppb.New(time.Now().Add(ttl))
-	if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_AddJoinToken{AddJoinToken: stored}}); err != nil {
+	if err := c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_AddJoinToken{AddJoinToken: stored}}); err != nil {
 		return nil, err
 	}
 	return &weirv1.CreateJoinTokenResponse{Token: token.String(), Coordinators: c.coordinatorsFrom(c.Config().Address), ExpiresAt: stored.ExpiresAt}, nil
@@ -310,8 +310,7 @@ func (c *call) member(node string) (known *weirv1.JoinedMachine) {
 }
 
 func (c *call) admitMachine(ctx context.Context, machine *weirv1.JoinedMachine) error {
-	_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_MachineJoined{MachineJoined: &weirv1.MachineEntry{Machine: machine}}})
-	return err
+	return c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_MachineJoined{MachineJoined: &weirv1.MachineEntry{Machine: machine}}})
 }
 
 func (c *call) describeCluster(response *weirv1.EnterResponse) {

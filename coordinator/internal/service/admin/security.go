@@ -36,7 +36,7 @@ func (h Handler) RequireTLS(ctx context.Context, request *weirv1.RequireTLSReque
 			"the agents on %s do not use TLS; upgrade them to this release and restart them, or disconnect them with --force", strings.Join(nodes, ", "))
 	}
 	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{TlsOnly: true}}}
-	if _, err := c.Execute(ctx, entry); err != nil {
+	if err := c.Commit(ctx, entry); err != nil {
 		return nil, err
 	}
 	c.ReconnectStreams() // Agents and tasks reconnect under the new policy, and gateways receive it.
@@ -154,6 +154,6 @@ func (h Handler) ChangeBucketAccess(ctx context.Context, request *weirv1.ChangeB
 		grant.Url = canonical
 	}
 	change := &weirv1.AccessChange{Change: &weirv1.AccessChange_Buckets{Buckets: request}}
-	_, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ChangeAccess{ChangeAccess: change}})
+	err := c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ChangeAccess{ChangeAccess: change}})
 	return new(weirv1.ChangeBucketAccessResponse), leader.UserError(err)
 }

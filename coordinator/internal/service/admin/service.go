@@ -262,8 +262,7 @@ func (h Handler) JoinCluster(ctx context.Context, request *weirv1.JoinClusterReq
 		return response, nil
 	}
 	entry := &weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{Coordinators: []*weirv1.Coordinator{next}}}}
-	_, err = c.Execute(ctx, entry)
-	return response, err
+	return response, c.Commit(ctx, entry)
 }
 
 // RemoveCoordinator removes a member and returns once it has left Raft's configuration. If the member is the leader,
@@ -280,7 +279,7 @@ func (h Handler) RemoveCoordinator(
 		return nil, status.Error(codes.FailedPrecondition, problem)
 	}
 	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_RemoveCoordinator{RemoveCoordinator: request.GetId()}}
-	if _, err := c.Execute(ctx, entry); err != nil {
+	if err := c.Commit(ctx, entry); err != nil {
 		return nil, err
 	}
 	for c.node.HasServer(request.GetId()) && ctx.Err() == nil {

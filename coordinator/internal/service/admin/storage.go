@@ -106,7 +106,7 @@ func (h Handler) SetStoreQuota(ctx context.Context, request *weirv1.SetStoreQuot
 		return nil, err
 	}
 	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetStoreQuota{SetStoreQuota: request}}
-	if _, err := c.Execute(ctx, entry); err != nil {
+	if err := c.Commit(ctx, entry); err != nil {
 		return nil, leader.UserError(err)
 	}
 	return new(weirv1.SetStoreQuotaResponse), nil

@@ -230,8 +230,7 @@ func delaysOthers(run *weirv1.Run, change *weirv1.JobChange) bool {
 func (c *call) commitJobs(ctx context.Context, requestID string, change *weirv1.JobsChange) error {
 	entry := &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_ChangeJobs{ChangeJobs: change}}
 	if verb := change.Change.Verb; verb != weirv1.JobChange_VERB_REQUEUE && verb != weirv1.JobChange_VERB_REQUEUE_HOLD {
-		_, err := c.Execute(ctx, entry)
-		return err
+		return c.Commit(ctx, entry)
 	}
 	ids := make([]string, len(change.Targets))
 	for i, target := range change.Targets {

@@ -165,7 +165,7 @@ func (h Handler) SetQueueSettings(ctx context.Context, request *weirv1.SetQueueS
 	if err := schedule.CheckSettings(settings); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_QueueSettings{QueueSettings: settings}}); err != nil {
+	if err := c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_QueueSettings{QueueSettings: settings}}); err != nil {
 		return nil, leader.UserError(err)
 	}
 	response := new(weirv1.SetQueueSettingsResponse)

@@ -212,7 +212,7 @@ func (h Handler) AddVersion(ctx context.Context, request *weirv1.AddVersionReque
 	if added.Value, err = cas.New(c.Blobs()).Pack(ctx, added.GetValue()); err != nil {
 		return nil, err
 	}
-	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
+	if err := c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
 		return nil, err
 	}
 	response := new(weirv1.AddVersionResponse)
@@ -247,7 +247,7 @@ func (c *call) addImported(ctx context.Context, request *weirv1.AddVersionReques
 		return nil, err
 	}
 	added := &weirv1.NamedVersion{Kind: access.KindModel, Name: name, Value: string(value), Digest: exported.Digest, Bytes: uint64(description.Bytes())}
-	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
+	if err := c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
 		return nil, err
 	}
 	c.View(func(m *state.Machine) {
@@ -297,7 +297,7 @@ func (h Handler) RemoveVersion(ctx context.Context, request *weirv1.RemoveVersio
 	if inUse != "" {
 		return nil, status.Error(codes.FailedPrecondition, inUse)
 	}
-	_, err = c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_RemoveVersion{RemoveVersion: request}})
+	err = c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_RemoveVersion{RemoveVersion: request}})
 	return &weirv1.RemoveVersionResponse{}, err
 }
 
@@ -317,8 +317,7 @@ func (h Handler) SetAlias(ctx context.Context, request *weirv1.SetAliasRequest) 
 	if err = errors.Join(readErr, err); err != nil {
 		return nil, err
 	}
-	_, err = c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetAlias{SetAlias: request}})
-	return response, err
+	return response, c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetAlias{SetAlias: request}})
 }
 
 // ShareName grants or revokes another team's use of a registry name.
@@ -336,7 +335,7 @@ func (h Handler) ShareName(ctx context.Context, request *weirv1.ShareNameRequest
 	if !known && !request.GetEnded() {
 		return nil, leader.UserError(c.SuggestTeam(&access.UnknownTeamError{Name: request.GetTeam()}))
 	}
-	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ShareName{ShareName: request}}); err != nil {
+	if err := c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ShareName{ShareName: request}}); err != nil {
 		return nil, leader.UserError(err)
 	}
 	response := new(weirv1.ShareNameResponse)

@@ -95,7 +95,7 @@ const maxShownDeployments = 100
 func (h Handler) DeleteDeployment(
 	ctx context.Context, request *weirv1.DeleteDeploymentRequest,
 ) (*weirv1.DeleteDeploymentResponse, error) {
-	_, err := h.newCall(ctx).Execute(ctx, &weirv1.Entry{
+	err := h.newCall(ctx).Commit(ctx, &weirv1.Entry{
 		RequestId: request.GetRequestId(), Command: &weirv1.Entry_DeleteDeployment{DeleteDeployment: request.GetName()},
 	})
 	return &weirv1.DeleteDeploymentResponse{}, leader.UserError(err)

@@ -79,7 +79,7 @@ func (h Handler) DecideApproval(ctx context.Context, request *weirv1.DecideAppro
 		}
 		// The step's role replaces the rule that a submitter may change only their own runs.
 		entry := &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_DecideApproval{DecideApproval: decision}}
-		if _, err := c.For(caller.Caller, rbac.Viewer).Execute(ctx, entry); err != nil {
+		if err := c.For(caller.Caller, rbac.Viewer).Commit(ctx, entry); err != nil {
 			return nil, leader.UserError(err)
 		}
 		c.View(func(m *state.Machine) { response.Approval = m.DecidedBy(requestID) })

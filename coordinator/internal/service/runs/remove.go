@@ -128,7 +128,7 @@ func (c *call) commitRemoval(ctx context.Context, head runs.Head, requestID stri
 	for _, tombstone := range tombstones {
 		removal.Runs = append(removal.Runs, &weirv1.RemovedRun{Id: tombstone.Id, Number: tombstone.Number})
 	}
-	_, err = c.Execute(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_RemoveRuns{RemoveRuns: removal}})
+	err = c.Commit(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_RemoveRuns{RemoveRuns: removal}})
 	return head, err
 }
 

@@ -177,7 +177,7 @@ func (h Handler) CancelRun(ctx context.Context, request *weirv1.CancelRunRequest
 		return &weirv1.CancelRunResponse{Run: run}, nil // Canceling is idempotent.
 	}
 	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Cancel{Cancel: run.Id}}
-	if _, err := c.Execute(ctx, entry); err != nil {
+	if err := c.Commit(ctx, entry); err != nil {
 		return nil, err
 	}
 	run, err = c.runs().Reload(run.Id)

@@ -116,7 +116,7 @@ func (h Handler) CancelBackfill(ctx context.Context, request *weirv1.CancelBackf
 
 // changeBackfill commits a change, and returns the backfill afterward.
 func (c *call) changeBackfill(ctx context.Context, requestID string, change *weirv1.BackfillChange) (b *weirv1.Backfill, err error) {
-	_, err = c.Execute(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_ChangeBackfill{ChangeBackfill: change}})
+	err = c.Commit(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_ChangeBackfill{ChangeBackfill: change}})
 	c.View(func(m *state.Machine) { b = m.Schedule(change.Schedule).GetBackfill() })
 	return b, err
 }

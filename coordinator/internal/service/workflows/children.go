@@ -39,7 +39,7 @@ func (c *call) startChildren(ctx context.Context) {
 				children.Runs = append(children.Runs, c.child(step, slot))
 			}
 		}
-		if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: children}}); err != nil {
+		if err := c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: children}}); err != nil {
 			c.Logger().Debug("child runs rejected", "error", err)
 			wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))
 		}
@@ -118,7 +118,7 @@ func (c *call) enforceTimeouts(ctx context.Context) {
 			wait.Until(ctx, changed, deadline)
 			continue
 		}
-		if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: id}}); err != nil {
+		if err := c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Tick{Tick: id}}); err != nil {
 			wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))
 		}
 	}

@@ -33,7 +33,7 @@ func (c *call) advanceLoops(ctx context.Context) {
 		for _, w := range waiting {
 			change, err := looppages.New(ownership.StoreOfRun(c.Term, w.Run)).Next(ctx, w)
 			if err == nil {
-				_, err = c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChangeLoop{ChangeLoop: change}})
+				err = c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChangeLoop{ChangeLoop: change}})
 			} else if !warned && ctx.Err() == nil { // Log once per outage.
 				c.Logger().Warn("cannot read or store the items of a loop; retrying", "run", w.Run.Number, "step", w.Step.Name, "error", err)
 				warned = true

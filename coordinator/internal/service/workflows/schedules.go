@@ -81,7 +81,7 @@ func (c *call) commitDueTriggers(ctx context.Context, schedules []*weirv1.Schedu
 			if !c.Has(rules.Intervals) {
 				reached.First, reached.Previous, reached.After = nil, nil, nil
 			}
-			if _, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleInstant{ScheduleInstant: reached}}); err != nil {
+			if err := c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleInstant{ScheduleInstant: reached}}); err != nil {
 				c.Logger().Debug("schedule trigger rejected", "schedule", s.Name, "error", err)
 			}
 			decidedAt = reached.Instant.AsTime()
@@ -97,8 +97,7 @@ func (c *call) commitDueTriggers(ctx context.Context, schedules []*weirv1.Schedu
 // caller retries on an error.
 func (c *call) submitFiring(ctx context.Context, due stateview.Due) error {
 	if due.Replaces != "" {
-		_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: due.Replaces}})
-		return err
+		return c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: due.Replaces}})
 	}
 	scoped := c.forSchedule(due)
 	run, err := scoped.compile(auth.WithTeam(ctx, due.Team), due.Request, scoped.triggerNames(due.Firing)...)
@@ -137,8 +136,7 @@ func (c *call) submitScheduled(ctx context.Context, due stateview.Due, run *weir
 	if due.Backfill != nil {
 		markBackfill(run, due)
 	}
-	_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_Submit{Submit: run}})
-	return err
+	return c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Submit{Submit: run}})
 }
 
 // triggerNames pins the names in a spec to the version that triggered the firing. Newer versions may exist by now, and
@@ -224,7 +222,7 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 	if c.Has(rules.ScheduleOwners) {
 		schedule.Authority = c.authorityFor(c.Team(), run, auth.CallOf(ctx).HasClusterSecret)
 	}
-	if _, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_PutSchedule{PutSchedule: schedule}}); err != nil {
+	if err := c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_PutSchedule{PutSchedule: schedule}}); err != nil {
 		return nil, err
 	}
 	listed, err := h.ListSchedules(ctx, &weirv1.ListSchedulesRequest{Name: compiled.Name})
@@ -317,7 +315,7 @@ func (h Handler) ChangeSchedule(ctx context.Context, request *weirv1.ChangeSched
 	if request.GetAction() == weirv1.ScheduleAction_SCHEDULE_ACTION_TAKE_OVER {
 		err = h.takeOverSchedule(ctx, request)
 	} else {
-		_, err = c.Execute(ctx, &weirv1.Entry{
+		err = c.Commit(ctx, &weirv1.Entry{
 			RequestId: request.GetRequestId(), Command: &weirv1.Entry_ChangeSchedule{ChangeSchedule: request},
 		})
 	}
@@ -342,8 +340,7 @@ func (c *call) failFiring(ctx context.Context, due stateview.Due, problem error,
 		c.Logger().Warn("cannot record the failed run of a schedule", "schedule", due.Schedule, "error", err)
 	}
 	failure := &weirv1.ScheduleFailure{Schedule: due.Schedule, Firing: due.Firing.Number, Problem: problem.Error()}
-	_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleFailure{ScheduleFailure: failure}})
-	return err
+	return c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleFailure{ScheduleFailure: failure}})
 }
 
 // failedRun returns the run for failFiring. To find the handlers, it compiles the workflow as if all its secrets, models
@@ -417,8 +414,7 @@ func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeSch
 		return status.Error(codes.PermissionDenied, denyErr.Error())
 	}
 	owner := &weirv1.ScheduleOwner{Schedule: s.Name, CreatedAt: s.CreatedAt, User: caller.User, Authority: authority}
-	_, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ScheduleOwner{ScheduleOwner: owner}})
-	return err
+	return c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ScheduleOwner{ScheduleOwner: owner}})
 }
 
 // migrateSchedules assigns an authority to the schedules from before format 6, until ctx is canceled. Their firings
@@ -441,7 +437,7 @@ func (c *call) migrateSchedules(ctx context.Context) {
 func (c *call) migrateOwners(ctx context.Context, schedules []*weirv1.Schedule) error {
 	commit := func(s *weirv1.Schedule) error {
 		owner := &weirv1.ScheduleOwner{Schedule: s.Name, CreatedAt: s.CreatedAt, User: s.User, Authority: s.Authority, Migration: true}
-		_, err := c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleOwner{ScheduleOwner: owner}})
+		err := c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleOwner{ScheduleOwner: owner}})
 		if errors.Is(err, rules.ErrStale) || errors.Is(err, rules.ErrNotFound) {
 			return nil // It was replaced, taken over or removed in the meantime.
 		}

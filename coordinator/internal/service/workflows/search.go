@@ -85,8 +85,7 @@ func (c *call) advanceSearch(ctx context.Context, open stateview.OpenSearch) err
 	if len(update.Events) == 0 && update.Problem == "" {
 		return nil
 	}
-	_, err = c.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_UpdateSearch{UpdateSearch: update}})
-	return err
+	return c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_UpdateSearch{UpdateSearch: update}})
 }
 
 func isNotFound(err error) bool {
