@@ -7,11 +7,11 @@ import (
 	"path"
 	"regexp"
 	"strings"
-	"sync"
 
 	"golang.org/x/sync/errgroup"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/memo"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
@@ -28,8 +28,7 @@ const (
 // description records the checkpoint: the exporting run may have reused another run's training step, or found identical
 // files already stored. The zero value is ready for concurrent use.
 type Sources struct {
-	mu        sync.Mutex // guards manifests
-	manifests map[sourceKey]string
+	manifests memo.Map[sourceKey, string]
 }
 
 // sourceKey includes the version because a prefix can be collected and written again.
@@ -86,10 +85,7 @@ func runOfManifest(manifest string) string {
 
 // manifestOf returns the key of the checkpoint of a version, or "".
 func (s *Sources) manifestOf(ctx context.Context, store blob.Store, key sourceKey) (string, error) {
-	s.mu.Lock()
-	manifest, known := s.manifests[key]
-	s.mu.Unlock()
-	if known {
+	if manifest, known := s.manifests.Get(key); known {
 		return manifest, nil
 	}
 	content, err := store.Get(ctx, path.Join(key.prefix, model.DescriptionFile), model.MaxDescriptionBytes)
@@ -102,11 +98,6 @@ func (s *Sources) manifestOf(ctx context.Context, store blob.Store, key sourceKe
 		Checkpoint string `json:"checkpoint"`
 	}
 	_ = json.Unmarshal(content, &description) // A damaged one names no checkpoint.
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.manifests == nil || len(s.manifests) >= maxSources {
-		s.manifests = make(map[sourceKey]string)
-	}
-	s.manifests[key] = description.Checkpoint
+	s.manifests.Put(key, description.Checkpoint, maxSources)
 	return description.Checkpoint, nil
 }

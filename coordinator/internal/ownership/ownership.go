@@ -14,13 +14,13 @@ import (
 	"path"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/memo"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/dataloader/source"
@@ -46,7 +46,7 @@ import (
 type Registry struct {
 	term   *leader.Term
 	runs   lookup.View
-	owners ownerCache
+	owners memo.Map[[2]string, bool] // by digest and team; ownership is never revoked
 }
 
 // NewRegistry returns the registry for a term.
@@ -64,7 +64,10 @@ type View struct {
 func (r *Registry) For(t *leader.Term) View { return View{t, r} }
 
 // IsKnownOwner reports whether team is known to own the content, without reading the blob store.
-func (r *Registry) IsKnownOwner(digest, team string) bool { return r.owners.has(digest, team) }
+func (r *Registry) IsKnownOwner(digest, team string) bool {
+	_, known := r.owners.Get([2]string{digest, team})
+	return known
+}
 
 // Content is deduplicated across teams, and digests appear in records and messages, so knowing a digest proves nothing.
 // A team may reference only content that it uploaded or that its steps produced. An empty marker records ownership:
@@ -78,30 +81,9 @@ const (
 	ownersPrefix = teamscope.OwnersPrefix
 	// inChunks replaces the team in the marker of an object whose ownership follows from its chunks.
 	inChunks = teamscope.OwnedByChunks
-	// maxCachedOwners limits the size of ownerCache, and maxOwnerLookups the concurrent reads of markers.
+	// maxCachedOwners limits the size of Registry.owners, and maxOwnerLookups the concurrent reads of markers.
 	maxCachedOwners, maxOwnerLookups = 100_000, 16
 )
-
-// ownerCache caches ownership, which is never revoked. The zero value is empty.
-type ownerCache struct {
-	mu    sync.Mutex // guards known
-	known map[[2]string]bool
-}
-
-func (c *ownerCache) has(digest, team string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.known[[2]string{digest, team}]
-}
-
-func (c *ownerCache) add(digest, team string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.known == nil || len(c.known) >= maxCachedOwners {
-		c.known = make(map[[2]string]bool)
-	}
-	c.known[[2]string{digest, team}] = true
-}
 
 // HasSeveralTeams reports whether any team besides the default exists, so that content must be isolated.
 func HasSeveralTeams(t *leader.Term) (several bool) {
@@ -111,12 +93,12 @@ func HasSeveralTeams(t *leader.Term) (several bool) {
 
 // recordOwner records that a team owns an object.
 func (v View) recordOwner(ctx context.Context, digest, team string) error {
-	if v.registry.owners.has(digest, team) {
+	if v.registry.IsKnownOwner(digest, team) {
 		return nil
 	}
 	_, err := v.term.Blobs().Create(ctx, ownersPrefix+digest+"/"+team, nil)
 	if err == nil && team != inChunks {
-		v.registry.owners.add(digest, team)
+		v.registry.owners.Put([2]string{digest, team}, true, maxCachedOwners)
 	}
 	return err
 }
@@ -124,7 +106,7 @@ func (v View) recordOwner(ctx context.Context, digest, team string) error {
 // owns reports whether any team of the view owns an object.
 func (v View) owns(ctx context.Context, digest string) (bool, error) {
 	teams := v.term.Teams()
-	if teams == nil || slices.ContainsFunc(teams, func(team string) bool { return v.registry.owners.has(digest, team) }) {
+	if teams == nil || slices.ContainsFunc(teams, func(team string) bool { return v.registry.IsKnownOwner(digest, team) }) {
 		return true, nil
 	}
 	ownerMarkers, err := v.term.Blobs().List(ctx, ownersPrefix+digest+"/")
@@ -133,7 +115,7 @@ func (v View) owns(ctx context.Context, digest string) (bool, error) {
 	}
 	for _, marker := range ownerMarkers {
 		if team := path.Base(marker.Key); teams.Has(team) {
-			v.registry.owners.add(digest, team)
+			v.registry.owners.Put([2]string{digest, team}, true, maxCachedOwners)
 			return true, nil
 		}
 	}

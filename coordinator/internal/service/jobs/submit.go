@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"path"
 	"strings"
-	"sync"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/memo"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/coordinator/schedule"
@@ -285,28 +285,19 @@ const (
 // blobCache skips repeated writes: most jobs have the same environment and script as the previous one. The zero value
 // is empty.
 type blobCache struct {
-	mu       sync.Mutex // guards storedAt
-	storedAt map[string]time.Time
+	storedAt memo.Map[string, time.Time] // by digest
 }
 
 // put stores content unless it was stored recently, and returns its digest.
 func (c *blobCache) put(ctx context.Context, objects cas.Store, content []byte) (string, error) {
 	digest := cas.Digest(content)
-	c.mu.Lock()
-	storedAt := c.storedAt[digest]
-	c.mu.Unlock()
-	if time.Since(storedAt) < blobCacheTTL {
+	if storedAt, _ := c.storedAt.Get(digest); time.Since(storedAt) < blobCacheTTL {
 		return digest, nil
 	}
 	if _, err := objects.Put(ctx, content); err != nil {
 		return "", err
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.storedAt == nil || len(c.storedAt) >= maxCachedBlobs {
-		c.storedAt = make(map[string]time.Time)
-	}
-	c.storedAt[digest] = time.Now()
+	c.storedAt.Put(digest, time.Now(), maxCachedBlobs)
 	return digest, nil
 }
 

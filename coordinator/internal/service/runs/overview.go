@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -12,6 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/memo"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
@@ -118,8 +118,7 @@ func (h Handler) ReadFilter(ctx context.Context, request *weirv1.ReadFilterReque
 // explanationCache caches the explanations of finished runs, which every browser requests again after each change. The
 // zero value is empty.
 type explanationCache struct {
-	mu   sync.Mutex // guards byID
-	byID map[string]cachedExplanation
+	byID memo.Map[string, cachedExplanation]
 }
 
 type cachedExplanation struct {
@@ -141,9 +140,7 @@ const (
 
 // get returns the cached entry of a run, unless the run has been retried since.
 func (c *explanationCache) get(run *weirv1.RunSummary) (known cachedExplanation, ok bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	known, ok = c.byID[run.GetId()]
+	known, ok = c.byID.Get(run.GetId())
 	return known, ok && run.GetEndedAt() != nil && known.endedAtMS == run.EndedAt.AsTime().UnixMilli()
 }
 
@@ -157,12 +154,7 @@ func (c *explanationCache) put(run *weirv1.Run, explanation *weirv1.ExplainRunRe
 		run.Spec, run.Workflows, run.Files, run.Events = "", nil, nil, nil
 		cached.explanation, cached.run = nil, run
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.byID == nil || len(c.byID) >= maxCachedExplanations {
-		c.byID = make(map[string]cachedExplanation)
-	}
-	c.byID[run.Id] = cached
+	c.byID.Put(run.Id, cached, maxCachedExplanations)
 }
 
 // addExplanations adds a one-sentence explanation to each run that can be read.
