@@ -16,8 +16,9 @@ import (
 var ErrNotFound = errors.New("finished run not found")
 
 // ID returns the id of the archived run with the given number.
-func (a *Archive) ID(ctx context.Context, number uint64) (string, error) {
-	return a.id(ctx, "number = ?", int64(number))
+func (a *Archive) ID(ctx context.Context, number uint64) (id string, err error) {
+	err = a.reader().QueryRowContext(ctx, "SELECT id FROM run WHERE batch > 0 AND number = ?", int64(number)).Scan(&id)
+	return id, a.lookupError(err)
 }
 
 // Last returns the id and number of the newest archived run that user submitted, or that any user submitted if user is
@@ -41,11 +42,6 @@ func (a *Archive) IDByRequest(request string) (id string, err error) {
 	statement := a.byRequest
 	a.mu.RUnlock()
 	err = statement.QueryRow(request).Scan(&id)
-	return id, a.lookupError(err)
-}
-
-func (a *Archive) id(ctx context.Context, where string, args ...any) (id string, err error) {
-	err = a.reader().QueryRowContext(ctx, "SELECT id FROM run WHERE batch > 0 AND "+where, args...).Scan(&id)
 	return id, a.lookupError(err)
 }
 

@@ -220,14 +220,6 @@ func (h *Heartbeats) suspect(node string) {
 	}
 }
 
-// uptime returns the time since listeningSince.
-func (h *Heartbeats) uptime() time.Duration {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.detectStall()
-	return time.Since(h.since)
-}
-
 // listeningSince returns the start of the term, or the end of the leader's last stall.
 func (h *Heartbeats) listeningSince() time.Time {
 	h.mu.Lock()

@@ -116,7 +116,7 @@ func (mon *Monitor) IsSilent(node schedule.Node) bool {
 // MayLive returns a predicate for the tasks that may be alive although their node is away: those that are connected to
 // this leader. At the start of a term it accepts all tasks, since they may still be looking for the leader (L2).
 func (mon *Monitor) MayLive() func(taskID string) bool {
-	if mon.heartbeats.uptime() < control.FailoverTime {
+	if time.Since(mon.heartbeats.listeningSince()) < control.FailoverTime {
 		return func(string) bool { return true }
 	}
 	return mon.sessions.isConnected

@@ -24,11 +24,6 @@ func (ctl *Controller) labeledDeployments() (found []*weirv1.Deployment, nodes [
 	return found, nodes
 }
 
-// LabelStatus returns the counts of a deployment's join, or nil if it has no labels or has not been read yet.
-func (ctl *Controller) LabelStatus(d *weirv1.Deployment) *weirv1.LabelStatus {
-	return ctl.labels.Status(d)
-}
-
 // LabelStatuses returns all statuses that are not nil, by deployment name.
 func (ctl *Controller) LabelStatuses() map[string]*weirv1.LabelStatus {
 	statuses := make(map[string]*weirv1.LabelStatus)

@@ -90,12 +90,7 @@ func (l *loadTracker) record(node string, report *weirv1.ServingLoad, now time.T
 	defer l.mu.Unlock()
 	l.reportedAt[node] = now
 	for _, d := range report.GetDeployments() {
-		dl := l.byName[d.GetName()]
-		if dl == nil {
-			dl = newDeploymentLoad(now)
-			l.byName[d.GetName()] = dl
-		}
-		dl.record(node, d, now)
+		l.loadOf(d.GetName(), now).record(node, d, now)
 	}
 	if now.Sub(l.clearedAt) < statsPeriod {
 		return
@@ -180,11 +175,7 @@ func (l *loadTracker) rolloutStats(
 ) (since time.Time, control, treatment traffic.Observed) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	dl := l.byName[deployment]
-	if dl == nil {
-		dl = newDeploymentLoad(now)
-		l.byName[deployment] = dl
-	}
+	dl := l.loadOf(deployment, now)
 	if t := dl.rollout; t == nil || t.id != rollout.Id || t.share != rollout.Share {
 		dl.rollout = &rolloutLoad{
 			id: rollout.Id, share: rollout.Share, since: now,
@@ -196,22 +187,22 @@ func (l *loadTracker) rolloutStats(
 	return dl.rollout.since, dl.rollout.control, dl.rollout.treatment
 }
 
-func newDeploymentLoad(now time.Time) *deploymentLoad {
-	return &deploymentLoad{gauges: make(map[string]gauge), current: newPeriod(now), decidedAt: now}
+// loadOf returns the load of a deployment, which it creates if necessary. The caller holds mu.
+func (l *loadTracker) loadOf(deployment string, now time.Time) *deploymentLoad {
+	if l.byName[deployment] == nil {
+		l.byName[deployment] = &deploymentLoad{gauges: make(map[string]gauge), current: newPeriod(now), decidedAt: now}
+	}
+	return l.byName[deployment]
 }
 
 // scale returns the desired number of replicas of a deployment. It is called about once a second.
 func (l *loadTracker) scale(deployment string, r traffic.Range, replicas uint32, now time.Time) (desired uint32, reason string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	dl := l.byName[deployment]
-	if dl == nil && replicas == r.Min {
+	if l.byName[deployment] == nil && replicas == r.Min {
 		return replicas, "" // idle and already at the minimum
 	}
-	if dl == nil {
-		dl = newDeploymentLoad(now)
-		l.byName[deployment] = dl
-	}
+	dl := l.loadOf(deployment, now)
 	d := traffic.Demand{Period: now.Sub(dl.decidedAt), Arrived: dl.arrived, Answered: dl.completed}
 	for node, g := range dl.gauges {
 		if now.Sub(g.reportedAt) > loadTTL || g.reportedAt.Before(l.reportedAt[node]) {

@@ -123,10 +123,7 @@ func (tr *Tracker) serviceOf(team string) *mlflow.Service {
 
 // termOf returns the caller's team-scoped term, or the unscoped one outside a request.
 func (tr *Tracker) termOf(ctx context.Context) *leader.Term {
-	if t := auth.CallOf(ctx).Term; t != nil {
-		return t
-	}
-	return tr.term
+	return cmp.Or(auth.CallOf(ctx).Term, tr.term)
 }
 
 // CheckFileAccess returns an error unless the run, model or trace with these files belongs to a team that the caller sees.

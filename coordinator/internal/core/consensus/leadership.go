@@ -145,8 +145,7 @@ func (l *Leadership) reconfigure(change *configurationChange) error {
 
 // RecordMembers commits the initial members of a new cluster, or this coordinator's address if it has changed.
 func (l *Leadership) RecordMembers(ctx context.Context) error {
-	var known []*weirv1.Coordinator
-	l.node.store.View(func(m *state.Machine) { known = m.Coordinators() })
+	known := l.node.store.Coordinators()
 	var updates []*weirv1.Coordinator
 	if len(known) == 0 {
 		for _, peer := range l.node.cfg.Peers {
@@ -264,7 +263,7 @@ func (l *Leadership) formatBlocker(ctx context.Context, client *control.Client, 
 		if member.Id == l.node.cfg.Self.ID {
 			continue
 		}
-		if supported, err := client.SupportsFormat(ctx, member.Address, format); err != nil {
+		if supported, err := client.Serves(ctx, member.Address, control.FormatService(format)); err != nil {
 			return fmt.Sprintf("coordinator %s is not responding", member.Id)
 		} else if !supported {
 			return fmt.Sprintf("coordinator %s runs an older release", member.Id)

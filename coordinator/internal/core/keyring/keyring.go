@@ -204,13 +204,9 @@ func (r *Ring) save(next rotationState) error {
 
 // Vault returns a vault that encrypts with the current secret and decrypts with any known one.
 func (r *Ring) Vault() (*vault.Vault, error) {
-	var authorities []*pki.Authority
-	for _, secret := range r.Known() {
-		a, err := pki.NewAuthority(secret)
-		if err != nil {
-			return nil, err
-		}
-		authorities = append(authorities, a)
+	authorities, err := AuthoritiesOf(r.Known())
+	if err != nil {
+		return nil, err
 	}
 	return vault.New(authorities...), nil
 }

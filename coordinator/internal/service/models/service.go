@@ -112,7 +112,7 @@ func (h Handler) ShowDeployment(ctx context.Context, request *weirv1.ShowDeploym
 	now := time.Now()
 	live := c.rollout.LiveFeedback(ctx, d, now)
 	response := c.rollout.Describe(ctx, d, now)
-	response.Feedback, response.Labels = live, c.rollout.LabelStatus(d)
+	response.Feedback, response.Labels = live, c.rollout.Labels().Status(d)
 	return response, nil
 }
 

@@ -1,6 +1,7 @@
 package runs
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"slices"
@@ -290,10 +291,8 @@ func (c *call) findRuns(ctx context.Context, names []string) ([]*weirv1.Run, err
 	if err != nil {
 		return nil, err
 	}
-	for _, err := range errs {
-		if err != nil {
-			return nil, err
-		}
+	if err := cmp.Or(errs...); err != nil {
+		return nil, err
 	}
 	return runs, nil
 }

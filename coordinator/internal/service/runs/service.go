@@ -8,8 +8,6 @@ package runs
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"strings"
 	"time"
@@ -37,6 +35,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training/ledger"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
@@ -146,25 +145,14 @@ func (h Handler) WatchRun(request *weirv1.WatchRunRequest, stream weirv1.Control
 
 // awaitUpdate returns when the run changes, or when there is progress and progressInterval has passed.
 func awaitUpdate(ctx context.Context, changed, progressed <-chan struct{}) error {
-	timer := time.NewTimer(progressInterval)
-	defer timer.Stop()
-	intervalElapsed := false
-	for {
-		progressCh := progressed
-		if !intervalElapsed {
-			progressCh = nil
-		}
+	if wait.Until(ctx, changed, time.Now().Add(progressInterval)) {
 		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-timer.C:
-			intervalElapsed = true
-		case <-progressCh:
-			return nil
 		case <-changed:
-			return nil
+		case <-progressed:
+		case <-ctx.Done():
 		}
 	}
+	return context.Cause(ctx)
 }
 
 func (h Handler) CancelRun(ctx context.Context, request *weirv1.CancelRunRequest) (*weirv1.CancelRunResponse, error) {
@@ -309,8 +297,7 @@ func fillSpec(run, root *weirv1.Run) {
 		file, _, _ := strings.Cut(run.Body, "#")
 		run.Spec = root.Workflows[file]
 	}
-	sum := sha256.Sum256([]byte(run.Spec))
-	run.SpecSha256 = hex.EncodeToString(sum[:])
+	run.SpecSha256 = cas.Digest([]byte(run.Spec))
 }
 
 // PlanFaults injects faults into the processes of a running training job.

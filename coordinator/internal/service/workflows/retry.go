@@ -2,8 +2,6 @@ package workflows
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -107,8 +105,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 				return nil, err
 			}
 			if maps.Copy(other.Inputs, inputs); text != run.Spec {
-				sum := sha256.Sum256([]byte(text))
-				other.Spec, retry.Spec, retry.SpecSha256 = text, text, hex.EncodeToString(sum[:])
+				other.Spec, retry.Spec, retry.SpecSha256 = text, text, cas.Digest([]byte(text))
 			}
 		}
 		maps.Copy(other.Inputs, request.Inputs)

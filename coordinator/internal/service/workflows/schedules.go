@@ -3,8 +3,6 @@ package workflows
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/rbac"
@@ -351,9 +350,8 @@ func (c *call) failedRun(ctx context.Context, due stateview.Due, problem error, 
 		return nil, err
 	}
 	scoped, request := c.forSchedule(due), due.Request
-	sum := sha256.Sum256([]byte(request.GetSpec()))
 	run := &weirv1.Run{
-		Id: id, State: weirv1.RunState_RUN_STATE_PENDING, Workflow: due.Schedule, Spec: request.GetSpec(), SpecSha256: hex.EncodeToString(sum[:]),
+		Id: id, State: weirv1.RunState_RUN_STATE_PENDING, Workflow: due.Schedule, Spec: request.GetSpec(), SpecSha256: cas.Digest([]byte(request.GetSpec())),
 		Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Numerics: c.Config().Numerics, Edition: uint32(c.Edition()), LogFormat: c.Format(),
 	}
 	run.StartError, _, _ = strings.Cut(problem.Error(), "\n") // An excerpt of the file follows.

@@ -3,8 +3,6 @@ package workflows
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
@@ -197,9 +195,8 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 	if err != nil {
 		return nil, err
 	}
-	sum := sha256.Sum256([]byte(request.GetSpec()))
 	run := &weirv1.Run{
-		Id: id, State: weirv1.RunState_RUN_STATE_PENDING, Spec: request.GetSpec(), SpecSha256: hex.EncodeToString(sum[:]),
+		Id: id, State: weirv1.RunState_RUN_STATE_PENDING, Spec: request.GetSpec(), SpecSha256: cas.Digest([]byte(request.GetSpec())),
 		Numerics: c.Config().Numerics, Edition: uint32(c.Edition()), Names: names.used,
 		Fresh: request.GetFresh() || request.GetAnew(),
 	}
