@@ -328,11 +328,6 @@ func SecretService(authority string, step uint32) string {
 	return fmt.Sprintf("weir.secret.%s.%d", authority, step)
 }
 
-// SupportsFormat reports whether the coordinator at address, which need not be the leader, supports a log format.
-func (c *Client) SupportsFormat(ctx context.Context, address string, format uint32) (bool, error) {
-	return c.Serves(ctx, address, FormatService(format))
-}
-
 // Serves reports whether the coordinator at address reports SERVING for a health service name.
 func (c *Client) Serves(ctx context.Context, address, service string) (bool, error) {
 	conn, err := c.conn(address)

@@ -119,12 +119,7 @@ func (s *Session) Deliver(ctx context.Context, report *weirv1.TaskReport) error 
 func (s *Session) abandon(d *delivery) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i, other := range s.pending {
-		if other == d {
-			s.pending = append(s.pending[:i:i], s.pending[i+1:]...)
-			return
-		}
-	}
+	s.pending = slices.DeleteFunc(s.pending, func(other *delivery) bool { return other == d })
 }
 
 // runStream opens one stream and serves it until it fails. joined reports whether a leader accepted the stream.
@@ -213,19 +208,18 @@ func (s *Session) receive(ctx context.Context, stream weirv1.TaskService_JoinCli
 			return err
 		}
 		s.waitNetwork()
-		if ack, ok := order.GetOrder().(*weirv1.TaskOrder_Received); ok {
-			s.acknowledge(ack.Received)
+		switch o := order.GetOrder().(type) {
+		case *weirv1.TaskOrder_Received:
+			s.acknowledge(o.Received)
 			continue
-		}
-		if faultOrder, ok := order.GetOrder().(*weirv1.TaskOrder_Fault); ok {
+		case *weirv1.TaskOrder_Fault:
 			if s.OnFault != nil {
-				s.OnFault(faultOrder.Fault)
+				s.OnFault(o.Fault)
 			}
 			continue
-		}
-		if ping, ok := order.GetOrder().(*weirv1.TaskOrder_Ping); ok {
+		case *weirv1.TaskOrder_Ping:
 			select {
-			case pings <- ping.Ping:
+			case pings <- o.Ping:
 			default: // A pong is already pending.
 			}
 			continue

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -97,12 +98,8 @@ func (s Store) PackOutputs(ctx context.Context, spec *weirv1.TaskSpec, outputs m
 	if !spec.GetPacks() {
 		return nil
 	}
-	keepInline := make(map[string]bool)
-	for _, name := range spec.GetWholeOutputs() {
-		keepInline[name] = true
-	}
 	for name, value := range outputs {
-		if keepInline[name] {
+		if slices.Contains(spec.GetWholeOutputs(), name) {
 			continue
 		}
 		err := retry(ctx, func() error {

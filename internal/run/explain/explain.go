@@ -121,7 +121,7 @@ func capitalize(text string) string {
 
 // describeEach formats the loop values of a child run, as in "rate 0.1, units 16".
 func describeEach(child *weirv1.Child) string {
-	return cmp.Or(strings.Trim(strings.NewReplacer(`"`, "", "{", "", "}", "", ":", " ", ",", ", ").Replace(child.GetEach()), " "), "")
+	return strings.Trim(strings.NewReplacer(`"`, "", "{", "", "}", "", ":", " ", ",", ", ").Replace(child.GetEach()), " ")
 }
 
 // explainLogged explains a run that an external program logs through the MLflow API. Weir cannot restart such a run, so

@@ -287,9 +287,6 @@ func (f Facts) command(c *weirv1.Cause, who string) string {
 	if json.Unmarshal([]byte(proc.FindStep(f.Failed, c.Step).GetConfig()), &config) != nil || len(config.Command) == 0 {
 		return who
 	}
-	line := []rune(strings.Join(config.Command, " "))
-	if len(line) > 60 {
-		line = append(line[:59], '…')
-	}
-	return "'" + strings.ReplaceAll(string(line), "\n", " ") + "'"
+	line := humanize.Truncate(strings.Join(config.Command, " "), 60)
+	return "'" + strings.ReplaceAll(line, "\n", " ") + "'"
 }

@@ -107,11 +107,6 @@ func rejectionError(err error) error {
 	return fmt.Errorf("the cluster rejected this machine: %s", status.Convert(err).Message())
 }
 
-// isRejection reports whether the cluster rejected the machine's credentials, so that a retry is pointless.
-func isRejection(err error) bool {
-	return slices.Contains([]codes.Code{codes.Unauthenticated, codes.PermissionDenied}, status.Code(err))
-}
-
 // CoordinatorConfig describes a machine that joins as a coordinator.
 type CoordinatorConfig struct {
 	Invitation Invitation

@@ -113,7 +113,7 @@ func rejoin(ctx context.Context, cfg NodeConfig, stored *identity) (*Node, error
 			return n, nil
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
-		case isRejection(err):
+		case control.IsAuthError(err):
 			return nil, ErrRemoved
 		case !isRetryable(err):
 			return nil, rejectionError(err)
