@@ -116,7 +116,7 @@ func (mon *Monitor) IsSilent(node schedule.Node) bool {
 // MayLive returns a predicate for the tasks that may be alive although their node is away: those that are connected to
 // this leader. At the start of a term it accepts all tasks, since they may still be looking for the leader (L2).
 func (mon *Monitor) MayLive() func(taskID string) bool {
-	if mon.heartbeats.uptime() < control.FailoverTime {
+	if time.Since(mon.heartbeats.listeningSince()) < control.FailoverTime {
 		return func(string) bool { return true }
 	}
 	return mon.sessions.isConnected
@@ -196,8 +196,7 @@ func StoppedNode(name string) *weirv1.NodeLost {
 func MarkNodeLost(ctx context.Context, t *leader.Term, lost *weirv1.NodeLost) error {
 	t.Logger().Info("node leaving", "node", lost.Name, "reason", lost.Reason)
 	lost.Stopped = lost.Stopped && t.Has(rules.NodesReturn)
-	_, err := t.Execute(ctx, &weirv1.Entry{Command: &weirv1.Entry_NodeLost{NodeLost: lost}})
-	return err
+	return t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_NodeLost{NodeLost: lost}})
 }
 
 // MarkTasksLost marks all running tasks of a node as lost, except for those in alive.
