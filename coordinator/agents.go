@@ -313,19 +313,17 @@ const maxStatuses = 256
 func batchStatuses(r recvResult[*weirv1.NodeReport], reports <-chan recvResult[*weirv1.NodeReport]) (
 	statuses []*weirv1.TaskStatus, next *recvResult[*weirv1.NodeReport],
 ) {
-	for len(statuses) < maxStatuses {
-		s := r.message.GetStatus()
-		if s == nil {
-			return statuses, &r
+	for r.message.GetStatus() != nil {
+		if statuses = append(statuses, r.message.GetStatus()); len(statuses) == maxStatuses {
+			return statuses, nil
 		}
-		statuses = append(statuses, s)
 		select {
 		case r = <-reports:
 		default:
 			return statuses, nil
 		}
 	}
-	return statuses, nil
+	return statuses, &r
 }
 
 // registerNode reconciles the state with an agent's hello. Running tasks that the agent does not list are marked lost.

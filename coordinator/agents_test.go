@@ -91,3 +91,19 @@ func TestAgentOrdersAreIncrementalOrFull(t *testing.T) {
 		}
 	}
 }
+
+func TestFullBatchOfStatusesLosesNoReport(t *testing.T) {
+	const total = 2*maxStatuses + 1
+	reports := make(chan recvResult[*weirv1.NodeReport], total)
+	for range total {
+		reports <- recvResult[*weirv1.NodeReport]{message: &weirv1.NodeReport{Report: &weirv1.NodeReport_Status{Status: new(weirv1.TaskStatus)}}}
+	}
+	var sizes []int
+	for len(reports) > 0 {
+		statuses, _ := batchStatuses(<-reports, reports)
+		sizes = append(sizes, len(statuses))
+	}
+	if want := []int{maxStatuses, maxStatuses, 1}; !slices.Equal(sizes, want) {
+		t.Errorf("got batches of %v, want %v", sizes, want)
+	}
+}
