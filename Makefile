@@ -138,9 +138,10 @@ test-web: build ## test the console in Chromium against a cluster
 bench: build ## run all benchmarks, each beside a baseline
 	@for part in kernel data ps checkpoint train startup control queue serving; do bin/weir bench $$part || exit 1; echo; done
 
+# The Python reference describes python/weir/steps.py, which ./workflow writes.
 generate: ## regenerate generated code and reference pages
 	$(TOOL) buf generate
-	go generate ./...
+	go generate ./workflow ./...
 
 check-generated: generate ## fail if generated files are stale
 	@git diff --exit-code || { echo "make: generated code is not current: run 'make generate' and commit"; exit 1; }
