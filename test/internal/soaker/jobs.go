@@ -12,10 +12,10 @@ var jobs = []job{
 	{name: "planted", minutes: 2, contents: "planted bugs and needless partition moves in the simulator", tag: "planted", tests: map[string]string{
 		"training/sim": "TestPlantedBugsAreFound TestRestlessPartitions",
 	}},
-	{name: "mutants", minutes: 6, contents: "planted bugs in the control plane", tests: map[string]string{
+	{name: "mutants", minutes: 7, contents: "planted bugs in the control plane", tests: map[string]string{
 		"test/mutation": "TestMutantsAreCaught",
 	}},
-	{name: "library-mutants", minutes: 4, contents: "planted bugs in the libraries that compute results", tests: map[string]string{
+	{name: "library-mutants", minutes: 3, contents: "planted bugs in the libraries that compute results", tests: map[string]string{
 		"test/mutation": "TestLibraryMutantsAreCaught",
 	}},
 	{name: "race-control", minutes: 4, contents: "the race detector on the coordinator and its clients", race: "./coordinator/... ./client/... ./workflow/..."},
