@@ -39,7 +39,7 @@ func TestGoSDKModelTrainsDeterministically(t *testing.T) {
 	baseline.step(t, "deploy").output(t, "endpoint", &served)
 
 	faulted := c.startRun(t, spec, "-p", data)
-	c.awaitEvent(t, faulted.Number, "saved a checkpoint at step 100", 1)
+	c.awaitVersion(t, faulted.Number, 100)
 	c.kill(t, "worker")
 	number := strconv.FormatUint(faulted.Number, 10)
 	c.weir(t, "run", "watch", number)
