@@ -32,11 +32,14 @@ func TestAdviceForRunsWorks(t *testing.T) {
   split: {operator: split, with: {data: "${inputs.data}", label: y, predict: number}}
   train: {operator: train, with: {data: "${steps.split.train}", epochs: 30, batch: 4, replicas: 1, optimizer: {name: sgd, rate: %g}}}
   export: {operator: export, with: {model: "${steps.train.model}", name: advised-%s}}`
-	// failsOnce runs a command on its first attempt and succeeds on later ones.
-	const failsOnce = `[sh, -c, 'test -e "$0" || { touch "$0"; %s; }', "${inputs.marker}"]`
+	// failsOnce runs a command unless the marker exists. The test creates the marker, because a command may time out
+	// before it has done anything.
+	const failsOnce = `[sh, -c, 'test -e "$0" || { %s; }', "${inputs.marker}"]`
+	// The retry must finish within twice this timeout, even on a busy machine.
+	hangs := "timeout: 10s, with: {command: " + fmt.Sprintf(failsOnce, "exec sleep 600") + "}"
 	for name, test := range map[string]struct{ steps, data, fix string }{
-		"timeout":   {steps: "\n  work: {operator: command, timeout: 4s, with: {command: " + fmt.Sprintf(failsOnce, "exec sleep 600") + "}}", fix: "--set work.timeout=8s"},
-		"loop":      {steps: "\n  work: {operator: command, each: {n: [1]}, timeout: 4s, with: {command: " + fmt.Sprintf(failsOnce, "exec sleep 600") + "}}", fix: "timeout=8s"},
+		"timeout":   {steps: "\n  work: {operator: command, " + hangs + "}", fix: "--set work.timeout=20s"},
+		"loop":      {steps: "\n  work: {operator: command, each: {n: [1]}, " + hangs + "}", fix: "timeout=20s"},
 		"exit":      {steps: "\n  work: {operator: command, with: {command: " + fmt.Sprintf(failsOnce, "echo error: no >&2; exit 3") + "}}", fix: "weir submit FILE --from-run"},
 		"diverging": {steps: fmt.Sprintf(training, 3.0, "diverging"), fix: "--set train.optimizer.learning_rate=0.3"},
 		"data":      {steps: fmt.Sprintf(training, 0.1, "data"), data: "1,2,3,4\n", fix: "-p data=FILE"},
@@ -49,8 +52,9 @@ func TestAdviceForRunsWorks(t *testing.T) {
 				records += fmt.Sprintf("%d,%d.5\n", i, 2*i)
 			}
 			spec, data, validData := filepath.Join(directory, "spec.yaml"), filepath.Join(directory, "data.csv"), filepath.Join(directory, "good.csv")
+			marker := filepath.Join(t.TempDir(), "failed")
 			head := fmt.Sprintf("apiVersion: weir/v1\nkind: Workflow\nname: advice-%s\ninputs: {data: {type: file, default: data.csv}, marker: {type: string, default: %q}}\nsteps:",
-				name, filepath.Join(t.TempDir(), "failed"))
+				name, marker)
 			for path, content := range map[string]string{spec: head + test.steps, data: records + test.data, validData: records} {
 				if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 					t.Fatal(err)
@@ -68,6 +72,7 @@ func TestAdviceForRunsWorks(t *testing.T) {
 
 			run := c.startRun(t, spec).Number
 			c.weir(t, "run", "watch", fmt.Sprint(run))
+			writeTestFile(t, marker, "")
 			advice := c.advice(t, run)
 			if len(advice) == 0 || !strings.Contains(advice[0], test.fix) {
 				t.Fatalf("advice = %q, want %q first", advice, test.fix)
