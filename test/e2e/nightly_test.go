@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -17,9 +18,15 @@ import (
 func TestNightlyExample(t *testing.T) {
 	t.Parallel()
 	notifications := make(chan string, 100)
+	var delivered sync.Map // Delivery is at least once: a new leader may repeat a notification.
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body) // A partial body matches nothing.
-		notifications <- string(body)
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			return // The sender has disconnected, and will retry.
+		}
+		if _, isDuplicate := delivered.LoadOrStore(r.Header.Get("Webhook-Id"), true); !isDuplicate {
+			notifications <- string(body)
+		}
 	}))
 	defer receiver.Close()
 	c := newCluster(t)
@@ -70,6 +77,7 @@ func TestNightlyExample(t *testing.T) {
 		t.Fatalf("weir notify add: %v\n%s", err, output)
 	}
 	weir("schedule", "add", absPath(t, "..", "..", "examples", "nightly", "nightly.yaml"))
+	weir("schedule", "pause", "nightly") // Otherwise it starts a fourth run if the test is running at 03:00 in Berlin.
 
 	first := reachReview("2026-03-01")
 	if shown := weir("run", "show", first); !strings.Contains(shown, "weir run approve "+first+" --step review") {
