@@ -134,7 +134,7 @@ func probeGRPC(t *testing.T, address string, tlsConfig *tls.Config, tokens []str
 	}
 	defer conn.Close()
 	call := func(method, token string) codes.Code {
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		if token != "" {
 			ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
