@@ -58,7 +58,8 @@ func TestPythonDrillOfAGang(t *testing.T) {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
 			plan := filepath.Join(t.TempDir(), "plan.yaml")
-			content := fmt.Sprintf("{apiVersion: weir/v1, kind: Drill, workflow: %q, with: {mode: %s}, faults: %s}", absPath(t, "testdata", "gang", "count.yaml"), mode, c.faults)
+			content := fmt.Sprintf("{apiVersion: weir/v1, kind: Drill, workflow: %q, with: {mode: %s, marks: %q}, faults: %s}",
+				absPath(t, "testdata", "gang", "count.yaml"), mode, t.TempDir(), c.faults)
 			if err := os.WriteFile(plan, []byte(content), 0o600); err != nil {
 				t.Fatal(err)
 			}
