@@ -23,10 +23,10 @@ func TestPythonStoppedRankIsNamedAndRestarted(t *testing.T) {
 	var seconds float64
 	record.step(t, "train").output(t, "seconds", &seconds)
 	shown := c.weir(t, "run", "show").stdout
-	t.Logf("with stall: 2s, the gang was running again after %.1f s\n%s", seconds, shown)
+	t.Logf("with stall: 20s, the gang was running again after %.1f s\n%s", seconds, shown)
 	for command, output := range map[string]string{"show": shown, "watch": c.weir(t, "run", "watch").stdout} {
 		text := strings.Join(strings.Fields(output), " ")
-		if !strings.Contains(text, "for 2s; rank 1 on ") || !strings.Contains(text, "is stopped in <module> (stall.py:19); rank 0 on ") {
+		if !strings.Contains(text, "for 20s; rank 1 on ") || !strings.Contains(text, "is stopped in <module> (stall.py:19); rank 0 on ") {
 			t.Errorf("run %s does not name the rank:\n%s", command, output)
 		}
 	}

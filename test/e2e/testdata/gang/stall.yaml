@@ -6,4 +6,5 @@ steps:
   train:
     operator: command
     grace: 1h
-    with: {command: [python3, stall.py, "${inputs.marker}"], processes: 2, stall: 2s}
+    # The idle time includes the start of the interpreters, which must not count as a stall.
+    with: {command: [python3, stall.py, "${inputs.marker}"], processes: 2, stall: 20s}
