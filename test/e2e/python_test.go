@@ -18,7 +18,9 @@ steps:
   count: {operator: command, with: {command: [sh, count.sh, "${inputs.text}", "${inputs.times}"], files: {copy: copy.txt}}}
 `
 
-const countScript = `cp "$1" copy.txt; echo counting; echo "{\"words\": $(($(wc -w < "$1") * $2))}" > "$WEIR_OUTPUTS"`
+// countScript waits to be canceled if its factor is negative.
+const countScript = `[ "$2" -ge 0 ] || exec sleep 600
+cp "$1" copy.txt; echo counting; echo "{\"words\": $(($(wc -w < "$1") * $2))}" > "$WEIR_OUTPUTS"`
 
 const reportingSpec = `apiVersion: weir/v1
 kind: Workflow
