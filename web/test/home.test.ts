@@ -35,7 +35,10 @@ test('the command palette opens a run, and ? lists the shortcuts', async ({ page
   await page.goto('/')
   await expect(page.getByRole('heading', { level: 1 })).toBeVisible()
   await page.keyboard.press('Control+k')
+  // The results for a shorter text also list the run, but they disappear when the search for the whole word starts.
+  const search = page.waitForRequest((request) => new URL(request.url()).searchParams.get('filter') === "workflow ilike '%hello%'")
   await page.keyboard.type('hello')
+  await search
   await expect(page.getByRole('option', { name: /hello/ }).first()).toBeVisible()
   await page.keyboard.press('Enter')
   await expect(page).toHaveURL(/\/runs\/\d+$/)
