@@ -484,6 +484,7 @@ func TestStatisticsAreMerged(t *testing.T) {
 	}
 	c.deploy("digits", 1, 2)
 	c.publish()
+	c.await("/v2/repository/index", `[{"name":"digits","version":"1","state":"READY","reason":""}]`)
 	const want = `{"model_stats":[{"batch_stats":[],"inference_count":18014398509481986,"inference_stats":{"success":{"count":6,"ns":200}},"last_inference":6,` +
 		`"name":"digits","version":"1","weir":{"requests_per_second":1,"scores":[{"count":2,"up_to":0.5},{"count":2,"up_to":2},{"count":2,"up_to":3}]}}]}`
 	for _, path := range []string{"/v2/models/digits/stats", "/v2/models/stats"} {
