@@ -408,12 +408,13 @@ func TestShadowsGetCopies(t *testing.T) {
 	c.deploy("digits", 1, 1).Trial = &weirv1.Trial{Id: "t1", Version: servedVersion("digits", 2), Share: 10_000, Shadow: true, Ready: true}
 	c.publish()
 	c.await("/v2/models/digits/infer", "digits infer 1 ")
+	<-shadows // Later copies could overtake this one.
+
 	for range 200 { // more than the shadow queue holds
 		if _, header, body := c.send("POST", "/v2/models/digits/infer", "x"); body != "digits infer 1 x" || header.Get("Weir-Version") != "1" {
 			t.Fatal(body)
 		}
 	}
-	<-shadows
 	if got := <-shadows; got != "2 x" {
 		t.Error(got)
 	}
