@@ -35,8 +35,9 @@ func TestMain(m *testing.M) {
 			sleepUntilTerminated()
 			os.Exit(0)
 		case "serve":
+			terminated := notifyOnTermination() // Tests send the signal as soon as they see the next line.
 			fmt.Fprintln(os.Stderr, "ready")
-			sleepUntilTerminated()
+			<-terminated
 			fmt.Fprintln(os.Stderr, "bye")
 			os.Exit(0)
 		case "hog":
@@ -61,10 +62,12 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-func sleepUntilTerminated() {
+func sleepUntilTerminated() { <-notifyOnTermination() }
+
+func notifyOnTermination() <-chan os.Signal {
 	terminated := make(chan os.Signal, 1)
 	signal.Notify(terminated, syscall.SIGTERM)
-	<-terminated
+	return terminated
 }
 
 // startAgent runs an agent with real processes. stop shuts it down and waits; the test's cleanup does so too.
