@@ -117,12 +117,20 @@ func TestCommandProducesOutputsAndLog(t *testing.T) {
 		t.Errorf("hello = %v", hello)
 	}
 	const id = "r/show/1/command/0/1"
-	spec := commandTask(id, "sh", "-c", `echo out; echo err >&2; echo '{"n": 3, "s": "x"}' > "$WEIR_OUTPUTS"; env; pwd`)
+	spec := commandTask(id, "sh", "-c", `echo out; echo err >&2; echo '{"n": 3, "s": "x"}' > "$WEIR_OUTPUTS"; env; pwd; read -r line < gate`)
 	spec.Directory = t.TempDir()
 	spec.Environment = map[string]string{"COLOUR": "red"}
+	// Only a task's latest status is sent, so the command must not exit before its start has been reported.
+	gate := filepath.Join(spec.Directory, "gate")
+	if err := syscall.Mkfifo(gate, 0o600); err != nil {
+		t.Fatal(err)
+	}
 	s.sendOrder(t, nil, spec)
 	if status := s.status(t); status.GetState() != weirv1.TaskState_TASK_STATE_RUNNING || status.GetPid() == 0 {
-		t.Errorf("first status = %v", status)
+		t.Fatalf("first status = %v", status)
+	}
+	if err := os.WriteFile(gate, []byte("\n"), 0o600); err != nil {
+		t.Fatal(err)
 	}
 	exit := s.exit(t, id)
 	if exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetOutputs()["n"] != "3" || exit.GetOutputs()["s"] != `"x"` {
