@@ -93,12 +93,15 @@ func TestNoProcessEscapesItsCgroup(t *testing.T) {
 func TestServingProcessIsResizedWithoutRestart(t *testing.T) {
 	t.Parallel()
 	groups := openGroups(t, false)
-	l, _, stop := startAgentWith(t, process.Local{Groups: groups}, func(c *Config) { c.Serving, c.ExternalGateway, c.StopServingOnExit = t.TempDir(), true, true })
+	l, store, stop := startAgentWith(t, process.Local{Groups: groups}, func(c *Config) {
+		c.Serving, c.ExternalGateway, c.StopServingOnExit = t.TempDir(), true, true
+	})
 	s, _ := l.accept(t)
 	spec := serveTask(0)
 	spec.Resources = &weirv1.Resources{CpuMillis: 250, MemoryBytes: 64 << 20}
 	s.sendOrder(t, nil, spec)
 	pid := s.awaitRunning(t, spec.TaskId)
+	store.awaitLogLine(t, spec.TaskId, "stderr: ready") // Until the agent ships the log, it may apply a size asynchronously.
 	size := &weirv1.TaskSize{TaskId: spec.TaskId, Resources: &weirv1.Resources{CpuMillis: 250, MemoryBytes: 128 << 20}}
 	s.orders <- &weirv1.NodeOrder{OnlyChanges: true, Sizes: []*weirv1.TaskSize{size}}
 	s.orders <- &weirv1.NodeOrder{OnlyChanges: true} // received only after the previous order has been applied
