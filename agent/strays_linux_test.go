@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"errors"
 	"os/exec"
 	"syscall"
 	"testing"
@@ -11,10 +12,16 @@ import (
 func TestStraysOfCrashedAgentAreKilled(t *testing.T) {
 	t.Parallel()
 	directory := t.TempDir()
-	stray := exec.Command("sleep", "1000")
+	stray := exec.Command("sh", "-c", "echo; read -r line")
 	stray.Env = []string{"HOME=/", "WEIR_OUTPUTS=" + directory + "/command-1/outputs.json"}
 	stray.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := stray.Start(); err != nil {
+	_, stdinErr := stray.StdinPipe() // stays open, so the stray blocks
+	stdout, stdoutErr := stray.StdoutPipe()
+	if err := errors.Join(stdinErr, stdoutErr, stray.Start()); err != nil {
+		t.Fatal(err)
+	}
+	// Start may return before /proc shows the environment.
+	if _, err := stdout.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
 	_, _, stop := startAgent(t, func(c *Config) { c.Directory = directory })
