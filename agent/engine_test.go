@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/weir-ml/weir/agent/engine"
 	"github.com/weir-ml/weir/agent/internal/process"
@@ -172,8 +173,9 @@ func TestEngineRunsTasks(t *testing.T) {
 		t.Errorf("hello = %v", hello)
 	}
 	const first, second = "r/pair/1/command/0/1", "r/pair/1/command/1/1"
-	s.sendOrder(t, nil, commandTask(first, "sh", "-c", `echo hi; echo '{"n": 3}' > "$WEIR_OUTPUTS"`))
-	s.sendOrder(t, nil, commandTask(first), commandTask(second, "sh", "-c", `echo "no luck" >&2; exit 3`)) // the gang arrives in two updates
+	s.sendOrder(t, nil,
+		commandTask(first, "sh", "-c", `echo hi; echo '{"n": 3}' > "$WEIR_OUTPUTS"`),
+		commandTask(second, "sh", "-c", `echo "no luck" >&2; exit 3`))
 	exits := s.awaitExits(t, first, second)
 	if exit := exits[first]; exit.GetState() != weirv1.TaskState_TASK_STATE_ENDED || exit.GetOutputs()["n"] != "3" {
 		t.Errorf("exit of the first task = %v", exit)
@@ -184,11 +186,25 @@ func TestEngineRunsTasks(t *testing.T) {
 	if log, err := store.Get(t.Context(), "logs/"+first+"/00000001.jsonl", 1<<20); err != nil || !strings.Contains(string(log), `"m":"hi"`) {
 		t.Errorf("log = %s, %v", log, err)
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if want := []string{first + " " + second}; !slices.Equal(e.gangs, want) {
-		t.Errorf("the engine got the gangs %q, want %q", e.gangs, want)
-	}
+}
+
+func TestGangThatArrivesInTwoUpdatesIsSubmittedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := newMemStore(t)
+		e := newFakeEngine(t, store)
+		l, _ := startEngineAgent(t, e, store)
+		s, _ := l.accept(t)
+		const first, second = "r/waits/1/command/0/1", "r/waits/1/command/1/1"
+		s.sendOrder(t, nil, commandTask(first, "true"))
+		synctest.Wait()
+		s.sendOrder(t, nil, commandTask(first), commandTask(second, "true"))
+		s.awaitReport(t, "a wait reason", func(r *weirv1.NodeReport) bool { return r.GetWaits().GetTaskId() == second })
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		if want := []string{first + " " + second}; !slices.Equal(e.gangs, want) {
+			t.Errorf("the engine got the gangs %q, want %q", e.gangs, want)
+		}
+	})
 }
 
 func TestEngineReasonsAreReported(t *testing.T) {
