@@ -408,12 +408,13 @@ func TestShadowsGetCopies(t *testing.T) {
 	c.deploy("digits", 1, 1).Trial = &weirv1.Trial{Id: "t1", Version: servedVersion("digits", 2), Share: 10_000, Shadow: true, Ready: true}
 	c.publish()
 	c.await("/v2/models/digits/infer", "digits infer 1 ")
+	<-shadows // Later copies could overtake this one.
+
 	for range 200 { // more than the shadow queue holds
 		if _, header, body := c.send("POST", "/v2/models/digits/infer", "x"); body != "digits infer 1 x" || header.Get("Weir-Version") != "1" {
 			t.Fatal(body)
 		}
 	}
-	<-shadows
 	if got := <-shadows; got != "2 x" {
 		t.Error(got)
 	}
@@ -484,6 +485,7 @@ func TestStatisticsAreMerged(t *testing.T) {
 	}
 	c.deploy("digits", 1, 2)
 	c.publish()
+	c.await("/v2/repository/index", `[{"name":"digits","version":"1","state":"READY","reason":""}]`)
 	const want = `{"model_stats":[{"batch_stats":[],"inference_count":18014398509481986,"inference_stats":{"success":{"count":6,"ns":200}},"last_inference":6,` +
 		`"name":"digits","version":"1","weir":{"requests_per_second":1,"scores":[{"count":2,"up_to":0.5},{"count":2,"up_to":2},{"count":2,"up_to":3}]}}]}`
 	for _, path := range []string{"/v2/models/digits/stats", "/v2/models/stats"} {
