@@ -21,8 +21,9 @@ import (
 	"github.com/weir-ml/weir/internal/wait"
 )
 
-// pollInterval is how often the routing table file is checked for changes.
-const pollInterval = 50 * time.Millisecond
+// pollInterval is how often the routing table file is checked for changes. maxPollPause limits the throttling, because a
+// poll can also be slow when the machine stalls.
+const pollInterval, maxPollPause = 50 * time.Millisecond, 2 * time.Second
 
 // routeWatcher reloads the routing table when its file changes.
 type routeWatcher struct {
@@ -58,7 +59,7 @@ func (w *routeWatcher) run(ctx context.Context) {
 }
 
 // poll reloads the table if the file has changed. If the file is unreadable, the previous table stays in effect. Polls
-// are throttled, so that a large table that changes constantly takes at most 10% of a CPU.
+// are throttled, so that a large table that changes constantly takes about 10% of a CPU.
 func (w *routeWatcher) poll() {
 	w.pollMu.Lock()
 	defer w.pollMu.Unlock()
@@ -66,7 +67,7 @@ func (w *routeWatcher) poll() {
 	if start.Before(w.next) {
 		return
 	}
-	defer func() { w.next = time.Now().Add(9 * time.Since(start)) }()
+	defer func() { w.next = time.Now().Add(min(9*time.Since(start), maxPollPause)) }()
 	info, err := os.Stat(w.path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && w.last != nil &&
 		os.SameFile(info, w.last) && info.ModTime().Equal(w.last.ModTime()) && info.Size() == w.last.Size() {
