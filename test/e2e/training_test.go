@@ -106,15 +106,17 @@ func TestKilledProcessDoesNotChangeResult(t *testing.T) {
 	table := newTrainingTable(t, "KILLED\tAT VERSION")
 	table.add("none\t-", want, 0)
 	for _, role := range []string{"worker", "ps"} {
+		replaced := 0 // A process that stalls loses its work to the others, and may not reach its fault in that run.
 		for _, version := range []int{want.Versions / 5, want.Versions / 2, want.Versions * 4 / 5} {
 			got, restarts := train(t, c, "--fault", fmt.Sprintf("train/%s/0@%d", role, version))
 			table.add(fmt.Sprintf("%s\t%d", role, version), got, restarts)
 			if got != want {
 				t.Errorf("%s killed at version %d: %+v, want %+v", role, version, got, want)
 			}
-			if restarts == 0 {
-				t.Errorf("%s killed at version %d: no process was replaced", role, version)
-			}
+			replaced += restarts
+		}
+		if replaced == 0 {
+			t.Errorf("no %s was replaced", role)
 		}
 	}
 }
