@@ -8,6 +8,8 @@ missing = { echo "make $@: $(if $(filter true,$(CI)),FAILED,SKIPPED): it needs $
 REPORT := go run ./test/report
 # Go reuses the results of unchanged packages, except in CI.
 UNCACHED := $(if $(filter true,$(CI)),-count 1)
+# The limit of a whole test binary. A test that hangs fails earlier, with the logs of its processes.
+TIMEOUT := -timeout 30m
 
 .PHONY: help build package quickstart test test-e2e test-race test-arm64 test-simulator test-faults test-python test-kubernetes test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
 
@@ -25,11 +27,11 @@ PROCESS_SUITES := ./test/hosts ./cmd/weir/internal/bench
 
 # The longest suites start first. Tests retain little memory, so they need less CPU time with a lazy garbage collector.
 test: ## run the unit, property and in-process cluster tests, and a few end-to-end tests
-	GOGC=400 go test -json -vet=off $(UNCACHED) -short -skip '^TestPython' -p 3 -timeout 10m ./test/cluster ./test/e2e \
+	GOGC=400 go test -json -vet=off $(UNCACHED) -short -skip '^TestPython' -p 3 $(TIMEOUT) ./test/cluster ./test/e2e \
 		$$(go list ./... | grep -vxF "$$(go list $(PROCESS_SUITES) ./test/large)") | $(REPORT)
 
 test-e2e: build ## run the end-to-end tests with real processes; as root, also those with several machines
-	WEIR_TEST_BINARY=$(CURDIR)/bin/weir go test -json -vet=off $(UNCACHED) -skip '^TestPython' -timeout 15m \
+	WEIR_TEST_BINARY=$(CURDIR)/bin/weir go test -json -vet=off $(UNCACHED) -skip '^TestPython' $(TIMEOUT) \
 		./test/e2e $(PROCESS_SUITES) | $(REPORT)
 
 # Concurrent packages whose tests are fast enough under the race detector. The soak checks the others.
@@ -37,15 +39,15 @@ RACE ?= ./coordinator/internal/core/consensus ./internal/serve/mux ./internal/tr
 	./training/server ./training/worker
 test-race: ## run the concurrent packages under the race detector; needs a C compiler
 	@command -v $$(go env CC) >/dev/null || $(call missing,a C compiler); \
-	CGO_ENABLED=1 go test -json -vet=off -race -short -count 1 -timeout 10m $(RACE) | $(REPORT)
+	CGO_ENABLED=1 go test -json -vet=off -race -short -count 1 $(TIMEOUT) $(RACE) | $(REPORT)
 
 # Only packages with few dependencies, because each must be cross-compiled.
 ARM64 := GOOS=linux GOARCH=arm64
 test-arm64: ## run the kernel tests and a training digest for arm64 under emulation; needs qemu-user
 	@command -v qemu-aarch64 >/dev/null || $(call missing,qemu-aarch64 from the package qemu-user); \
 	set -e; $(ARM64) go vet ./internal/kernel; \
-	$(ARM64) go test -vet=off $(UNCACHED) -exec qemu-aarch64 -short -timeout 5m ./internal/kernel; \
-	$(ARM64) go test -vet=off $(UNCACHED) -exec qemu-aarch64 -run '^TestTrainingDigestIsPortable$$' -timeout 5m ./model
+	$(ARM64) go test -vet=off $(UNCACHED) -exec qemu-aarch64 -short $(TIMEOUT) ./internal/kernel; \
+	$(ARM64) go test -vet=off $(UNCACHED) -exec qemu-aarch64 -run '^TestTrainingDigestIsPortable$$' $(TIMEOUT) ./model
 
 SCHEDULES ?= 10000
 test-simulator: ## run the training protocol under simulated fault schedules
@@ -58,7 +60,7 @@ TEST_PYTHON := $(CURDIR)/.tools/test-python
 test-python: ## run the tests that need PyTorch and other Python packages; installs them once
 	@command -v python3 >/dev/null || $(call missing,Python 3.10); \
 	test/python/install $(TEST_PYTHON) && \
-	WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python go test -json -vet=off -count 1 -timeout 15m -run '^TestPython' \
+	WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python go test -json -vet=off -count 1 $(TIMEOUT) -run '^TestPython' \
 		$$(grep -rl --exclude-dir='.tools' --exclude-dir=node_modules --include='*_test.go' '^func TestPython' . | xargs -n 1 dirname | sort -u) | $(REPORT)
 
 TEST_KUBERNETES := $(CURDIR)/.tools/kubernetes
@@ -66,7 +68,7 @@ test-kubernetes: ## test against a real Kubernetes API server; installs it once
 	@command -v micromamba >/dev/null || $(call missing,micromamba); \
 	[ "$$(id -u)" = 0 ] && command -v ip >/dev/null || { echo "make test-kubernetes: SKIPPED: only root, with iproute2, can give pods addresses"; exit 0; }; \
 	test/kubernetes/install $(TEST_KUBERNETES) && \
-	WEIR_TEST_KUBERNETES=$(TEST_KUBERNETES) go test -v -count 1 -timeout 10m ./test/kubernetes
+	WEIR_TEST_KUBERNETES=$(TEST_KUBERNETES) go test -v -count 1 $(TIMEOUT) ./test/kubernetes
 
 test-slurm: ## run the same batch scripts on Weir and on Slurm, if it is installed
 	@command -v sbatch >/dev/null || [ "$(CI)" != true ] || $(call missing,slurm-wlm)

@@ -106,7 +106,7 @@ import sys
 import threading
 import weir
 
-client, predictions = weir.Client(sys.argv[1], timeout=5), {}
+client, predictions = weir.Client(sys.argv[1], timeout=60), {}
 
 def predict(rooms):
     predictions[rooms] = client.predict("flats", {"rooms": rooms})["prediction"]

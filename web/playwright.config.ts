@@ -7,8 +7,9 @@ export default defineConfig({
   outputDir: 'test-results',
   globalSetup: './test/cluster.ts',
   workers: 1, // the tests share one cluster, and each browser needs a CPU
-  timeout: 180_000, // generous for busy machines; tests wait for events, never for a duration
-  expect: { timeout: 20_000 }, // some assertions wait for a run to finish
+  // The limits only detect a hang. Some assertions wait for a training run, which a busy machine slows down several times.
+  timeout: 360_000,
+  expect: { timeout: 120_000 },
   reporter: [['list']],
   use: {
     viewport: { width: 1280, height: 800 },

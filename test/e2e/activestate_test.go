@@ -13,6 +13,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/internal/activestate"
 )
@@ -20,7 +21,7 @@ import (
 // postJSON sends a request to a deployment, and repeats it until the gateway has the route.
 func postJSON(t *testing.T, url, body string) {
 	t.Helper()
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); ; time.Sleep(100 * time.Millisecond) {
 		response, err := http.Post(url, "application/json", strings.NewReader(body))
 		if err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK {
 			return
@@ -67,7 +68,7 @@ func startWorld(t *testing.T, node, program string) *activestate.World {
 	t.Cleanup(func() { a.stop(node) })
 	admin := a.client.Control()
 	var token *weirv1.CreateTokenResponse
-	for deadline := time.Now().Add(waitTimeout); token == nil; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); token == nil; time.Sleep(100 * time.Millisecond) {
 		nodes, err := admin.ListNodes(t.Context(), &weirv1.ListNodesRequest{})
 		if err == nil && len(nodes.Nodes) == 1 && nodes.Nodes[0].Connected {
 			token, err = admin.CreateToken(t.Context(), &weirv1.CreateTokenRequest{Person: "ann", Team: "default", Right: weirv1.Right_RIGHT_OPERATOR})

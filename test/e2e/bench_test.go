@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/test/python"
 )
 
@@ -84,7 +85,7 @@ func startBenchmark(t *testing.T, arguments ...string) (c *cluster, bench *exec.
 		t.Skip("SKIPPED: needs /proc and a parent-death signal")
 	}
 	c, stderr = &cluster{binary: weirBinary(t), directory: t.TempDir()}, new(strings.Builder)
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 	t.Cleanup(func() {
 		cancel()
 		for pid := range c.processes() {
@@ -93,7 +94,7 @@ func startBenchmark(t *testing.T, arguments ...string) (c *cluster, bench *exec.
 	})
 	bench = exec.CommandContext(ctx, c.binary, append([]string{"bench"}, arguments...)...)
 	bench.Env = baseEnvironment(filepath.Join(c.directory, "home"), "TMPDIR="+c.directory)
-	bench.SysProcAttr, bench.Stderr, bench.WaitDelay = exitWithParent(), stderr, waitTimeout
+	bench.SysProcAttr, bench.Stderr, bench.WaitDelay = exitWithParent(), stderr, hang.Timeout
 	stdout, err := bench.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)

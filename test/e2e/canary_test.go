@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-ml/weir/internal/test/hang"
 )
 
 // TestCanaryPromotionAndRollback shifts traffic to a new version in steps until it is promoted, and then rolls it back.
@@ -47,7 +49,7 @@ func TestCanaryPromotionAndRollback(t *testing.T) {
 	}
 	must("deploy", fmt.Sprintf("digits@%d", versions[1]), "--name", "tried", "--canary={steps: [0.3, 0.6], pause: 1s, requests: 5, slower: 0}")
 	seen := make(map[bool]int)
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); ; time.Sleep(10 * time.Millisecond) {
 		seen[strings.Contains(predict(), candidate)]++
 		if (seen[true]+seen[false])%50 == 0 && strings.HasPrefix(must("deployment", "show", "tried"), fmt.Sprintf("tried is serving digits@%d.", versions[1])) {
 			break

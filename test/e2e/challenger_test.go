@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/tutorial"
 )
@@ -59,7 +60,7 @@ func TestChallengerReplacesLightGBMModel(t *testing.T) {
 			continue
 		}
 		showsStatistics := strings.HasPrefix(step.Text, "weir deployment show")
-		for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(time.Second) {
+		for deadline := time.Now().Add(hang.Timeout); ; time.Sleep(time.Second) {
 			r := run(t, "sh", environment, "-ec", "exec 2>&1; cd \"$0\"\n"+step.Text, dir)
 			err := step.Check(r.stdout)
 			if r.code == 0 && (err == nil || showsStatistics && !soak.Enabled()) {

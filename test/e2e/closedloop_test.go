@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -161,7 +162,7 @@ func TestClosedLoopAccountsForEveryRecord(t *testing.T) {
 		}
 	}
 
-	for deadline := time.Now().Add(waitTimeout); shown.Labels.Records+shown.Labels.Lost+shown.Labels.Conflicting < requests; time.Sleep(time.Second) {
+	for deadline := time.Now().Add(hang.Timeout); shown.Labels.Records+shown.Labels.Lost+shown.Labels.Conflicting < requests; time.Sleep(time.Second) {
 		if c.decode(t, &shown, "deployment", "show", "shop"); time.Now().After(deadline) {
 			t.Fatalf("of %d requests: %+v", requests, shown.Labels)
 		}

@@ -19,10 +19,8 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/hang"
 )
-
-// waitTimeout bounds every wait. It is long enough that only a hang reaches it, even on a busy machine.
-const waitTimeout = 2 * time.Minute
 
 // cluster is a running 'weir dev' with a private home directory, temporary directory and context file.
 type cluster struct {
@@ -81,7 +79,7 @@ func startDev(t *testing.T, binary, directory string, flags []string, environmen
 	case <-ready:
 	case <-c.exited:
 		t.Fatalf("weir dev exited before the cluster was ready:\n%s", &c.output)
-	case <-time.After(waitTimeout):
+	case <-time.After(hang.Timeout):
 		t.Fatal(errors.Join(errors.New("timed out waiting for the cluster to become ready"), c.stop()))
 	}
 	return c
@@ -102,7 +100,7 @@ func (c *cluster) stop() error {
 	_ = c.dev.Process.Signal(os.Interrupt) // An earlier exit is reported below.
 	select {
 	case <-c.exited:
-	case <-time.After(waitTimeout):
+	case <-time.After(hang.Timeout):
 		_ = c.dev.Process.Kill()
 		<-c.exited
 		return fmt.Errorf("weir dev did not exit after SIGINT:\n%s", &c.output)
@@ -133,7 +131,7 @@ func (c *cluster) leakedFiles() error {
 // leakedProcesses reports processes that outlive the cluster. It polls, because a killed process takes a moment to
 // exit.
 func (c *cluster) leakedProcesses() error {
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); ; time.Sleep(50 * time.Millisecond) {
 		var leakErr error
 		for pid, command := range c.processes() {
 			leakErr = errors.Join(leakErr, fmt.Errorf("leaked process %d: %s", pid, command))
@@ -178,7 +176,7 @@ func (c *cluster) weir(t *testing.T, arguments ...string) result {
 
 func run(t *testing.T, binary string, environment []string, arguments ...string) result {
 	t.Helper()
-	return runWithin(t, waitTimeout, binary, environment, arguments...)
+	return runWithin(t, hang.Timeout, binary, environment, arguments...)
 }
 
 func runWithin(t *testing.T, limit time.Duration, binary string, environment []string, arguments ...string) result {
@@ -188,7 +186,7 @@ func runWithin(t *testing.T, limit time.Duration, binary string, environment []s
 	command := exec.CommandContext(ctx, binary, arguments...)
 	command.Env = environment
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGTERM) }
-	command.WaitDelay = waitTimeout
+	command.WaitDelay = hang.Timeout
 	var stdout, stderr strings.Builder
 	command.Stdout, command.Stderr = &stdout, &stderr
 	err := command.Run()
@@ -251,7 +249,7 @@ func (c *cluster) mustSucceed(t *testing.T, spec string, arguments ...string) *r
 // awaitEvent follows the events of a run until n of them have contained text.
 func (c *cluster) awaitEvent(t *testing.T, run uint64, text string, n int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 	defer cancel()
 	watch := exec.CommandContext(ctx, c.binary, "run", "watch", "-v", strconv.FormatUint(run, 10))
 	watch.Env = c.environment
@@ -319,7 +317,7 @@ func (c *cluster) logOnFailure(t *testing.T) {
 		const maxBytes = 8 << 10
 		t.Logf("end of %s:\n%s", filepath.Base(log), content[max(0, len(content)-maxBytes):])
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout) // t.Context is canceled before cleanups run.
+	ctx, cancel := context.WithTimeout(context.Background(), hang.Timeout) // t.Context is canceled before cleanups run.
 	defer cancel()
 	logsOfRun := exec.CommandContext(ctx, c.binary, "run", "logs", "--tail", "100")
 	logsOfRun.Env = c.environment

@@ -17,6 +17,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -103,7 +104,7 @@ func (p *controlPlane) kill(id string) {
 // cluster returns the leader's view of the cluster.
 func (p *controlPlane) cluster() *weirv1.GetClusterResponse {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(p.t.Context(), hang.Timeout)
 	defer cancel()
 	response, err := p.client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
 	if err != nil {
@@ -129,7 +130,7 @@ func (p *controlPlane) awaitStable() {
 	p.t.Helper()
 	const stableFor = 1500 * time.Millisecond
 	stableSince, term := time.Now(), uint64(0)
-	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		cluster := p.cluster()
 		silent := slices.ContainsFunc(cluster.Coordinators, func(c *weirv1.Coordinator) bool { return c.Silent })
 		if silent || cluster.Term != term {
@@ -152,7 +153,7 @@ func submitNoop(ctx context.Context, client *control.Client) (*weirv1.Run, error
 // timeNextWrite submits a run and returns the time until it is accepted.
 func (p *controlPlane) timeNextWrite() time.Duration {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(p.t.Context(), hang.Timeout)
 	defer cancel()
 	start := time.Now()
 	if _, err := submitNoop(ctx, p.client); err != nil {
@@ -304,7 +305,7 @@ func TestFullDisksLoseNoAcceptedRuns(t *testing.T) {
 	for id := range p.dirs {
 		p.start(id)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 	defer cancel()
 	for id := range accepted {
 		if _, err := p.client.Control().GetRun(ctx, &weirv1.GetRunRequest{Run: id}); err != nil {
@@ -326,7 +327,7 @@ func TestThunderingHerd(t *testing.T) {
 		numbers = make(map[uint64]bool)
 		wg      sync.WaitGroup
 	)
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 	defer cancel()
 	release := make(chan struct{})
 	for range clients {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"text/tabwriter"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -25,7 +26,7 @@ func runDrill(t *testing.T, workflow string, epochs int, seed int, plan string) 
 		t.Fatal(err)
 	}
 	environment := baseEnvironment(directory, "TMPDIR="+directory, "WEIR_CONTEXT="+filepath.Join(directory, "context.json"))
-	r := runWithin(t, 5*waitTimeout, binary, environment, "drill", "run", path, "--local", "--seed", strconv.Itoa(seed), "-o", "json")
+	r := runWithin(t, 2*hang.Timeout, binary, environment, "drill", "run", path, "--local", "--seed", strconv.Itoa(seed), "-o", "json")
 	leftover, err := filepath.Glob(filepath.Join(directory, "weir-*"))
 	if err != nil || len(leftover) > 0 {
 		t.Errorf("leaked files: %v, %v", leftover, err)

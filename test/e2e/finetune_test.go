@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/python"
 )
@@ -49,7 +49,7 @@ func TestPythonExamplesFineTune(t *testing.T) {
 			spec := withNodePackages(t, code)
 			for i, faults := range [][]string{nil, {"--fault", "train/worker/0@7", "--fault", "train/ps/0@15"}} {
 				// The first run may download the pretrained model.
-				submitted := runWithin(t, 10*time.Minute, c.binary, c.environment, append([]string{"submit", spec, "--fresh", "--watch", "-o", "json"}, faults...)...)
+				submitted := runWithin(t, 2*hang.Timeout, c.binary, c.environment, append([]string{"submit", spec, "--fresh", "--watch", "-o", "json"}, faults...)...)
 				var r runRecord
 				if err := json.Unmarshal([]byte(submitted.stdout), &r); err != nil || submitted.code != 0 {
 					t.Fatalf("weir submit: %v\n%s%s", err, submitted.stderr, c.weir(t, "run", "show").stdout)

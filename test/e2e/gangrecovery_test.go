@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/python"
 )
@@ -41,7 +42,7 @@ func drillCommand(t *testing.T, interpreter, plan string) result {
 	dir := t.TempDir()
 	environment := baseEnvironment(dir, "TMPDIR="+dir, "WEIR_CONTEXT="+filepath.Join(dir, "context.json"),
 		"PATH="+filepath.Dir(interpreter)+":"+os.Getenv("PATH"))
-	r := runWithin(t, 10*waitTimeout, weirBinary(t), environment, "drill", "run", plan, "--local")
+	r := runWithin(t, 4*hang.Timeout, weirBinary(t), environment, "drill", "run", plan, "--local")
 	t.Logf("exit code %d\n%s%s", r.code, r.stderr, r.stdout)
 	return r
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/slurm"
 )
@@ -87,7 +88,7 @@ func (p *startProbe) program(t *testing.T, name string) string {
 
 // await waits until the given number of jobs have started, and returns the time.
 func (p *startProbe) await(t *testing.T, jobs int) time.Time {
-	_ = p.pipe.SetReadDeadline(time.Now().Add(5 * waitTimeout)) // Pipes support deadlines.
+	_ = p.pipe.SetReadDeadline(time.Now().Add(2 * hang.Timeout)) // Pipes support deadlines.
 	if _, err := io.ReadFull(p.pipe, make([]byte, jobs)); err != nil {
 		t.Error(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -124,7 +125,7 @@ func (c *cluster) coordinator(t *testing.T, leader bool) string {
 func (c *cluster) awaitVersion(t *testing.T, run, version uint64) int {
 	t.Helper()
 	client := c.connect(t)
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 	defer cancel()
 	stream, err := client.Control().WatchRun(ctx, &weirv1.WatchRunRequest{Run: strconv.FormatUint(run, 10)})
 	for err == nil {

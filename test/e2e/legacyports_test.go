@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -59,7 +60,7 @@ func TestLegacyPortsServeAfterAnUpgrade(t *testing.T) {
 	awaitModels := func() {
 		t.Helper()
 		for i, name := range names {
-			for deadline := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
+			for deadline := time.Now().Add(hang.Timeout); ; time.Sleep(100 * time.Millisecond) {
 				var body []byte
 				response, err := http.Get("http://" + addresses[i] + "/v2/models/" + name + "/ready")
 				if err == nil {

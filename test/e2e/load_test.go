@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/python"
 )
@@ -61,7 +62,7 @@ func (l *load) start(t *testing.T, clients int) *load {
 	l.predictions, l.counts = make(map[string]string), make(map[string]int)
 	for range clients {
 		l.clients.Go(func() {
-			client := http.Client{Timeout: waitTimeout, Transport: &http.Transport{}}
+			client := http.Client{Timeout: hang.Timeout, Transport: &http.Transport{}}
 			defer client.CloseIdleConnections()
 			for !l.stopped.Load() {
 				if err := l.predict(&client); err != nil {
@@ -153,7 +154,7 @@ func TestSwapsUnderLoad(t *testing.T) {
 		if deployed = append(deployed, version); now != address {
 			t.Errorf("version %s is served at %s, want %s", version, now, address)
 		}
-		for deadline := time.Now().Add(waitTimeout); l.latestVersion.Load() != version; {
+		for deadline := time.Now().Add(hang.Timeout); l.latestVersion.Load() != version; {
 			if time.Now().After(deadline) || l.failed.Load() > 0 {
 				t.Fatalf("version %s is not being served", version)
 			}

@@ -8,8 +8,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -43,7 +43,7 @@ func runLargeLoop(t *testing.T, items int) *cluster {
 	}
 	c := startCluster(t, weirBinary(t), t.TempDir(), "GOGC=100")
 	t.Cleanup(func() { c.close(t) })
-	if r := runWithin(t, 30*time.Minute, c.binary, c.environment, "submit", spec, "-p", fmt.Sprint("items=", items), "--watch"); r.code != 0 {
+	if r := runWithin(t, 4*hang.Timeout, c.binary, c.environment, "submit", spec, "-p", fmt.Sprint("items=", items), "--watch"); r.code != 0 {
 		t.Fatalf("%d items: %s%s", items, r.stdout, r.stderr)
 	}
 	return c
@@ -91,7 +91,7 @@ func TestLargeLoopNeedsLittleMemory(t *testing.T) {
 					t.Errorf("%d items %s, want %d", got, state, want)
 				}
 			}
-			r := runWithin(t, 10*time.Minute, c.binary, c.environment, "run", "rm", "1")
+			r := runWithin(t, 2*hang.Timeout, c.binary, c.environment, "run", "rm", "1")
 			if want := fmt.Sprintf("removed run 1 and %d child runs", items); !strings.Contains(r.stdout, want) {
 				t.Errorf("got %q, want %q", r.stdout+r.stderr, want)
 			}
@@ -107,7 +107,7 @@ func TestLargeLoopNeedsLittleMemory(t *testing.T) {
 func TestReproduceComparesTheItemsOfALargeLoop(t *testing.T) {
 	t.Parallel()
 	c := runLargeLoop(t, 2000)
-	r := runWithin(t, 10*time.Minute, c.binary, c.environment, "run", "reproduce", "1")
+	r := runWithin(t, 2*hang.Timeout, c.binary, c.environment, "run", "reproduce", "1")
 	for _, want := range []string{`work\.\*\.item\.n .* same`, `work\.\*\.item\.random .* DIFFERENT`} {
 		if r.code != 1 || !regexp.MustCompile(want).MatchString(r.stdout) {
 			t.Errorf("exit code %d, want 1 and %s:\n%s%s", r.code, want, r.stdout, r.stderr)

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-ml/weir/internal/test/hang"
 )
 
 // A node is a single Prometheus target: its agent exports the metrics of its tasks, including tasks that have exited.
@@ -17,7 +19,7 @@ func TestAgentExportsTaskMetrics(t *testing.T) {
 	c := pooledCluster(t)
 	train(t, c)
 	url := c.metricsURL(t, "agent")
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); ; time.Sleep(50 * time.Millisecond) {
 		page := get(t, url)
 		missing := ""
 		for _, series := range []string{`weir_worker_steps_total{role="worker"}`, `weir_ps_versions_total{role="ps"}`, "weir_agent_connected"} {

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/weir-ml/weir/internal/test/hang"
 )
 
 // TestNightlyExample follows examples/nightly/README.md for three nights: the first release, a canary against the champion,
@@ -42,7 +44,7 @@ func TestNightlyExample(t *testing.T) {
 		t.Helper()
 		select {
 		case body = <-notifications:
-		case <-time.After(3 * time.Minute):
+		case <-time.After(hang.Timeout):
 		}
 		if !strings.Contains(body, fmt.Sprintf("%q", event)) {
 			t.Fatalf("got the notification %q, want %s\n%s", body, event, weir("run", "ls"))
@@ -88,7 +90,7 @@ func TestNightlyExample(t *testing.T) {
 	wantChampion(1)
 
 	weir("run", "approve", reachReview("2026-03-02"))
-	for end := time.Now().Add(2 * time.Minute); len(notifications) == 0 && time.Now().Before(end); {
+	for end := time.Now().Add(hang.Timeout); len(notifications) == 0 && time.Now().Before(end); {
 		weir("predict", "returns", "80,2,95.5,shoes")
 	}
 	awaitNotification("success")

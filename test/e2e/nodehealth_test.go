@@ -15,6 +15,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -83,7 +84,7 @@ func (c *faultyCluster) weir(arguments ...string) result {
 // poll calls done until it returns true. After a timeout, it fails the test with the last message that done returned.
 func (c *faultyCluster) poll(done func() (bool, string)) {
 	c.t.Helper()
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(250 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); ; time.Sleep(250 * time.Millisecond) {
 		if ok, text := done(); ok {
 			return
 		} else if time.Now().After(deadline) {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -53,7 +54,7 @@ func (h *webhook) listen(t *testing.T, fail func(http.ResponseWriter, *http.Requ
 // await returns the texts of n distinct messages, once they have arrived.
 func (h *webhook) await(t *testing.T, n int) (texts []string, requests int) {
 	t.Helper()
-	for deadline := time.Now().Add(2 * waitTimeout); len(texts) < n; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); len(texts) < n; time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d of %d messages arrived", len(texts), n)
 		}

@@ -23,6 +23,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -50,7 +51,7 @@ func pause(t *testing.T, pid int, duration time.Duration) {
 // awaitNodes waits until all nodes are connected and returns the time that it took.
 func (p *pausableCluster) awaitNodes(t *testing.T) time.Duration {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 	defer cancel()
 	for start := time.Now(); ; time.Sleep(20 * time.Millisecond) {
 		response, err := p.client.Control().ListNodes(ctx, &weirv1.ListNodesRequest{})
@@ -81,7 +82,7 @@ func (p *pausableCluster) submit(t *testing.T, spec string, inputs map[string]st
 // await polls a run until done returns true.
 func (p *pausableCluster) await(t *testing.T, id string, done func(*weirv1.Run) bool) *weirv1.Run {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 	defer cancel()
 	for {
 		response, err := p.client.Control().GetRun(ctx, &weirv1.GetRunRequest{Run: id})
@@ -242,7 +243,7 @@ func pausableDevCluster(t *testing.T) *pausableCluster {
 
 func leaderOf(t *testing.T, client *control.Client) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 	defer cancel()
 	response, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{})
 	if err != nil {
@@ -293,7 +294,7 @@ func pausableTwoNodeCluster(t *testing.T) *pausableCluster {
 // servingProcesses returns the PIDs of all running serving processes.
 func (p *pausableCluster) servingProcesses(t *testing.T) (pids []int) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), waitTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), hang.Timeout)
 	defer cancel()
 	response, err := p.client.Control().ListDeployments(ctx, &weirv1.ListDeploymentsRequest{})
 	if err != nil {

@@ -3,8 +3,8 @@ package e2e
 import (
 	"os"
 	"testing"
-	"time"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -14,7 +14,7 @@ func TestRecommenderLearnsOnlineDespiteKills(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
 	script := absPath(t, "..", "..", "examples", "recommender", "run.py")
-	r := runWithin(t, 10*time.Minute, "python3", os.Environ(), script, "--weir", weirBinary(t), "--kill")
+	r := runWithin(t, 2*hang.Timeout, "python3", os.Environ(), script, "--weir", weirBinary(t), "--kill")
 	if r.code != 0 {
 		t.Fatalf("exit code %d:\n%s%s", r.code, r.stdout, r.stderr)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/internal/test/hang"
 )
 
 const redeploySpec = `apiVersion: weir/v1
@@ -104,7 +105,7 @@ func TestRedeploy(t *testing.T) {
 	if advice == nil {
 		t.Fatalf("no advice in %s", body)
 	}
-	for deadline := time.Now().Add(waitTimeout); !strings.Contains(must("", "deployment", "show", name), "400 "+refusal.Error); {
+	for deadline := time.Now().Add(hang.Timeout); !strings.Contains(must("", "deployment", "show", name), "400 "+refusal.Error); {
 		if time.Now().After(deadline) { // Gateways report once a second.
 			t.Fatal("the 4xx response is not shown")
 		}
@@ -124,7 +125,7 @@ func TestRedeploy(t *testing.T) {
 	}
 	must(name+": drift {} -> {thresholds: {distance: 90}, mute: [weight, weir_prediction]}",
 		"deploy", name+"@2", "--drift", "{mute: [weight, weir_prediction], thresholds: {distance: 90}}")
-	for deadline := time.Now().Add(waitTimeout); !strings.Contains(must("Muted: weight", "deployment", "show", name), "No drift detected in 5"); {
+	for deadline := time.Now().Add(hang.Timeout); !strings.Contains(must("Muted: weight", "deployment", "show", name), "No drift detected in 5"); {
 		if time.Now().After(deadline) {
 			t.Fatal("the serving process does not apply the drift settings")
 		}

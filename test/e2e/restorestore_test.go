@@ -14,6 +14,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/hang"
 )
 
 func TestRestoreFromTheStoreAfterTotalLoss(t *testing.T) {
@@ -26,7 +27,7 @@ func TestRestoreFromTheStoreAfterTotalLoss(t *testing.T) {
 func destroyAndRestore(t *testing.T, submissions int, interval time.Duration) {
 	const lossWindow = 5 * time.Second
 	p := startControlPlane(t, "local", threeTempDirs(t))
-	ctx, cancel := context.WithTimeout(t.Context(), 5*waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*hang.Timeout)
 	defer cancel()
 	api := p.client.Control()
 	tokens := make(map[string]*weirv1.CreateTokenResponse)

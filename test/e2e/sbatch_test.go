@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/tools/txtar"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/test/slurm"
 )
 
@@ -85,7 +86,7 @@ func startBatchCluster(t *testing.T, cpus int) *cluster {
 	size := []string{"--cpus", strconv.Itoa(cpus), "--memory", fmt.Sprint(sessionMebibytes, "MiB")}
 	c.startAgent(t, "m1", append(size, "--gpus", "2", "--label", "partition=gpu")...)
 	c.startAgent(t, "m2", append(size, "--gpus", "0")...)
-	for deadline := time.Now().Add(waitTimeout); must("sinfo", "--noheader", "--nodes=m[1-2]", "--states=idle", "--format=%N") != "m[1-2]"; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); must("sinfo", "--noheader", "--nodes=m[1-2]", "--states=idle", "--format=%N") != "m[1-2]"; time.Sleep(100 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out waiting for the nodes to join")
 		}
@@ -189,7 +190,7 @@ func (s session) run(t *testing.T, environment []string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 	defer cancel()
 	shell := exec.CommandContext(ctx, "bash", "-c", `. "$0" && . ./session`, prelude)
 	shell.Dir, shell.Env, shell.WaitDelay = dir, append(slices.Clip(environment), "LC_ALL=C", "USER="+currentUser.Username), time.Second

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weir-ml/weir/internal/test/hang"
 )
 
 // TestDeployedModelServesPredictions runs examples/digits, calls the model over HTTP, kills the replica, and waits for
@@ -67,7 +69,7 @@ func (c *cluster) checkPlainEndpoint(t *testing.T, name string) {
 // awaitPrediction waits until a deployed digits model serves a prediction.
 func (c *cluster) awaitPrediction(t *testing.T, name string) {
 	t.Helper()
-	for deadline := time.Now().Add(waitTimeout); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); ; time.Sleep(100 * time.Millisecond) {
 		code, _, err := infer(c.endpoint(t, name), name, 64)
 		if err == nil && code == http.StatusOK {
 			return
@@ -82,7 +84,7 @@ func (c *cluster) awaitPrediction(t *testing.T, name string) {
 func infer(endpoint, model string, pixels int) (code int, body string, err error) {
 	data := strings.TrimSuffix(strings.Repeat("0,", pixels), ",")
 	request := fmt.Sprintf(`{"inputs": [{"name": "features", "shape": [1, %d], "datatype": "FP32", "data": [%s]}]}`, pixels, data)
-	client := http.Client{Timeout: waitTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	client := http.Client{Timeout: hang.Timeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	response, err := client.Post(endpoint+"/v2/models/"+model+"/infer", "application/json", strings.NewReader(request))
 	if err != nil {
 		return 0, "", err

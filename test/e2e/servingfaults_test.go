@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -42,7 +43,7 @@ func (l *load) awaitResponses(t *testing.T, responses int) {
 		defer l.mu.Unlock()
 		return len(l.times)
 	}
-	for want, deadline := count()+responses, time.Now().Add(waitTimeout); count() < want; time.Sleep(time.Millisecond) {
+	for want, deadline := count()+responses, time.Now().Add(hang.Timeout); count() < want; time.Sleep(time.Millisecond) {
 		if l.failed.Load() > 0 || time.Now().After(deadline) {
 			t.Fatalf("%d requests failed, and %d of %d further responses are missing", l.failed.Load(), want-count(), responses)
 		}
@@ -82,7 +83,7 @@ func TestNoRequestFailsWhenProcessesAreKilled(t *testing.T) {
 			continue
 		}
 		_, version := c.deploy(t, 2+i)
-		for deadline := time.Now().Add(waitTimeout); l.latestVersion.Load() != version; time.Sleep(time.Millisecond) {
+		for deadline := time.Now().Add(hang.Timeout); l.latestVersion.Load() != version; time.Sleep(time.Millisecond) {
 			if l.failed.Load() > 0 || time.Now().After(deadline) {
 				t.Fatalf("version %s is not being served", version)
 			}
@@ -141,7 +142,7 @@ func TestGatewayRecoversFromKills(t *testing.T) {
 		l.awaitResponses(t, 200)
 		// Wait for full recovery before the next kill. An orphaned child keeps serving until a new parent and child
 		// replace it.
-		for deadline := time.Now().Add(waitTimeout); ; time.Sleep(20 * time.Millisecond) {
+		for deadline := time.Now().Add(hang.Timeout); ; time.Sleep(20 * time.Millisecond) {
 			parentPID, running := c.gateway(t).PID, c.gateways(t)
 			if _, alive := running[parentPID]; alive && running[victim] == 0 && len(running) == 2 {
 				break

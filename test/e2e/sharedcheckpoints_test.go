@@ -12,6 +12,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/python"
 )
@@ -66,7 +67,7 @@ func (c *faultyCluster) runGang(t *testing.T, script string, faults bool, files 
 	t.Helper()
 	number = c.submit(fmt.Sprintf(`{operator: command, restarts: 2, grace: 1s, resources: {cpu: 1, memory: 2GiB},
   with: {command: [python3, %s], processes: 3, checkpoints: shared, environment: {FAULTS: "%v"}}}`, script, faults), files...)
-	for deadline := time.Now().Add(10 * waitTimeout); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(4 * hang.Timeout); ; time.Sleep(100 * time.Millisecond) {
 		response, err := c.plane.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: number})
 		if err != nil {
 			t.Fatal(err)

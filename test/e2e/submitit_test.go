@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/test/python"
 )
 
@@ -14,7 +15,7 @@ func TestPythonSubmitit(t *testing.T) {
 	interpreter := python.With(t, "submitit")
 	c := startBatchCluster(t, sessionCPUs)
 	script := absPath(t, "testdata", "submitit_jobs.py")
-	ctx, cancel := context.WithTimeout(t.Context(), 3*waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 	defer cancel()
 	client := exec.CommandContext(ctx, interpreter, script)
 	client.Dir, client.Env = t.TempDir(), c.environment

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/weir-ml/weir/internal/test/hang"
 )
 
 // stubbornWorkflow has a command that never ends and ignores SIGTERM. One of its children leaves the session and clears
@@ -65,7 +67,7 @@ func (c *cluster) awaitProcesses(t *testing.T, what string, limit time.Duration,
 // killWhilePaused waits for the command of stubbornWorkflow, pauses every process, and kills the supervisor.
 func (c *cluster) killWhilePaused(t *testing.T, supervisor *os.Process) {
 	t.Helper()
-	c.awaitProcesses(t, "the command", waitTimeout, func(lines map[int]string) bool {
+	c.awaitProcesses(t, "the command", hang.Timeout, func(lines map[int]string) bool {
 		all := fmt.Sprint(lines)
 		return strings.Contains(all, ":sleep 601") && strings.Contains(all, ":sleep 602")
 	})
@@ -85,7 +87,7 @@ func TestKilledDrillLeavesNothing(t *testing.T) {
 	}
 	c.killWhilePaused(t, drill.Process)
 	_ = drill.Wait() // reports the signal
-	c.awaitProcesses(t, "all processes to exit", waitTimeout, func(lines map[int]string) bool { return len(lines) == 0 })
+	c.awaitProcesses(t, "all processes to exit", hang.Timeout, func(lines map[int]string) bool { return len(lines) == 0 })
 	if err := c.leakedFiles(); err != nil {
 		t.Error(err)
 	}
@@ -108,7 +110,7 @@ func TestKilledDevClusterLeavesNoProcesses(t *testing.T) {
 		t.Fatal(err)
 	}
 	var running map[int]string
-	c.awaitProcesses(t, "a new agent", waitTimeout, func(lines map[int]string) bool {
+	c.awaitProcesses(t, "a new agent", hang.Timeout, func(lines map[int]string) bool {
 		running = lines
 		for pid, line := range lines {
 			if old[pid] == "" && strings.HasPrefix(line, c.binary+" agent ") {

@@ -11,6 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"google.golang.org/protobuf/proto"
 )
@@ -94,7 +95,7 @@ func (p *controlPlane) checkReplicasAgree(programs map[string]string) {
 	p.t.Helper()
 	leaders := make(map[string]bool)
 	var want []byte
-	for deadline := time.Now().Add(waitTimeout); len(leaders) < len(p.dirs); {
+	for deadline := time.Now().Add(hang.Timeout); len(leaders) < len(p.dirs); {
 		leader := p.leader()
 		known := p.runsSnapshot()
 		if want == nil {
@@ -171,7 +172,7 @@ func upgradeCoordinators(t *testing.T, release string) {
 		}
 		return len(slices.DeleteFunc(found, func(name string) bool { return filepath.Ext(name) == ".tmp" }))
 	}
-	for deadline := time.Now().Add(waitTimeout); snapshots("c1") < 2; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); snapshots("c1") < 2; time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("timed out waiting for the new log format")
 		}

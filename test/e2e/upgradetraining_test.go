@@ -13,6 +13,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -107,7 +108,7 @@ func (a *planeAgents) stop(name string) {
 func (a *planeAgents) awaitVersion(run string, extra uint64) uint64 {
 	a.t.Helper()
 	start, known := uint64(0), false
-	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
 		response, err := a.client.Control().GetRun(a.t.Context(), &weirv1.GetRunRequest{Run: run})
 		if err != nil {
 			a.t.Fatal(err)
@@ -132,7 +133,7 @@ func (a *planeAgents) awaitVersion(run string, extra uint64) uint64 {
 func (a *planeAgents) awaitDigest(run string) (digest string, restarts uint32) {
 	a.t.Helper()
 	var version uint64
-	for advanced := time.Now(); time.Since(advanced) < waitTimeout; time.Sleep(50 * time.Millisecond) {
+	for advanced := time.Now(); time.Since(advanced) < hang.Timeout; time.Sleep(50 * time.Millisecond) {
 		response, err := a.client.Control().GetRun(a.t.Context(), &weirv1.GetRunRequest{Run: run})
 		if err != nil {
 			a.t.Fatal(err)

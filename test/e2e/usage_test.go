@@ -10,6 +10,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -73,7 +74,7 @@ func TestUsageMatchesTheKernelAndSurvivesTheLeader(t *testing.T) {
 	}
 
 	var node *weirv1.GetNodeUsageResponse
-	for end := time.Now().Add(waitTimeout); len(node.GetTimes()) == 0; time.Sleep(time.Second) {
+	for end := time.Now().Add(hang.Timeout); len(node.GetTimes()) == 0; time.Sleep(time.Second) {
 		if node, err = api.GetNodeUsage(t.Context(), &weirv1.GetNodeUsageRequest{Node: busy.Node}); err != nil || time.Now().After(end) {
 			t.Fatal("the new leader has no history of the node: ", err)
 		}

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/host/netns"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -27,7 +28,7 @@ func TestNetworkBenchmark(t *testing.T) {
 	binary := weirBinary(t)
 	// start runs the benchmark without PyTorch, and returns when it has a parameter server. finish waits for its end.
 	start := func(t *testing.T, only string) (process *os.Process, finish func() (stdout, stderr string, err error)) {
-		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+		ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 		t.Cleanup(cancel)
 		home := t.TempDir()
 		var stdout, stderr strings.Builder

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/host/netns"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/inputs"
 )
 
@@ -111,7 +112,7 @@ func weirArgs(t *testing.T, line string) []string {
 // run runs a weir command to completion and returns its standard output.
 func (m *machine) run(arguments ...string) (string, error) {
 	m.numCommands++
-	ctx, cancel := context.WithTimeout(m.t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(m.t.Context(), hang.Timeout)
 	defer cancel()
 	cmd := m.command(ctx, m.binary, arguments...)
 	var stderr bytes.Buffer
@@ -193,7 +194,7 @@ func (d *daemon) awaitFailure() string {
 	d.machine.t.Helper()
 	select {
 	case <-d.exited:
-	case <-time.After(waitTimeout):
+	case <-time.After(hang.Timeout):
 		d.machine.t.Fatalf("the command is still running, want it to fail\n%s", d.output())
 	}
 	if d.err == nil {
@@ -202,13 +203,10 @@ func (d *daemon) awaitFailure() string {
 	return d.output()
 }
 
-// waitTimeout bounds every wait. It is long enough for a busy machine.
-const waitTimeout = 3 * time.Minute
-
 // await polls until done returns true. It fails the test after a timeout, or if one of daemons exits.
 func await(t *testing.T, description string, daemons []*daemon, done func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(waitTimeout)
+	deadline := time.Now().Add(hang.Timeout)
 	for !done() {
 		if time.Now().After(deadline) {
 			t.Fatalf("timed out waiting for %s", description)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/test/tutorial"
 )
 
@@ -77,7 +78,7 @@ func TestClusterTutorial(t *testing.T) {
 				(&cluster{lan: l, coordinators: members, nodes: members, daemons: daemons, laptop: workstation}).awaitReady()
 				script = rest
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+			ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 			output, err := workstation.command(ctx, "sh", "-ec", script).CombinedOutput()
 			cancel()
 			if mismatch := step.Check(string(output)); err != nil || mismatch != nil {

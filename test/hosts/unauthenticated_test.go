@@ -20,6 +20,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
@@ -51,7 +52,7 @@ func TestUnauthenticatedMachineIsRejected(t *testing.T) {
 	}
 	outsider := c.addMachine("stranger", 66)
 	outsider.environment = []string{"WEIR_TEST_PROBE=" + strings.Join(addresses, ",")}
-	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 	defer cancel()
 	output, err := outsider.command(ctx, self, "-test.run=^TestProbe$", "-test.v").CombinedOutput()
 	if err != nil || !bytes.Contains(output, []byte("--- PASS: TestProbe")) {
@@ -134,7 +135,7 @@ func probeGRPC(t *testing.T, address string, tlsConfig *tls.Config, tokens []str
 	}
 	defer conn.Close()
 	call := func(method, token string) codes.Code {
-		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
+		ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
 		defer cancel()
 		if token != "" {
 			ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)

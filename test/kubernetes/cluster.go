@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-ml/weir/agent/engine/kubernetes/apiserver"
+	"github.com/weir-ml/weir/internal/test/hang"
 )
 
 // Machine is a Kubernetes node.
@@ -53,9 +54,6 @@ type Cluster struct {
 	kinds   map[string]kind // by version and kind
 }
 
-// startTimeout bounds the startup of Kubernetes.
-const startTimeout = 5 * time.Minute
-
 // Start starts Kubernetes, or skips the test if that is not possible. Only one test per test binary can call it.
 func Start(t testing.TB, config Config) *Cluster {
 	t.Helper()
@@ -69,7 +67,7 @@ func Start(t testing.TB, config Config) *Cluster {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	ctx, cancel := context.WithTimeoutCause(t.Context(), startTimeout, errors.New("kubernetes did not start in time"))
+	ctx, cancel := context.WithTimeoutCause(t.Context(), hang.Timeout, errors.New("kubernetes did not start in time"))
 	defer cancel()
 	client, end, err := startAll(ctx, dir)
 	t.Cleanup(end)
@@ -216,11 +214,11 @@ func (c *Cluster) Pods(labels string) []Pod {
 }
 
 // Await polls until a condition holds. On timeout, it fails the test with the status and logs of all pods.
-func (c *Cluster) Await(description string, timeout time.Duration, condition func() bool) {
+func (c *Cluster) Await(description string, condition func() bool) {
 	c.t.Helper()
-	for deadline := time.Now().Add(timeout); !condition(); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); !condition(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			c.t.Fatalf("%s: not within %v\n%s", description, timeout, c.Describe())
+			c.t.Fatalf("%s: not within %v\n%s", description, hang.Timeout, c.Describe())
 		}
 	}
 }

@@ -3,7 +3,6 @@ package kubernetes_test
 import (
 	"os"
 	"testing"
-	"time"
 
 	"github.com/weir-ml/weir/test/kubernetes"
 )
@@ -41,7 +40,7 @@ spec:
     volumeMounts: [{name: secret, mountPath: /secret}]
   volumes: [{name: secret, secret: {secretName: word}}]
 `))...)
-	c.Await("the pod ends", 20*time.Second, func() bool {
+	c.Await("the pod ends", func() bool {
 		pods := c.Pods("app=stand-in")
 		return len(pods) == 1 && pods[0].Status.Phase == "Failed"
 	})

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/weir-ml/weir/agent/engine"
 	podengine "github.com/weir-ml/weir/agent/engine/kubernetes"
@@ -24,7 +23,7 @@ kind: ResourceQuota
 metadata: {name: compute, namespace: limited}
 spec: {hard: {requests.cpu: "2", requests.memory: 4Gi, limits.memory: 4Gi}}
 `))...)
-	c.Await("the namespace is set up", time.Minute, func() bool {
+	c.Await("the namespace is set up", func() bool {
 		var q struct {
 			Status struct{ Used map[string]string }
 		}

@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/weir-ml/weir/test/kubernetes"
 )
@@ -102,7 +101,7 @@ func variableRef(t *testing.T, c *kubernetes.Cluster) string {
 	dir := t.TempDir()
 	environment := []string{"WEIR_CONTEXT=" + filepath.Join(dir, "context")}
 	c.Background(environment, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(dir, "data"))
-	c.Await("weir dev responds", time.Minute, func() bool {
+	c.Await("weir dev responds", func() bool {
 		_, err := c.Run(environment, "node", "ls")
 		return err == nil
 	})
@@ -127,14 +126,14 @@ func train(t *testing.T, c *kubernetes.Cluster) {
 	c.Apply(manifests(t)...)
 	c.Apply(kubernetes.Read(t, []byte(secretAndStorage))...)
 	want := variableRef(t, c)
-	c.Await("coordinators and engine are ready", 2*time.Minute, func() bool {
+	c.Await("coordinators and engine are ready", func() bool {
 		return ready(c, "app.kubernetes.io/component=coordinator", 3) && ready(c, "app.kubernetes.io/component=engine", 1)
 	})
 	run := c.Runner([]string{"WEIR_ADDR=weir.weir.svc:7070", "WEIR_TOKEN=" + token, "WEIR_CONTEXT=" + filepath.Join(t.TempDir(), "context")})
 	number := submit(t, run)
 	for _, victim := range []string{"-train-worker-0-", "-train-ps-1-"} {
 		checkpoints := strings.Count(run("run", "show", number, "-o", "json"), "saved a checkpoint")
-		c.Await("the job saves another checkpoint", time.Minute, func() bool {
+		c.Await("the job saves another checkpoint", func() bool {
 			return strings.Count(run("run", "show", number, "-o", "json"), "saved a checkpoint") > checkpoints
 		})
 		for _, pod := range c.Pods("app.kubernetes.io/managed-by=weir") {
@@ -149,7 +148,7 @@ func train(t *testing.T, c *kubernetes.Cluster) {
 	if shown := run("run", "show", number, "-o", "json"); strings.Count(shown, "its pod was deleted") < 2 {
 		t.Errorf("the run does not report two deleted pods:\n%s", shown)
 	}
-	c.Await("gateways are ready", time.Minute, func() bool { return ready(c, "app.kubernetes.io/component=serving", 2) })
+	c.Await("gateways are ready", func() bool { return ready(c, "app.kubernetes.io/component=serving", 2) })
 	if response := run("predict", "digits", firstDigit); !strings.Contains(response, "\n0 ") {
 		t.Errorf("prediction for an image of a zero:\n%s", response)
 	}
@@ -157,7 +156,7 @@ func train(t *testing.T, c *kubernetes.Cluster) {
 	if log := run("run", "logs", "last"); !strings.Contains(log, "hello from greet") {
 		t.Errorf("the step did not run in its image:\n%s", log)
 	}
-	c.Await("the run's pods and secrets are deleted", time.Minute, func() bool {
+	c.Await("the run's pods and secrets are deleted", func() bool {
 		var secrets struct{ Items []any }
 		if err := c.Client.Get(t.Context(), "/api/v1/namespaces/weir-tasks/secrets", nil, &secrets); err != nil {
 			t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -27,8 +28,6 @@ const (
 	// MachineCPUs and MachineMebibytes are the default resources that each node advertises.
 	MachineCPUs      = 4
 	MachineMebibytes = 4000
-	// awaitTimeout is how long a test waits for Slurm, which normally responds within two seconds.
-	awaitTimeout = time.Minute
 )
 
 // Cluster is a Slurm cluster owned by a test.
@@ -235,7 +234,7 @@ func (c *Cluster) stop(t testing.TB) {
 	for i := len(c.daemons) - 1; i >= 0; i-- {
 		daemon := c.daemons[i]
 		_ = daemon.Process.Signal(syscall.SIGTERM) // it may have exited
-		kill := time.AfterFunc(awaitTimeout/4, func() { _ = daemon.Process.Kill() })
+		kill := time.AfterFunc(15*time.Second, func() { _ = daemon.Process.Kill() })
 		_ = daemon.Wait() // the exit code is irrelevant
 		kill.Stop()
 	}
@@ -273,11 +272,11 @@ func (c *Cluster) Run(t testing.TB, name string, arguments ...string) string {
 // Await polls until the condition holds, and fails the test on timeout.
 func (c *Cluster) Await(t testing.TB, what string, condition func() bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), awaitTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), hang.Timeout)
 	defer cancel()
 	for !condition() {
 		if !wait.Sleep(ctx, 50*time.Millisecond) {
-			t.Fatalf("Slurm: %s: not within %v", what, awaitTimeout)
+			t.Fatalf("Slurm: %s: not within %v", what, hang.Timeout)
 		}
 	}
 }

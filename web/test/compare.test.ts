@@ -72,7 +72,6 @@ test('two runs are compared side by side', async ({ page, weir, checkPage }) => 
 })
 
 test('a metric with a million points keeps its spike and can be zoomed', async ({ page, weir }) => {
-  test.setTimeout(300_000)
   const run = numberOf(await weir('submit', workflow('', '0.5', '1', '1000000'), '--watch'))
   await page.goto(`/runs/${run}?tab=metrics`)
   // Downsampling preserves a spike in a single step.

@@ -1,7 +1,6 @@
 import { expect, test } from './harness'
 
 test('the log of a failed run supports search and line selection', async ({ page, weir, checkPage }) => {
-  test.setTimeout(180_000) // checkPage renders four variants.
   await weir('submit', 'web/test/failure/train.yaml', '--watch').catch(() => '') // The run is expected to fail.
   await page.goto('/runs/last')
   const log = page.getByRole('region', { name: 'Logs' })

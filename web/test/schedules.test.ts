@@ -56,7 +56,7 @@ steps:
   await expect(page.getByText('Intervals to run: 3.')).toBeVisible()
   await checkPage('backfill')
   await page.getByRole('button', { name: 'Start backfill' }).click()
-  await expect(page.getByText('Last backfill: 3 of 3 done (2 succeeded, 1 failed)')).toBeVisible({ timeout: 30_000 })
+  await expect(page.getByText('Last backfill: 3 of 3 done (2 succeeded, 1 failed)')).toBeVisible()
   await expect(page.getByRole('row', { name: /2025-03-02 03:00/ }).getByRole('link', { name: 'ingest failed' })).toBeVisible()
   await expect(page.getByRole('row', { name: /2025-03-04 03:00/ })).toHaveCount(0) // The schedule did not exist yet.
   await checkPage('intervals')

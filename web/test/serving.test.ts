@@ -32,7 +32,7 @@ function write(name: string, text: string): string {
   return path
 }
 
-test.describe.configure({ mode: 'serial', timeout: 180_000 }) // two training jobs
+test.describe.configure({ mode: 'serial' })
 
 test('the model page predicts an example record and sets an alias', async ({ page, checkPage }) => {
   write('fruit.csv', table())
@@ -116,7 +116,7 @@ test('trees count rounds, and explain their predictions', async ({ page, checkPa
     expect(async () => {
       await loss.press('End')
       await expect(loss).toHaveAttribute('aria-valuetext', text, { timeout: 500 })
-    }).toPass({ timeout: 20_000 }) // The name of the axis arrives after the curve.
+    }).toPass() // The name of the axis arrives after the curve.
   await page.goto(`/runs/${run}?tab=metrics`)
   await expectLastPoint(/\bround 5\b/)
   await expect(page.getByRole('table', { name: 'Confusion matrix' })).toBeVisible()
@@ -137,7 +137,7 @@ test('feedback appears as the live accuracy of a version', async ({ page, reques
   const instances = [150, 160].map((weight) => ({ weight, colour: 'red' }))
   await expect(await request.post(`${gateway}/v1/models/fruit:predict`, { data: { id: 'basket', instances } })).toBeOK()
   await expect(await request.post(`${gateway}/v2/models/fruit/feedback`, { data: { id: 'basket', labels: ['apple', 'plum'] } })).toBeOK()
-  await expect(live.getByRole('row', { name: /^version 1 2 50(\.0)?%/i })).toBeVisible({ timeout: 60_000 })
+  await expect(live.getByRole('row', { name: /^version 1 2 50(\.0)?%/i })).toBeVisible()
   await live.getByLabel('Class').selectOption('plum')
   await expect(live).toContainText('Recall of plum')
 })

@@ -18,5 +18,5 @@ test('a run and the cluster show CPU and memory over time', async ({ page, weir,
   await checkPage('run-resources')
   await processes.getByRole('link').first().click()
   await expect(page.getByRole('region', { name: 'Queue history' }).getByRole('figure', { name: 'Steps', exact: true })).toBeVisible()
-  await expect(page.getByRole('region', { name: /^Usage of/ }).getByRole('figure')).toHaveCount(2, { timeout: 25_000 })
+  await expect(page.getByRole('region', { name: /^Usage of/ }).getByRole('figure')).toHaveCount(2)
 })

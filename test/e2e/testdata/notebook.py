@@ -25,5 +25,5 @@ examples = re.findall(r"^```python\n(.*?)^```", page, re.MULTILINE | re.DOTALL)
 if len(examples) < 5:
     sys.exit(f"{sys.argv[1]} has {len(examples)} examples")
 cells = [notebook.new_code_cell(text) for text in (BEFORE, *examples, AFTER)]
-NotebookClient(notebook.new_notebook(cells=cells), timeout=200, kernel_name="python3").execute()
+NotebookClient(notebook.new_notebook(cells=cells), timeout=None, kernel_name="python3").execute()
 print(cells[-1].outputs[0].text, end="")

@@ -12,7 +12,7 @@ from submitit.helpers import DelayedSubmission
 
 
 def wait_for(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 90
+    deadline = time.monotonic() + 300
     while not condition():
         if time.monotonic() > deadline:
             logs = "\n".join(f"{path}:\n{path.read_text()}" for path in sorted(Path("logs").glob("*_log.*")))

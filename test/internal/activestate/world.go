@@ -13,6 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -46,7 +47,7 @@ func must[T any](value T, err error) func(*World) T {
 // await polls until a condition holds. The API has no notification for most of them.
 func (w *World) await(what string, holds func() bool) {
 	w.T.Helper()
-	for deadline := time.Now().Add(3 * time.Minute); !holds(); time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); !holds(); time.Sleep(100 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			w.T.Fatalf("timed out waiting for %s; the last run is %v", what, w.getRun())
 		}
