@@ -20,6 +20,7 @@ export default async function start(config: FullConfig): Promise<() => Promise<v
   if (!process.env.WEIR_TEST_KEEP) {
     process.env.WEIR_CONTEXT = join(dir, 'context')
     process.env.AWS_EC2_METADATA_DISABLED = 'true'
+    process.env.GOGC = '400' // Short-lived processes start faster without garbage collection.
     const log = join(dir, 'dev.log')
     const output = openSync(log, 'w')
     const dev = spawn(program, ['dev', '--port', '0', '--serve-port', '0', '--dir', join(dir, 'dev')], {

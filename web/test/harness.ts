@@ -6,11 +6,11 @@
 //   checkPage  runs axe in both themes and two widths: await checkPage('home'). With WEIR_TEST_SCREENSHOTS=1, it also
 //              saves screenshots to test/screenshots.
 import { execFile } from 'node:child_process'
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { promisify } from 'node:util'
-import AxeBuilder from '@axe-core/playwright'
 import { test as base, expect } from '@playwright/test'
+import type Axe from 'axe-core'
 
 export { expect }
 
@@ -24,12 +24,15 @@ export async function weir(...args: string[]): Promise<string> {
   return stdout
 }
 
-/** The variants of a page, with the axe rules to check if not all. The themes differ only in their colors. */
-const variants: { colorScheme: 'light' | 'dark'; width: number; rules?: string[] }[] = [
-  { colorScheme: 'light', width: 390 },
-  { colorScheme: 'dark', width: 390, rules: [] },
-  { colorScheme: 'light', width: 1280 },
-  { colorScheme: 'dark', width: 1280, rules: ['color-contrast', 'link-in-text-block'] },
+const axeSource = readFileSync(join(root, 'web/node_modules/axe-core/axe.min.js'), 'utf8')
+declare const axe: typeof Axe // defined in the page by axeSource
+
+/** The variants of a page, with the options of axe if it checks them. Colors depend only on the theme, and nothing else does. */
+const variants: { colorScheme: 'light' | 'dark'; width: number; options?: Axe.RunOptions }[] = [
+  { colorScheme: 'light', width: 390, options: { rules: { 'color-contrast': { enabled: false } } } },
+  { colorScheme: 'dark', width: 390 },
+  { colorScheme: 'light', width: 1280, options: {} },
+  { colorScheme: 'dark', width: 1280, options: { runOnly: ['color-contrast', 'link-in-text-block'] } },
 ]
 
 interface Fixtures {
@@ -56,18 +59,19 @@ export const test = base.extend<Fixtures>({
   },
   checkPage: async ({ page }, use) => {
     await use(async (name) => {
-      for (const { colorScheme, width, rules } of variants) {
-        if (rules?.length === 0 && !process.env.WEIR_TEST_SCREENSHOTS) continue
+      if (await page.evaluate(() => typeof axe === 'undefined')) await page.evaluate(axeSource)
+      for (const { colorScheme, width, options } of variants) {
+        if (!options && !process.env.WEIR_TEST_SCREENSHOTS) continue
         await page.emulateMedia({ colorScheme, reducedMotion: 'reduce' })
         await page.setViewportSize({ width, height: 800 })
         await page.evaluate(() => new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn))))
         if (process.env.WEIR_TEST_SCREENSHOTS) await page.screenshot({ path: join(screenshots, `${name}-${colorScheme}-${width}.png`) })
-        if (rules?.length === 0) continue
-        // The default mode opens a second page for each analysis, which only pages with frames need.
-        const axe = new AxeBuilder({ page }).setLegacyMode().options({ resultTypes: ['violations'] })
-        if (rules) axe.withRules(rules)
-        else if (width < 1280) axe.disableRules('color-contrast') // It takes half of the time, and colors do not depend on the width.
-        const { violations } = await axe.analyze()
+        if (!options) continue
+        // Frames hold only users' files.
+        const violations = await page.evaluate(
+          async (options) => (await axe.run({ ...options, iframes: false, resultTypes: ['violations'] })).violations,
+          options,
+        )
         const found = violations.map((v) => `${v.id}: ${v.help}\n${v.nodes.map((n) => `  ${n.target}: ${n.failureSummary}`).join('\n')}`)
         expect(found.join('\n'), `axe, ${name}, ${colorScheme}, ${width} pixels wide`).toBe('')
       }
