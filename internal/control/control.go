@@ -76,6 +76,9 @@ func WithTeam(ctx context.Context, team string) context.Context {
 // client that cannot find the object is using a different store.
 const StoreMarkKey = "weir-store-mark"
 
+// WarningKey is the metadata key under which the leader warns the user about a call that succeeded.
+const WarningKey = "weir-warning"
+
 // IsAuthError reports whether a coordinator rejected a call as unauthenticated or unauthorized.
 func IsAuthError(err error) bool {
 	code := status.Code(err)
@@ -102,6 +105,8 @@ type Config struct {
 	AllowPlaintext func() bool
 	// Dial opens connections; nil means TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// Warn receives the leader's warnings about calls that succeeded; nil discards them.
+	Warn func(warning string)
 }
 
 // Client sends calls to the leader. It is safe for concurrent use.

@@ -58,6 +58,11 @@ func (l leaderConn) Invoke(ctx context.Context, method string, args, reply any, 
 		var header metadata.MD
 		err := conn.Invoke(attempt, method, args, reply, append(opts, grpc.Header(&header))...)
 		l.client.updateFromHeader(header)
+		if warn := l.client.cfg.Warn; warn != nil {
+			for _, warning := range header.Get(WarningKey) {
+				warn(warning)
+			}
+		}
 		return timeoutToUnavailable(ctx, attempt, err)
 	})
 }

@@ -11,6 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/control"
 )
 
 // stalledStore blocks requests while it is down, like an S3 client that keeps retrying.
@@ -33,6 +34,11 @@ func (s *stalledStore) Get(ctx context.Context, key string, limit int64) ([]byte
 	return s.Store.Get(ctx, key, limit)
 }
 
+func (s *stalledStore) Put(ctx context.Context, key string, content []byte) error {
+	s.stall(ctx)
+	return s.Store.Put(ctx, key, content)
+}
+
 func (s *stalledStore) List(ctx context.Context, prefix string) ([]blob.Object, error) {
 	s.stall(ctx)
 	return s.Store.List(ctx, prefix)
@@ -43,19 +49,26 @@ func (s *stalledStore) Touch(ctx context.Context, key string) (bool, error) {
 	return s.Store.Touch(ctx, key)
 }
 
+// newClusterWithStalledStore returns a cluster of one coordinator, and its store, which is still up.
+func newClusterWithStalledStore(t *testing.T) (*cluster, *stalledStore) {
+	c := newCluster(t, 1)
+	c.stop("c1")
+	store := &stalledStore{Store: c.blobs}
+	c.blobs = store
+	c.start(c.peers[0])
+	t.Cleanup(func() { store.down.Store(false) })
+	time.Sleep(3 * time.Second) // The current log format is not active yet.
+	return c, store
+}
+
 func TestCallsReportAStoreOutage(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
-		c.stop("c1")
-		store := &stalledStore{Store: c.blobs}
-		c.blobs = store
-		c.start(c.peers[0])
+		c, store := newClusterWithStalledStore(t)
 		client := c.client(secret)
 		api, run := client.Control(), c.submit(client, longCommand, nil)
 		time.Sleep(3 * time.Second)
 		store.down.Store(true)
-		defer store.down.Store(false)
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // one deadline for all calls
 		defer cancel()
 
@@ -72,6 +85,37 @@ func TestCallsReportAStoreOutage(t *testing.T) {
 		wantRefused(t, err, codes.FailedPrecondition, "does not respond")
 		if _, err := api.GetRun(ctx, &weirv1.GetRunRequest{Run: run.Id}); err != nil {
 			t.Errorf("a call that does not need the store: %v", err)
+		}
+	})
+}
+
+// A revocation takes effect without the store, but then a restore could undo it (LA4).
+func TestRevocationWarnsDuringAStoreOutage(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c, store := newClusterWithStalledStore(t)
+		var warnings []string
+		client, err := control.New(control.Config{
+			Addresses: c.addresses(), Token: secret, Dial: c.network.Host("").Dial, Warn: func(w string) { warnings = append(warnings, w) },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		for _, down := range []bool{false, true} {
+			token, err := client.Control().CreateToken(t.Context(), &weirv1.CreateTokenRequest{Person: "user"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			store.down.Store(down)
+			if _, err := client.Control().RemoveToken(t.Context(), &weirv1.RemoveTokenRequest{Id: token.About.Id}); err != nil {
+				t.Fatal(err)
+			}
+			if (len(warnings) > 0) != down {
+				t.Errorf("store down: %v, warnings: %q", down, warnings)
+			}
+			_, err = c.client(token.Token).Control().GetCaller(t.Context(), &weirv1.GetCallerRequest{})
+			wantRefused(t, err, codes.Unauthenticated, "")
 		}
 	})
 }

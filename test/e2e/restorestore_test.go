@@ -9,7 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -38,8 +40,13 @@ func destroyAndRestore(t *testing.T, submissions int, interval time.Duration) {
 		}
 	}
 	revoke := func(user string) {
-		if _, err := api.RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: tokens[user].About.Id}); err != nil {
+		var header metadata.MD
+		if _, err := api.RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: tokens[user].About.Id}, grpc.Header(&header)); err != nil {
 			t.Fatal(err)
+		}
+		if warnings := header.Get(control.WarningKey); len(warnings) > 0 { // The disk stalled, so the restore may undo it.
+			t.Logf("the token of %s is not checked: %s", user, warnings)
+			delete(tokens, user)
 		}
 	}
 	revoke("revoked-early")

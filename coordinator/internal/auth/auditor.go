@@ -17,13 +17,16 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/reconcile"
 	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/text/apijson"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -106,7 +109,8 @@ func (a *Auditor) RecordCall(ctx context.Context, method string, request, respon
 }
 
 // persist waits until the store has the audit log and the Raft log so far, so that no restore undoes a revocation
-// that was acknowledged. A revocation must work without the store too, so this gives up after ArchiveTimeout.
+// that was acknowledged. A revocation must work without the store too, so after ArchiveTimeout this warns the
+// caller instead.
 func (a *Auditor) persist(ctx context.Context, term *leader.Term) {
 	limit := leader.ArchiveTimeout
 	if deadline, ok := ctx.Deadline(); ok {
@@ -116,6 +120,8 @@ func (a *Auditor) persist(ctx context.Context, term *leader.Term) {
 	defer cancel()
 	if err := errors.Join(a.Write(ctx), term.LogArchive().Flush(ctx)); err != nil {
 		term.Logger().Warn("a revocation is not in the blob store yet; a restore would undo it", "error", err)
+		const warning = "the change is in effect, but the blob store does not have it yet; if you restore the cluster before it does, repeat the change"
+		_ = grpc.SetHeader(ctx, metadata.Pairs(control.WarningKey, warning)) // It fails only if the call has ended.
 	}
 }
 

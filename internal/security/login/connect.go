@@ -71,7 +71,8 @@ func (c Cluster) Connect(ctx context.Context, log io.Writer) (*control.Client, e
 		return nil, UnreachableError(c)
 	}
 	addresses := leaderFirst(c.Addresses)
-	client, err := control.New(control.Config{Addresses: addresses, Token: c.Token, User: User()})
+	warn := func(warning string) { fmt.Fprintln(log, "warning:", warning) }
+	client, err := control.New(control.Config{Addresses: addresses, Token: c.Token, User: User(), Warn: warn})
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +89,7 @@ func (c Cluster) Connect(ctx context.Context, log io.Writer) (*control.Client, e
 		rememberLeader(leader)
 	}
 	if err := c.updateAddresses(cluster); err != nil {
-		fmt.Fprintf(log, "warning: cannot save the new coordinator addresses: %v\n", err)
+		warn("cannot save the new coordinator addresses: " + err.Error())
 	}
 	return client, nil
 }
