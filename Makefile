@@ -132,10 +132,12 @@ check-web: web ## fail if the committed console build is stale
 lint-web: web/node_modules/.current ## check types and formatting of the console
 	cd web && npm run -s check
 
+# The headless shell needs half the CPU time of the full browser, which renders its own user interface for every test.
+CHROMIUM ?= $(shell command -v chromium-headless-shell || echo chromium)
 test-web: build ## test the console in Chromium against a cluster
 	@command -v node >/dev/null || $(call missing,Node 20.19 or newer); \
-	command -v $${CHROMIUM:-chromium} >/dev/null || $(call missing,Chromium or CHROMIUM=/path/to/chrome); \
-	$(MAKE) -s web/node_modules/.current && cd web && WEIR=$(CURDIR)/bin/weir CHROMIUM=$$(command -v $${CHROMIUM:-chromium}) npm test
+	command -v "$(CHROMIUM)" >/dev/null || $(call missing,Chromium or CHROMIUM=/path/to/chrome); \
+	$(MAKE) -s web/node_modules/.current && cd web && WEIR=$(CURDIR)/bin/weir CHROMIUM=$$(command -v "$(CHROMIUM)") npm test
 
 bench: build ## run all benchmarks, each beside a baseline
 	@for part in kernel data ps checkpoint train startup control queue serving; do bin/weir bench $$part || exit 1; echo; done
