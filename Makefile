@@ -57,10 +57,11 @@ test-faults: build test-simulator ## run the training simulator and a one-minute
 	bin/weir drill run examples/drills/soak.yaml --local --time 1m --shrink 0
 
 TEST_PYTHON := $(CURDIR)/.tools/test-python
+# These tests keep a CPU busy, so more than two at a time only slow each other down. The longest suite starts first.
 test-python: ## run the tests that need PyTorch and other Python packages; installs them once
 	@command -v python3 >/dev/null || $(call missing,Python 3.10); \
 	test/python/install $(TEST_PYTHON) && \
-	WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python go test -json -vet=off -count 1 $(TIMEOUT) -run '^TestPython' \
+	WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python go test -json -vet=off -count 1 $(TIMEOUT) -parallel 2 -run '^TestPython' ./test/e2e \
 		$$(grep -rl --exclude-dir='.tools' --exclude-dir=node_modules --include='*_test.go' '^func TestPython' . | xargs -n 1 dirname | sort -u) | $(REPORT)
 
 TEST_KUBERNETES := $(CURDIR)/.tools/kubernetes
@@ -70,10 +71,10 @@ test-kubernetes: ## test against a real Kubernetes API server; installs it once
 	test/kubernetes/install $(TEST_KUBERNETES) && \
 	WEIR_TEST_KUBERNETES=$(TEST_KUBERNETES) go test -v -count 1 $(TIMEOUT) ./test/kubernetes
 
-test-slurm: ## run the same batch scripts on Weir and on Slurm, if it is installed
+test-slurm: build ## run the same batch scripts on Weir and on Slurm, if it is installed
 	@command -v sbatch >/dev/null || [ "$(CI)" != true ] || $(call missing,slurm-wlm)
-	export WEIR_TEST_SLURM=1; go test -count 1 -run '^TestSbatchScriptsOnWeir$$' ./test/e2e & \
-	go test -count 1 -run '^TestSbatchScriptsOnSlurm$$' ./test/e2e; slurm=$$?; wait $$! && exit $$slurm # side by side: both wait for a time limit
+	export WEIR_TEST_SLURM=1 WEIR_TEST_BINARY=$(CURDIR)/bin/weir; go test -vet=off -count 1 -run '^TestSbatchScriptsOnWeir$$' ./test/e2e & \
+	go test -vet=off -count 1 -run '^TestSbatchScriptsOnSlurm$$' ./test/e2e; slurm=$$?; wait $$! && exit $$slurm # side by side: both wait for a time limit
 
 soak: ## run all long jobs; 'test/soak --help' shows how to run some
 	@test/soak

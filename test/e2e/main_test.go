@@ -42,8 +42,12 @@ func TestMain(m *testing.M) {
 	// overrides this default.
 	_ = flag.Set("test.parallel", fmt.Sprint(min(2*runtime.GOMAXPROCS(0), 8))) // package testing defines the flag
 	flag.Parse()
+	smoke := "^(" + strings.Join(smokeTests, "|") + ")$"
 	if testing.Short() && flag.Lookup("test.run").Value.String() == "" {
-		_ = flag.Set("test.run", "^("+strings.Join(smokeTests, "|")+")$") // package testing defines the flag
+		_ = flag.Set("test.run", smoke) // package testing defines the flag
+	}
+	if os.Getenv("WEIR_TEST_SKIP_SMOKE") != "" { // 'make test' has just run them.
+		_ = flag.Set("test.skip", strings.TrimPrefix(flag.Lookup("test.skip").Value.String()+"|"+smoke, "|")) // as above
 	}
 	canIsolate = uid.CanSwitch() && sandbox.Probe() == nil
 	os.Exit(runTests(m))

@@ -88,7 +88,7 @@ func TestUngated(t *testing.T) { other.Size() }`
 // without the knowledge of TestEveryGatedTestHasAJob.
 var otherVariables = []string{
 	// Set by a target that CI runs.
-	"WEIR_TEST_BINARY", "WEIR_TEST_KUBERNETES", "WEIR_TEST_PYTHON", "WEIR_TEST_SLURM",
+	"WEIR_TEST_BINARY", "WEIR_TEST_KUBERNETES", "WEIR_TEST_PYTHON", "WEIR_TEST_SKIP_SMOKE", "WEIR_TEST_SLURM",
 	// Set by a test for its child process.
 	"WEIR_TEST_CACHE", "WEIR_TEST_CONTAINER", "WEIR_TEST_FAULT", "WEIR_TEST_INSIDE", "WEIR_TEST_JOIN_CHILD", "WEIR_TEST_PROBE",
 	// Set by a developer, to debug a test or to run it against a service of their own.
