@@ -120,7 +120,8 @@ func (a *Auditor) persist(ctx context.Context, term *leader.Term) {
 	defer cancel()
 	if err := errors.Join(a.Write(ctx), term.LogArchive().Flush(ctx)); err != nil {
 		term.Logger().Warn("a revocation is not in the blob store yet; a restore would undo it", "error", err)
-		const warning = "the change is in effect, but the blob store does not have it yet; if you restore the cluster before it does, repeat the change"
+		const warning = "the change is in effect, but the blob store has not stored it yet, so a restore of the cluster could undo it; " +
+			"check the store with 'weir doctor'"
 		_ = grpc.SetHeader(ctx, metadata.Pairs(control.WarningKey, warning)) // It fails only if the call has ended.
 	}
 }

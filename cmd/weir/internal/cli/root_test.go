@@ -155,3 +155,11 @@ func TestRestoreUsesSavedStoreCredentials(t *testing.T) {
 		t.Errorf("got access key %q, want the saved one", key)
 	}
 }
+
+func TestRestoreFromTheStoreAsksForTheSecret(t *testing.T) {
+	t.Setenv("WEIR_TOKEN", "")
+	_, err := run(t, "admin", "restore", "--storage", "file://"+t.TempDir(), "--dir", filepath.Join(t.TempDir(), "new"))
+	if err == nil || !strings.Contains(err.Error(), "requires an existing store and the cluster secret") {
+		t.Errorf("got %v", err)
+	}
+}

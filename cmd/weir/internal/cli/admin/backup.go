@@ -194,6 +194,7 @@ func restore(cmd *cobra.Command, from string, flags restoreFlags) error {
 		}
 	}
 	storage = cmp.Or(storage, record.Storage)
+	fromStore = fromStore || from == "" && !bootstrap.FileExists(directory) // There is no other source.
 	r := coordinator.Restoring{Directory: directory, ID: cmp.Or(id, record.ID), FromStore: fromStore, Cluster: flags.cluster, Logger: logger}
 	if from != "" {
 		file, err := openBackup(ctx, from)
