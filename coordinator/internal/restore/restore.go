@@ -114,8 +114,10 @@ func (r *Options) restore(ctx context.Context, storage *consensus.Storage) (*Res
 	case r.Backup != nil:
 		err = machine.Restore(r.Backup.State)
 		last = logPosition{machine.Index(), r.Backup.About.Term, r.Backup.About.Made}
-	case r.FromStore && (r.Blobs == nil || r.Secret == ""):
-		return nil, errors.New("restoring from the blob store requires an existing store and the cluster secret; pass --storage and --secret-file")
+	case r.FromStore && r.Blobs == nil:
+		return nil, errors.New("the blob store does not exist; pass the URL of the cluster's store as --storage")
+	case r.FromStore && r.Secret == "":
+		return nil, errors.New(`restoring from the blob store requires the cluster secret; pass your copy of a coordinator's file "secret" as --secret-file`)
 	case r.FromStore:
 		r.ID = cmp.Or(r.ID, "c1")
 		last, problems, err = r.fromArchive(ctx, listing, machine)

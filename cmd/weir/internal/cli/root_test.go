@@ -159,7 +159,7 @@ func TestRestoreUsesSavedStoreCredentials(t *testing.T) {
 func TestRestoreFromTheStoreAsksForTheSecret(t *testing.T) {
 	t.Setenv("WEIR_TOKEN", "")
 	_, err := run(t, "admin", "restore", "--storage", "file://"+t.TempDir(), "--dir", filepath.Join(t.TempDir(), "new"))
-	if err == nil || !strings.Contains(err.Error(), "requires an existing store and the cluster secret") {
+	if err == nil || !strings.Contains(err.Error(), "requires the cluster secret") {
 		t.Errorf("got %v", err)
 	}
 }

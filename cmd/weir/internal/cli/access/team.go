@@ -93,7 +93,7 @@ func newTeamAddCommand() *cobra.Command {
 	var opts teamAddOptions
 	cmd := &cobra.Command{
 		Use:   "add TEAM [MEMBER...]",
-		Short: "Create a team, or add members to it",
+		Short: "Create a team, or add groups or existing users to it",
 		Example: `  weir team add vision
   weir team add vision anna bob
   weir team add vision groups=vision-leads --role admin`,
