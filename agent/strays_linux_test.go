@@ -14,8 +14,9 @@ func TestStraysOfCrashedAgentAreKilled(t *testing.T) {
 	directory := t.TempDir()
 	stray := exec.Command("sh", "-c", "echo; read -r line")
 	stray.Env = []string{"HOME=/", "WEIR_OUTPUTS=" + directory + "/command-1/outputs.json"}
-	stray.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	_, stdinErr := stray.StdinPipe() // stays open, so the stray blocks
+	// The stray blocks until the pipe closes with this process. A parent-death signal could kill it earlier, because the
+	// agents of other tests end threads.
+	_, stdinErr := stray.StdinPipe()
 	stdout, stdoutErr := stray.StdoutPipe()
 	if err := errors.Join(stdinErr, stdoutErr, stray.Start()); err != nil {
 		t.Fatal(err)
