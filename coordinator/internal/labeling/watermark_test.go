@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -92,6 +93,8 @@ func (s *shop) want(records ...string) {
 
 // The Parquet writer's pools cannot be shared between bubbles, so all tests that write files run in one.
 func TestJoin(t *testing.T) {
+	runtime.GC() // Two collections empty the pools, so the test can be repeated.
+	runtime.GC()
 	synctest.Test(t, func(t *testing.T) {
 		for seed := range uint64(3) {
 			testEachWindowClosesOnceAcrossLeaders(t, seed)
