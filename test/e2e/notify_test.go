@@ -51,15 +51,15 @@ func (h *webhook) listen(t *testing.T, fail func(http.ResponseWriter, *http.Requ
 	t.Cleanup(func() { server.Close() })
 }
 
-// await returns the texts of n distinct messages, once they have arrived.
-func (h *webhook) await(t *testing.T, n int) (texts []string, requests int) {
+// await returns the content of n distinct messages, once they have arrived.
+func (h *webhook) await(t *testing.T, n int) (messages []string, requests int) {
 	t.Helper()
-	for deadline := time.Now().Add(hang.Timeout); len(texts) < n; time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(hang.Timeout); len(messages) < n; time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("%d of %d messages arrived", len(texts), n)
+			t.Fatalf("%d of %d messages arrived", len(messages), n)
 		}
 		h.mu.Lock()
-		texts, requests = nil, h.requests
+		messages, requests = nil, h.requests
 		for _, body := range h.bodies {
 			var m struct {
 				Data   struct{ Cause string }
@@ -71,11 +71,11 @@ func (h *webhook) await(t *testing.T, n int) (texts []string, requests int) {
 			if len(m.Blocks) == 2 && m.Blocks[1].Text.Type == "plain_text" {
 				m.Data.Cause = m.Blocks[1].Text.Text
 			}
-			texts = append(texts, m.Data.Cause)
+			messages = append(messages, m.Data.Cause)
 		}
 		h.mu.Unlock()
 	}
-	return texts, requests
+	return messages, requests
 }
 
 const notifiedSpec = `
@@ -174,12 +174,12 @@ func TestNotificationsArriveDespiteReceiversAndLeaderKills(t *testing.T) {
 	hooks["down"].listen(t, accept)
 
 	for i, name := range names {
-		texts, requests := hooks[name].await(t, numRuns)
-		t.Logf("%-6s %d of %d messages, in %d requests", name, len(texts), numRuns, requests)
+		messages, requests := hooks[name].await(t, numRuns)
+		t.Logf("%-6s %d of %d messages, in %d requests", name, len(messages), numRuns, requests)
 		for n := range numRuns {
 			want := fmt.Sprintf([]string{`n=%d; <!channel> & "***"`, `n=%d; &lt;!channel&gt; &amp; "***"`}[i%2], n)
-			if len(texts) != numRuns || !slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, want) }) {
-				t.Fatalf("%s lacks %s: %q", name, want, texts)
+			if len(messages) != numRuns || !slices.ContainsFunc(messages, func(text string) bool { return strings.Contains(text, want) }) {
+				t.Fatalf("%s lacks %s: %q", name, want, messages)
 			}
 		}
 	}
