@@ -12,7 +12,7 @@ package edition
 type Edition uint32
 
 // First is the edition of the first release, and Newest is the latest edition that this binary supports. Editions
-// up to 3 are released and final: a new rule has the value 4.
+// up to 4 are released and final: a new rule has the value 5, and the first one raises Newest.
 const (
 	First  Edition = 1
 	Newest Edition = 4
