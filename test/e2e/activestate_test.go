@@ -36,7 +36,7 @@ func postJSON(t *testing.T, url, body string) {
 // feature and the node. test/cluster has the other conditions.
 func TestActiveStateWithEarlierAgents(t *testing.T) {
 	soak.Only(t)
-	for _, release := range []string{firstRelease, "d5192cf2", "48085094"} {
+	for _, release := range []string{firstRelease, "d5192cf2", "48085094", "7c7b6b32"} {
 		old := buildRelease(t, release)
 		for _, row := range activestate.Rows {
 			t.Run(release+"/"+row.Name, func(t *testing.T) {
@@ -44,7 +44,8 @@ func TestActiveStateWithEarlierAgents(t *testing.T) {
 				node := "old-" + release + "-" + row.Name
 				w := startWorld(t, node, old)
 				if err := row.Start(w); err != nil {
-					if release == "48085094" || !regexp.MustCompile(`\w: node `+node+` runs an earlier release`).MatchString(err.Error()) {
+					mayRefuse := release == firstRelease || release == "d5192cf2"
+					if !mayRefuse || !regexp.MustCompile(`\w: node `+node+` runs an earlier release`).MatchString(err.Error()) {
 						t.Fatal(err)
 					}
 					t.Log("refused:", err)
