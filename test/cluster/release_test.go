@@ -116,6 +116,7 @@ func recordTestdata(t *testing.T, dir string) {
 		c.startNode("n1")
 		client := c.client(secret)
 		c.startFormat6Work()
+		c.startFormat7Work()
 		run := c.submit(client, trainingSpec, relativeInputs)
 		copied := false
 		run = c.watch(client, run.Id, func(update *weirv1.WatchRunResponse) {

@@ -59,6 +59,19 @@ func (c *cluster) startFormat6Work() {
 	time.Sleep(10 * time.Second) // The stream trains on its file.
 }
 
+// skippedGateSteps skip a nested approval at once. The step ship waits for another, and must then be skipped.
+const skippedGateSteps = `
+  gate: {steps: {review: {operator: approve, when: 1 > 2}, log: {operator: command, with: {command: [sleep, 0s]}}}}
+  hold: {operator: approve}
+  ship: {operator: command, after: [gate, hold], with: {command: [sleep, 0s]}}`
+
+// startFormat7Work leaves a run pending whose outcome depends on a field of log format 7. finishFormat6Work
+// completes it too.
+func (c *cluster) startFormat7Work() {
+	c.submit(c.client(secret), notifyingSpec("gated", "", skippedGateSteps), nil)
+	time.Sleep(5 * time.Second) // The step gate ends.
+}
+
 // addClicks adds the records of a day as a version of the dataset clicks.
 func (c *cluster) addClicks(day int) {
 	content := []byte("ad,price,click,buy\n")
