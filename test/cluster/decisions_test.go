@@ -53,6 +53,37 @@ func TestSkippedNestedApprovalSkipsTheStepsAfterIt(t *testing.T) {
 	})
 }
 
+func TestScheduledRunReportsTheStepsBehindASkippedNestedApproval(t *testing.T) {
+	t.Parallel()
+	const (
+		work    = `{operator: command, with: {command: [sleep, 0s]}`
+		review  = `review: {operator: approve, when: 1 > 2}`
+		gate    = `gate: {steps: {` + review + `, log: ` + work + `}}}`
+		later   = `, ship: ` + work + `, after: [gate]}, tell: ` + work + `, after: [ship]}, alert: ` + work + `, after: [gate], when: failed}`
+		warning = " skipped ship, tell, because an approval inside step gate was skipped; to run what follows gate, remove the approval's condition, " +
+			"or move the approval to a step that only the guarded steps depend on"
+	)
+	synctest.Test(t, func(t *testing.T) {
+		const start = `start: [{cron: "0 3 * * *"}], `
+		n := newNightly(t, 1, start+quickStep)
+		for _, test := range []struct{ name, steps, want string }{
+			{"later steps", gate + later, "Run 1" + warning + "; then update the schedule with 'weir schedule add FILE'"},
+			{"later steps in a child run", `outer: {steps: {` + gate + later + `}}`, "In step outer, run 4" + warning},
+			{"no later steps", gate, ""},
+			{"the approval is moved out", review + `, gate: {steps: {log: ` + work + `}}}` + later, ""},
+		} {
+			n.put(start + "steps: {" + test.steps + "}")
+			n.change(weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER, "")
+			synctest.Wait()
+			run := n.watch(n.client, "last", nil)
+			got := orFatal(n.api.ExplainRun(t.Context(), &weirv1.ExplainRunRequest{Run: run.Id}))(t).Sentence
+			if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || !strings.Contains(got, test.want) || strings.Contains(got, "approval") != (test.want != "") {
+				t.Errorf("%s: %v, %q, want %q", test.name, run.State, got, test.want)
+			}
+		}
+	})
+}
+
 // The row "approval" of TestActiveState has a backup in which the approval is pending.
 func TestRestoreDoesNotAskAgainForARejectedApproval(t *testing.T) {
 	t.Parallel()

@@ -22,7 +22,7 @@ const (
 type Loader func(id string) *weirv1.Run
 
 // ChildWarnings reports what the steps of a run do not show about its descendants: failures that their loops tolerated,
-// and retries after the run had used their results.
+// steps behind a skipped nested approval, and retries after the run had used their results.
 func ChildWarnings(run *weirv1.Run, load Loader) []string {
 	i := inspection{load: load}
 	for _, step := range run.GetSteps() {
@@ -62,6 +62,9 @@ func (i *inspection) visit(root *weirv1.Run, top, step *weirv1.Step) {
 		if endsAfter(child, step) {
 			i.warnings = append(i.warnings, staleResult(root, top, child))
 			continue
+		}
+		if warning := nestedApprovalWarning(child); warning != "" {
+			i.warnings = append(i.warnings, fmt.Sprintf("in step %s, %s", top.Name, warning))
 		}
 		for _, inner := range child.Steps {
 			counts := loops.Count(inner.Children)
@@ -126,4 +129,52 @@ func hasNoScore(children *weirv1.Children) bool {
 		}
 	}
 	return children.GetBest() != "" && counts.Total > 0 && counts.Succeeded+pruned == counts.Total && workflow.BestChild(children) < 0
+}
+
+// maxNamedSteps is how many skipped steps a warning names.
+const maxNamedSteps = 5
+
+// nestedApprovalWarning reports the steps that a run skipped because an approval in a child run was skipped, or returns
+// "". Such a run succeeds, and before log format 7 the same workflow ran these steps.
+func nestedApprovalWarning(run *weirv1.Run) string {
+	for _, gate := range run.GetSteps() {
+		if !gate.SkippedApproval || gate.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
+			continue
+		}
+		names := skippedAfter(run, gate)
+		if len(names) == 0 {
+			continue
+		}
+		if len(names) > maxNamedSteps {
+			names = append(names[:maxNamedSteps], "…")
+		}
+		return fmt.Sprintf("run %d skipped %s, because an approval inside step %s was skipped; to run what follows %[3]s, "+
+			"remove the approval's condition, or move the approval to a step that only the guarded steps depend on",
+			run.Number, strings.Join(names, ", "), gate.Name)
+	}
+	return ""
+}
+
+// skippedAfter returns the skipped steps that depend on gate, directly or not. Failure handlers need no approval, so they
+// do not count. The steps of a run are in topological order.
+func skippedAfter(run *weirv1.Run, gate *weirv1.Step) (names []string) {
+	isBlocked := func(name string) bool { return name == gate.Name || slices.Contains(names, name) }
+	for _, step := range run.Steps {
+		if step.State == weirv1.StepState_STEP_STATE_SKIPPED && !step.OutlivesFailure && slices.ContainsFunc(step.Needs, isBlocked) {
+			names = append(names, step.Name)
+		}
+	}
+	return names
+}
+
+// skippedStepsWarning is nestedApprovalWarning as a further sentence, with the command that updates the run's schedule.
+func (f Facts) skippedStepsWarning() string {
+	warning := nestedApprovalWarning(f.Run)
+	if warning == "" {
+		return ""
+	}
+	if f.Run.Schedule != "" {
+		warning += "; then update the schedule with 'weir schedule add FILE'"
+	}
+	return ". " + capitalize(warning)
 }

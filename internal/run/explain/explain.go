@@ -54,7 +54,7 @@ func Explain(f Facts) *weirv1.ExplainRunResponse {
 		r.Advice = f.adviseFailed(r.Cause)
 	case weirv1.RunState_RUN_STATE_SUCCEEDED:
 		r.Outcome = f.outcome()
-		r.Sentence = f.describeOutcome(r.Outcome)
+		r.Sentence = f.describeOutcome(r.Outcome) + f.skippedStepsWarning()
 		r.Advice = f.adviseSucceeded(r.Outcome)
 	case weirv1.RunState_RUN_STATE_CANCELLED:
 		r.Sentence = "Cancelled" + f.durationSuffix()
