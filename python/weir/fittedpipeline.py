@@ -27,6 +27,9 @@ from weir.source import is_installed
 MANIFEST_FILE, PICKLE_FILE, PINS_FILE, FALLBACK_FILE = "sklearn.json", "model.pkl", "fitted.lock", "unverified.onnx"
 PYTHON = "{}.{}".format(*sys.version_info[:2])
 MISSING_STRINGS = {"nan": np.nan, "none": None, "empty": ""}
+INTEGERS = re.compile(r"u?int\d+|bool", re.IGNORECASE)  # It matches the NumPy dtype in the name of a nullable one too.
+NULLABLE = re.compile(r"(U?Int|Float)\d+|boolean")
+FRACTION_DIGITS = {"s": 0, "ms": 3, "us": 6, "ns": 9}
 
 
 @dataclass
@@ -39,32 +42,72 @@ class Column:
     missing: str = "nan"  # the key in MISSING_STRINGS of what the model gets for an empty string
     categories: list[Any] | None = None
     ordered: bool = False
+    # The model predicts differently without the nullable dtype or the unit of time. The field is stored only if it is set,
+    # so that runtimes that restore neither reject the model.
+    strict: bool = False
+
+    def variants(self, sent: Any) -> Any:
+        """Return a number for each value. Values with different numbers would change each other's type in one array."""
+        if self.categories is not None:
+            codes, _ = self._encode(sent)
+            # NumPy converts integers to floats beside a missing value.
+            return np.where(codes >= len(self.categories), codes, -1 * ((codes < 0) & (self.datatype != "BYTES")))
+        fits = self._fits(sent)
+        return np.where(np.isnan(sent), -1, fits) if self.strict and self.datatype == "FP64" else fits
 
     def values(self, sent: Any) -> Any:
-        """Return the column as a NumPy array."""
+        """Return the column as a NumPy array. It keeps the type of the request if a value does not fit the dtype."""
         if self.datatype == "BYTES":
             return np.where(sent == "", np.array(MISSING_STRINGS[self.missing], object), sent)
         if self.dtype.lower() == "float32":
             return sent.astype(np.float32)
-        if self.dtype == "bool" or self.dtype.startswith(("int", "uint")):
-            with np.errstate(invalid="ignore"):
-                exact = sent.astype(self.dtype)
-            return exact if (exact == sent).all() else sent
-        return sent
+        return sent.astype(self.dtype) if INTEGERS.fullmatch(self.dtype) and self.dtype.islower() and self._fits(sent).all() else sent
 
     def series(self, sent: Any) -> Any:
         """Return the column as a pandas series."""
         import pandas
 
+        if self.categories is not None:
+            return pandas.Series(pandas.Categorical.from_codes(*self._encode(sent), ordered=self.ordered))
+        if self.dtype.startswith("datetime64"):
+            return self._times(sent)
         values = self.values(sent)
         series = pandas.Series(values, dtype=values.dtype)
-        if self.categories is not None:  # An unseen category must not become a missing value.
-            known = dict.fromkeys([*self.categories, *series.dropna()])
-            return series.astype(pandas.CategoricalDtype(list(known), self.ordered))
-        if self.dtype.startswith("datetime64"):
-            zone = getattr(pandas.api.types.pandas_dtype(self.dtype), "tz", None)
-            return pandas.to_datetime(series, format="ISO8601", utc=True).dt.tz_convert(zone)
-        return series.astype(self.dtype) if self.dtype in ("str", "string") else series
+        is_restored = self.dtype in ("str", "string") or NULLABLE.fullmatch(self.dtype) and self._fits(sent).all()
+        return series.astype(self.dtype) if is_restored else series
+
+    def _fits(self, sent: Any) -> Any:
+        """Report for each value whether the dtype can hold it."""
+        if self.datatype == "BYTES" or not (integers := INTEGERS.match(self.dtype)):
+            return np.ones(len(sent), bool)
+        with np.errstate(invalid="ignore"):
+            fits = sent.astype(integers[0].lower()) == sent
+        return fits | np.isnan(sent) if NULLABLE.fullmatch(self.dtype) else fits
+
+    def _encode(self, sent: Any) -> tuple[Any, list[Any]]:
+        """Return the codes of a categorical column, and its categories. An unseen value is appended, so that it is not missing."""
+        known = {value: code for code, value in enumerate(self.categories or ())}
+        are_integers = all(type(value) is int for value in known)
+        codes = np.full(len(sent), -1)
+        for i, value in enumerate(self.values(sent).tolist()):
+            if isinstance(value, float) and are_integers and value.is_integer() and abs(value) < 2**63:
+                value = int(value)
+            if value is not None and value == value:
+                codes[i] = known.setdefault(value, len(known))
+        return codes, list(known)
+
+    def _times(self, sent: Any) -> Any:
+        """Parse times into the unit and the zone of the dtype. A time without an offset is in UTC."""
+        import pandas
+
+        dtype = pandas.api.types.pandas_dtype(self.dtype)
+        unit = getattr(dtype, "unit", None) or np.datetime_data(dtype)[0]
+        # Further digits would make pandas choose a finer unit, whose range may exclude the other times.
+        texts = pandas.Series(sent, dtype=object).str.replace(rf"(\.\d{{{max(FRACTION_DIGITS[unit], 1)}}})\d+", r"\1", regex=True)
+        # pandas 2 gives a time without an offset that of an earlier one, so those are parsed first.
+        order = np.argsort(texts.str.contains(r"\d[T ].*[Z+-]").to_numpy(bool), kind="stable")
+        times = pandas.to_datetime(texts.iloc[order], format="ISO8601", utc=True).sort_index()
+        return times.dt.as_unit(unit).dt.tz_convert(getattr(dtype, "tz", None))
 
 
 @dataclass
@@ -74,9 +117,19 @@ class Predictor:
     model: Any
     columns: list[Column]
     named: bool
+    coupled: bool = False  # The model combines the records of a batch, so it must get them together.
 
     def predict(self, sent: Sequence[Any]) -> list[Any]:
-        """Return the outputs for one array per column."""
+        """Return the outputs for one array per column. Each record has the types that it would have alone."""
+        variants = np.column_stack([column.variants(values) for column, values in zip(self.columns, sent, strict=True)])
+        if self.coupled or (variants == variants[:1]).all():
+            return self._predict_together(sent)
+        _, group, counts = np.unique(variants, axis=0, return_inverse=True, return_counts=True)
+        order = np.argsort(group.ravel(), kind="stable")
+        parts = [self._predict_together([values[rows] for values in sent]) for rows in np.split(order, counts.cumsum()[:-1])]
+        return [np.concatenate(output)[np.argsort(order)] for output in zip(*parts, strict=True)]
+
+    def _predict_together(self, sent: Sequence[Any]) -> list[Any]:
         pairs = list(zip(self.columns, sent, strict=True))
         if not self.named:
             return outputs(self.model, np.column_stack([column.values(values) for column, values in pairs]))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import re
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
@@ -222,7 +223,7 @@ def _save_pipeline(model: Any, inputs: Inputs, records: Records | None, director
         raise _Unfit(f"cannot be pickled ({_first_line(error)}); remove that object from its steps") from None
     inputs.add_nested(model)
     columns, sent = (records.columns, records.sent) if records else ([*map(inputs.column, inputs.used)], inputs.synthesize(mild=True))
-    predictor = Predictor(model, columns, bool(inputs.names))
+    predictor = Predictor(model, columns, bool(inputs.names), coupled=True)
     try:
         json.dumps([column.categories for column in columns])
         got = predictor.predict(sent)
@@ -234,16 +235,15 @@ def _save_pipeline(model: Any, inputs: Inputs, records: Records | None, director
             "predicts differently for the records of a request; use no random step, give each column one type, and write its "
             "missing values in one way, since a request does not distinguish None, NaN and the empty string"
         )
+    _mark_strict(predictor, sent, got)
     classes = [*map(class_name, model.classes_)] if is_classifier(model) else []
-    alone = [_try_predict(predictor, [values[i : i + 1] for values in sent]) for i in range(min(len(sent[0]), 4))]
-    scale = 1e-4 * np.abs(np.nan_to_num(got[-1])).max()  # allows for float32
     datatypes = {column.datatype for column in columns}
     manifest |= {
         "python": fittedpipeline.PYTHON,
         "packages": fittedpipeline.libraries(objects, predictor.named),
         "named": predictor.named,
-        "columns": [*map(dataclasses.asdict, columns)],
-        "coupled": any(one is None or not np.allclose(one[-1][0], got[-1][i], 0, scale, equal_nan=True) for i, one in enumerate(alone)),
+        "columns": [{key: value for key, value in vars(column).items() if key != "strict" or value} for column in columns],
+        "coupled": _is_coupled(predictor, sent, got),
         # The inputs and outputs are those that a conversion would have, so that clients work with either.
         "inputs": [_port(column.name, column.datatype, 1) for column in columns]
         if inputs.separate or len(datatypes) > 1
@@ -256,6 +256,34 @@ def _save_pipeline(model: Any, inputs: Inputs, records: Records | None, director
     (directory / fittedpipeline.PICKLE_FILE).write_bytes(content)
     (directory / fittedpipeline.PINS_FILE).write_text(fittedpipeline.pins(manifest["packages"]), "utf-8")
     (directory / fittedpipeline.MANIFEST_FILE).write_text(json.dumps(manifest, indent=1), "utf-8")
+
+
+def _mark_strict(predictor: Predictor, sent: list[Any], want: list[Any]) -> None:
+    """Set `Column.strict` if the model notices that nullable columns are floats, or that pandas chooses the unit of times."""
+    loose = list(predictor.columns)
+    for i, column in enumerate(loose if predictor.named else ()):
+        if fittedpipeline.NULLABLE.fullmatch(column.dtype):
+            loose[i] = dataclasses.replace(column, dtype="float32" if column.dtype == "Float32" else "float64")
+        elif column.dtype.startswith("datetime64"):
+            import pandas
+
+            unit = pandas.to_datetime(sent[i], format="ISO8601", utc=True).unit
+            loose[i] = dataclasses.replace(column, dtype=re.sub(r"\[\w+", f"[{unit}", column.dtype, count=1))
+    if loose != predictor.columns:
+        got = _try_predict(dataclasses.replace(predictor, columns=loose), sent)
+        for column, other in zip(predictor.columns, loose, strict=True):
+            column.strict = column != other and (got is None or _share_different(got, want, TOLERANCE) > 0)
+
+
+def _is_coupled(predictor: Predictor, sent: list[Any], want: list[Any]) -> bool:
+    """Report whether the predictions change if the first records run alone, or if the records are grouped by their types."""
+    predictor = dataclasses.replace(predictor, coupled=False)
+    scale = 1e-4 * np.abs(np.nan_to_num(want[-1])).max()  # allows for float32
+    for rows in (*(slice(i, i + 1) for i in range(min(len(sent[0]), 4))), slice(MIN_RECORDS)):
+        got = _try_predict(predictor, [values[rows] for values in sent])
+        if got is None or not np.allclose(got[-1], want[-1][rows], 0, scale, equal_nan=True):
+            return True
+    return False
 
 
 def _port(name: str, datatype: str, *shape: int) -> dict[str, Any]:

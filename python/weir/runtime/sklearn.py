@@ -20,7 +20,7 @@ class Pipeline:
         from threadpoolctl import threadpool_limits
 
         model = pickle.loads((directory / PICKLE_FILE).read_bytes())
-        self.predictor = Predictor(model, [Column(**column) for column in manifest["columns"]], manifest["named"])
+        self.predictor = Predictor(model, [Column(**column) for column in manifest["columns"]], manifest["named"], manifest["coupled"])
         threadpool_limits(int(os.environ.get("WEIR_THREADS", "1")))  # It affects the libraries that are loaded by now.
 
     def describe(self) -> dict[str, Any]:
