@@ -3,6 +3,7 @@ package serve
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -41,6 +42,12 @@ func (m importedModel) predict(ctx context.Context, jobs []*job) error {
 	outputs, err := m.Run(ctx, inputs)
 	if err != nil {
 		return err
+	}
+	// A program that returns lists can derive their type from all values, so that one request's None makes strings of the
+	// others' numbers. After the error, each request runs alone.
+	hasType := func(t protocol.Tensor, p model.Port) bool { return t.Datatype == p.Datatype }
+	if m.TakesTurns() && !slices.EqualFunc(outputs, m.Signature().Outputs, hasType) {
+		return errors.New("the outputs of the batch do not have the types of the model's signature")
 	}
 	return splitTensors(jobs, outputs)
 }

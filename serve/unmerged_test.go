@@ -1,6 +1,11 @@
 package serve
 
 import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -15,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -64,6 +70,54 @@ func TestRequestsToACoupledModelAreNotMerged(t *testing.T) {
 		check(item.Value.err)
 		if body := string(item.Value.response.Body); !strings.Contains(body, "[0.5,0.5]") {
 			t.Errorf("response: %s", body)
+		}
+	}
+}
+
+// listProgram returns its input with the type that NumPy gives a list: strings if a value is missing. It refuses -1.
+type listProgram struct{ imported.Model }
+
+func (listProgram) TakesTurns() bool { return true }
+
+func (listProgram) Signature() *model.Signature {
+	return &model.Signature{Inputs: []model.Port{{Name: "x", Datatype: "FP64"}}, Outputs: []model.Port{{Name: "y", Datatype: "FP64"}}}
+}
+
+func (listProgram) Run(_ context.Context, inputs []protocol.Tensor) (_ []protocol.Tensor, err error) {
+	output, texts := inputs[0], protocol.Tensor{Datatype: model.DatatypeText, Shape: inputs[0].Shape}
+	for data := inputs[0].Data; len(data) > 0; data = data[8:] {
+		x := math.Float64frombits(binary.LittleEndian.Uint64(data))
+		if x == -1 {
+			return nil, protocol.Errorf(http.StatusBadRequest, "prediction failed")
+		}
+		if err = errors.Join(err, texts.AppendString(fmt.Sprint(x))); math.IsNaN(x) {
+			output.Datatype = model.DatatypeText
+		}
+	}
+	if output.Datatype == model.DatatypeText {
+		output = texts
+	}
+	return []protocol.Tensor{output}, err
+}
+
+func TestMergedRequestIsUnaffectedByItsNeighbor(t *testing.T) {
+	version := &weirv1.ServedVersion{Version: 1}
+	s := servable{cacheEntry: &cacheEntry{loadedModel: newImported(listProgram{}, "")}, name: "m", version: version, stats: new(versionStats)}
+	for _, neighbor := range []string{"null", "-1"} {
+		var batch []*item
+		for _, value := range []string{"2.5", neighbor} {
+			j := newJob(t.Context(), s, &mux.Request{
+				Deployment: s.name, Version: version, Method: http.MethodPost, Path: protocol.PathPredictV1, Header: mux.Header{JSONBytes: -1},
+				Body: []byte(`{"instances":[` + value + `]}`),
+			})
+			j.Value = j
+			batch = append(batch, &j.item)
+		}
+		compute(batch, maxTestBytes)
+		if first := batch[0].Value; first.err != nil {
+			t.Errorf("beside %s: %v", neighbor, first.err)
+		} else if body := string(first.response.Body); !strings.Contains(body, "[2.5]") {
+			t.Errorf("beside %s: %s", neighbor, body)
 		}
 	}
 }
