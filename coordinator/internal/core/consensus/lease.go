@@ -16,7 +16,8 @@ import (
 // therefore writes the unexported field. If another version lacks that field, the lease stays fixed and
 // TestExtendedLeaseOutlastsSilentFollowers fails.
 //
-// The lease only makes a leader without a quorum step down. Safety does not depend on it: reads use VerifyLeader.
+// The lease only makes a leader without a quorum step down. A deposed leader can keep it for seconds, so reads must
+// not rely on it, nor on VerifyLeader of hashicorp/raft. See Node.VerifyLeader.
 func setLease(r *raft.Raft, lease time.Duration) {
 	field := reflect.ValueOf(r).Elem().FieldByName("conf")
 	if !field.IsValid() || field.Type() != reflect.TypeFor[atomic.Value]() {

@@ -72,6 +72,8 @@ type Node struct {
 	leaderLost chan struct{} // signaled when a peer closes a connection or this node steps down; see adaptTimeouts
 	opened     atomic.Bool
 
+	reads atomic.Pointer[readQuorum] // of the last term in which the node has led and caught up
+
 	diskHung chan error     // see Stuck
 	futures  sync.WaitGroup // goroutines that may outlive their caller; see Go
 
@@ -112,11 +114,6 @@ func (n *Node) DiskError() error { return n.disk.lastError() }
 // NewClient returns a client that calls other coordinators with this one's credentials.
 func (n *Node) NewClient(addresses ...string) (*control.Client, error) {
 	return control.New(control.Config{Addresses: addresses, Token: n.ring.Current(), Keys: n.certs.Keys, AllowPlaintext: n.MayHaveOlderPeers, Dial: n.cfg.Dial})
-}
-
-// VerifyLeader returns nil if a quorum confirms that the node still leads.
-func (n *Node) VerifyLeader(ctx context.Context) error {
-	return n.await(ctx, func() error { return n.raft.VerifyLeader().Error() })
 }
 
 // NotLeaderError returns the error that redirects a caller to the leader, if one is known. The node names itself only
@@ -422,8 +419,10 @@ func (n *Node) startTerm(ctx context.Context, runTerm func(context.Context)) (en
 	running.Go(func() {
 		// The state must have everything that earlier leaders committed before the first response.
 		for ctx.Err() == nil {
-			err := n.await(ctx, func() error { return n.raft.Barrier(RPCTimeout).Error() })
+			term := n.raft.CurrentTerm()
+			err := n.Barrier(ctx)
 			if err == nil {
+				n.reads.Store(newReadQuorum(n, term))
 				break
 			}
 			n.logger.Info("the Raft log has not caught up yet", "error", err)
@@ -434,6 +433,11 @@ func (n *Node) startTerm(ctx context.Context, runTerm func(context.Context)) (en
 		cancel(ErrTermEnded)
 		running.Wait()
 	}
+}
+
+// Barrier commits an empty entry, and returns when all earlier entries are applied.
+func (n *Node) Barrier(ctx context.Context) error {
+	return n.await(ctx, func() error { return n.raft.Barrier(RPCTimeout).Error() })
 }
 
 // ErrTermEnded is the cancellation cause of a term's context.
