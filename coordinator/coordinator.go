@@ -117,8 +117,8 @@ type Config struct {
 	Numerics, Version string
 	// SignIn is the OpenID Connect provider that authenticates users, or nil.
 	SignIn *oidc.Provider
-	// Listen is the host on which the gRPC and HTTP port listens, such as 0.0.0.0. It does not affect the Raft port.
-	// Default: the host of this peer's Address.
+	// Listen is the host on which the API port and the Raft port listen, such as 0.0.0.0. Default: the hosts of this
+	// peer's Address and RaftAddress.
 	Listen string
 	// Hostnames lists additional names by which clients reach this coordinator, such as that of a proxy.
 	Hostnames []string
@@ -290,7 +290,8 @@ func (c *Coordinator) run(ctx context.Context) error {
 	mux := portmux.New(c.network.Listener, c.certs)
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(mux.Run)
-	group.Go(func() error { return c.serveHTTP(ctx, mux.HTTP) })
+	drained := make(chan struct{})
+	group.Go(func() error { defer close(drained); return c.serveHTTP(ctx, mux.HTTP) })
 	group.Go(func() error {
 		if err := server.Serve(mux.GRPC); err != nil && ctx.Err() == nil {
 			return fmt.Errorf("coordinator: serve %s: %w", c.self.Address, err)
@@ -306,6 +307,8 @@ func (c *Coordinator) run(ctx context.Context) error {
 	group.Go(func() error {
 		<-ctx.Done()
 		c.health.Shutdown()
+		<-drained
+		_ = mux.Close() // Errors from closing connections are irrelevant at shutdown.
 		server.Stop()
 		return nil
 	})
@@ -319,17 +322,19 @@ func (c *Coordinator) run(ctx context.Context) error {
 
 // listen opens the listeners that were not passed to New.
 func (c *Coordinator) listen() (err error) {
-	if c.network.Listener == nil {
-		address := c.self.Address
+	listen := func(address string) (net.Listener, error) {
 		if _, port, err := net.SplitHostPort(address); err == nil && c.cfg.Listen != "" {
 			address = net.JoinHostPort(c.cfg.Listen, port)
 		}
-		if c.network.Listener, err = net.Listen("tcp", address); err != nil {
+		return net.Listen("tcp", address)
+	}
+	if c.network.Listener == nil {
+		if c.network.Listener, err = listen(c.self.Address); err != nil {
 			return fmt.Errorf("coordinator: %w", err)
 		}
 	}
 	if c.network.RaftListener == nil {
-		if c.network.RaftListener, err = net.Listen("tcp", c.self.RaftAddress); err != nil {
+		if c.network.RaftListener, err = listen(c.self.RaftAddress); err != nil {
 			return errors.Join(fmt.Errorf("coordinator: %w", err), c.network.Listener.Close())
 		}
 	}

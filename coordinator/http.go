@@ -44,8 +44,8 @@ func (c *Coordinator) hosts() []string {
 	return hosts
 }
 
-// serveHTTP serves the console, the HTTP API and the MLflow API until ctx is canceled. Requests are forwarded to the
-// leader as gRPC calls.
+// serveHTTP serves the console, the HTTP API and the MLflow API until ctx is canceled and the requests are drained.
+// Requests are forwarded to the leader as gRPC calls.
 func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) error {
 	hosts := append(c.hosts(), c.certs.PublicNames()...)
 	addresses := []string{c.self.Address}
@@ -79,10 +79,13 @@ func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) erro
 		return changed
 	}
 	changed := rebuild()
+	requests := newDrainer(ctx, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*handler.Load()).ServeHTTP(w, r) }))
+	requestCtx, cancelRequests := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelRequests()
 	server := &http.Server{
-		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { (*handler.Load()).ServeHTTP(w, r) }),
+		Handler:           requests,
 		ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
-		BaseContext: func(net.Listener) context.Context { return ctx },
+		BaseContext: func(net.Listener) context.Context { return requestCtx },
 		ConnContext: func(ctx context.Context, conn net.Conn) context.Context {
 			return portmux.ConnContext(auth.WithRemoteAddr(ctx, conn.RemoteAddr()), conn)
 		},
@@ -96,7 +99,7 @@ func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) erro
 				changed = rebuild()
 			}
 		}
-		_ = server.Close() // Errors from closing connections are irrelevant at shutdown.
+		requests.drain(server)
 	})
 	err = server.Serve(listener)
 	if ctx.Err() != nil || errors.Is(err, http.ErrServerClosed) {

@@ -142,10 +142,10 @@ func (l *protocolListener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close implements net.Listener. It closes the shared port, and thus both protocols.
+// Close implements net.Listener. It leaves the shared port open for the other protocol.
 func (l *protocolListener) Close() error {
 	l.close()
-	return l.listener.Close()
+	return nil
 }
 
 // Addr implements net.Listener.

@@ -62,7 +62,7 @@ is needed.`,
 	flags.IntVar(&opts.endpoint.Port, "port", 7070, "API port for clients and nodes, used with --host or a join token; Raft uses this port plus 3")
 	flags.StringVar(&opts.endpoint.Join, "join", os.Getenv("WEIR_JOIN"),
 		"cluster to join, as TOKEN@HOST:PORT; if you use --peers, omit the token and list the addresses of the existing coordinators")
-	flags.StringVar(&opts.cfg.Listen, "listen", "", "bind address for all traffic except Raft, such as 0.0.0.0 (default: the advertised host)")
+	flags.StringVar(&opts.cfg.Listen, "listen", "", "bind address of the API and Raft ports, such as 0.0.0.0 (default: the advertised host)")
 	flags.StringSliceVar(&opts.cfg.Hostnames, "hostnames", nil, "comma-separated additional host names that clients use, such as the name of a proxy")
 	flags.StringVar(&opts.cfg.Certificate, "certificate", "", "file with a TLS certificate chain that browsers trust; reloaded when it changes")
 	flags.StringVar(&opts.cfg.Key, "key", "", "file with the private key for --certificate")
