@@ -92,6 +92,11 @@ type Config struct {
 	// Join lists addresses of an existing cluster to join instead of bootstrapping, if this coordinator has no log yet.
 	// Peers then contains only this coordinator.
 	Join []string
+	// Bootstrap selects what a coordinator without a log and without Join does if Token decrypts a log archive in the
+	// blob store. With "auto", the default, it joins a leader among Peers, or they restore the archive once all confirm
+	// that they have no log. Run fails instead if there is only one peer, or if the archived cluster had other
+	// coordinators. "restore" restores in those cases too, and fails without an archive. "new" creates an empty cluster.
+	Bootstrap string
 	// Directory holds the log and the snapshots.
 	Directory string
 	// Token is the cluster secret. It grants all user permissions, and node and task tokens are derived from it.
@@ -142,6 +147,9 @@ func (c *Config) validate() error {
 	if !consensus.IsProfile(c.Profile) {
 		return fmt.Errorf("coordinator: the profile must be 'local' or 'lan', got %q", c.Profile)
 	}
+	if !slices.Contains([]string{restore.ModeAuto, restore.ModeRestore, restore.ModeNew}, c.Bootstrap) {
+		return fmt.Errorf("coordinator: bootstrap must be 'auto', 'restore' or 'new', got %q", c.Bootstrap)
+	}
 	ids := make(map[string]bool)
 	for _, peer := range c.Peers {
 		if peer.ID == "" || ids[peer.ID] {
@@ -186,6 +194,7 @@ type Coordinator struct {
 	historyCache *history.Store // metrics that programs log
 	runs         *runs.Archive  // opened by Run
 	opened       atomic.Bool    // set once node and runs are open
+	serveGRPC    func()         // set by Run; starts the gRPC server at its first call
 
 	readers sync.WaitGroup // stream readers started by receive
 
@@ -197,6 +206,7 @@ type Coordinator struct {
 // goroutines.
 func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger *slog.Logger) (*Coordinator, error) {
 	cfg.Profile = cmp.Or(cfg.Profile, "local")
+	cfg.Bootstrap = cmp.Or(cfg.Bootstrap, restore.ModeAuto)
 	cfg.Keep = cmp.Or(cfg.Keep, Keep)
 	cfg.Lease = cmp.Or(cfg.Lease, defaultLease)
 	if cfg.Console == nil {
@@ -236,6 +246,9 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 	nodeCfg := consensus.Config{
 		Self: c.self, Peers: cfg.Peers, Join: cfg.Join, Directory: cfg.Directory, Profile: cfg.Profile, Faults: cfg.Faults, Dial: network.Dial,
 	}
+	if blobs != nil {
+		nodeCfg.Bootstrap = c.bootstrap
+	}
 	c.node = consensus.New(nodeCfg, storage, c.store, c.ring, c.certs, c.metrics, c.logger)
 	c.auth = auth.NewAuthenticator(c.node, c.store, c.ring, c.certs, c.currentTerm)
 	c.seriesCache = series.NewCache(c.blobs, seriesCacheBytes)
@@ -250,7 +263,7 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 
 // Run serves until ctx is canceled or this coordinator is removed from the cluster. It then waits for its goroutines
 // and returns nil. It returns an error if a port or the data directory is in use, the data is unreadable or was written
-// by a newer release, or the cluster rejects its join request.
+// by a newer release, the cluster rejects its join request, or Config.Bootstrap rules out a start without a log.
 //
 // If the leader's disk hangs, Run returns an error without waiting, and the caller must exit the process: some
 // goroutines are still blocked on the disk.
@@ -272,32 +285,45 @@ func (c *Coordinator) Run(ctx context.Context) error {
 }
 
 func (c *Coordinator) run(ctx context.Context) error {
+	server := c.newServer()
+	mux := portmux.New(c.network.Listener, c.certs)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	group, ctx := errgroup.WithContext(ctx)
+	c.serveGRPC = sync.OnceFunc(func() {
+		group.Go(mux.Run)
+		group.Go(func() error {
+			if err := server.Serve(mux.GRPC); err != nil && ctx.Err() == nil {
+				return fmt.Errorf("coordinator: serve %s: %w", c.self.Address, err)
+			}
+			return nil
+		})
+	})
+	stopServing := func() {
+		_ = mux.Close() // Errors from closing connections are irrelevant at shutdown.
+		server.Stop()
+	}
+	abort := func(err error) error {
+		cancel()
+		stopServing()
+		return errors.Join(err, group.Wait())
+	}
 	closeRaft, err := c.node.Open(ctx, c.network.RaftListener)
 	if err != nil {
-		err = errors.Join(err, c.network.Listener.Close())
 		_ = c.network.RaftListener.Close() // Open may have closed it
 		if errors.Is(err, context.Canceled) {
-			return nil // canceled while waiting to join
+			err = nil // canceled while waiting for a cluster
 		}
-		return err
+		return abort(err)
 	}
 	if err := c.openRuns(); err != nil {
-		return errors.Join(err, c.network.Listener.Close(), closeRaft())
+		return errors.Join(abort(err), closeRaft())
 	}
 	c.opened.Store(true)
 	c.cfg.Faults.At(fault.CoordinatorStarted, fault.LatestVersion)
-	server := c.newServer()
-	mux := portmux.New(c.network.Listener, c.certs)
-	group, ctx := errgroup.WithContext(ctx)
-	group.Go(mux.Run)
+	c.serveGRPC()
 	drained := make(chan struct{})
 	group.Go(func() error { defer close(drained); return c.serveHTTP(ctx, mux.HTTP) })
-	group.Go(func() error {
-		if err := server.Serve(mux.GRPC); err != nil && ctx.Err() == nil {
-			return fmt.Errorf("coordinator: serve %s: %w", c.self.Address, err)
-		}
-		return nil
-	})
 	group.Go(func() error { c.node.Lead(ctx, c.runTerm); return nil })
 	group.Go(func() error { return c.node.Run(ctx) })
 	group.Go(func() error { c.runTracker.Run(ctx, c.store); return nil })
@@ -308,8 +334,7 @@ func (c *Coordinator) run(ctx context.Context) error {
 		<-ctx.Done()
 		c.health.Shutdown()
 		<-drained
-		_ = mux.Close() // Errors from closing connections are irrelevant at shutdown.
-		server.Stop()
+		stopServing()
 		return nil
 	})
 	c.logger.Info("coordinator started", "address", c.self.Address, "raft", c.self.RaftAddress)
@@ -318,6 +343,22 @@ func (c *Coordinator) run(ctx context.Context) error {
 	}
 	c.readers.Wait()
 	return errors.Join(err, closeRaft(), c.runs.Close())
+}
+
+// bootstrap implements consensus.Config.Bootstrap.
+func (c *Coordinator) bootstrap(ctx context.Context, storage *Storage) (create bool, err error) {
+	b := restore.Bootstrap{
+		Mode: c.cfg.Bootstrap, ID: c.cfg.ID, Directory: c.cfg.Directory, Peers: c.cfg.Peers, AnyAddress: c.cfg.Development,
+		Node: c.node, Ring: c.ring, Blobs: c.blobs, Logger: c.logger,
+		Announce: func() (withdraw func()) {
+			c.health.SetServingStatus(control.EmptyService(c.cfg.ID), healthv1.HealthCheckResponse_SERVING)
+			c.serveGRPC()
+			return func() {
+				c.health.SetServingStatus(control.EmptyService(c.cfg.ID), healthv1.HealthCheckResponse_NOT_SERVING)
+			}
+		},
+	}
+	return b.Run(ctx, storage)
 }
 
 // listen opens the listeners that were not passed to New.

@@ -3,7 +3,6 @@ package coordinator_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
@@ -36,11 +35,19 @@ func start(t *testing.T, network *memnet.Network, id, directory string, storage 
 
 func startWith(t *testing.T, network *memnet.Network, id, directory string, storage *coordinator.Storage, blobs blob.Store) (stop func() error) {
 	t.Helper()
-	cfg := coordinator.Config{ID: id, Token: "secret", Directory: directory}
-	for i := range 3 {
-		name := fmt.Sprintf("c%d", i+1)
-		cfg.Peers = append(cfg.Peers, coordinator.Peer{ID: name, Address: name + ":1", RaftAddress: name + ":2"})
+	return startConfig(t, network, coordinator.Config{ID: id, Token: "secret", Directory: directory, Peers: peersOf("c1", "c2", "c3")}, storage, blobs)
+}
+
+func peersOf(ids ...string) (peers []coordinator.Peer) {
+	for _, id := range ids {
+		peers = append(peers, coordinator.Peer{ID: id, Address: id + ":1", RaftAddress: id + ":2"})
 	}
+	return peers
+}
+
+func startConfig(t *testing.T, network *memnet.Network, cfg coordinator.Config, storage *coordinator.Storage, blobs blob.Store) (stop func() error) {
+	t.Helper()
+	id := cfg.ID
 	listen := func(port string) net.Listener {
 		l, err := network.Listen(id + port)
 		if err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/wait"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -29,7 +30,12 @@ import (
 // admit authorizes a call, and redirects it if it needs the leader and this coordinator is a follower. For a call that
 // needs the leader, the returned context carries the auth.Call and is canceled when the term ends.
 func (c *Coordinator) admit(ctx context.Context, method string, request any) (context.Context, context.CancelFunc, error) {
+	opened := c.opened.Load()
 	identity, r, err := c.auth.Authorize(ctx, method)
+	if !opened && (err != nil || method != healthv1.Health_Check_FullMethodName) {
+		// Without a state, valid credentials look unknown. An agent would take their rejection for its removal.
+		return nil, nil, consensus.Redirect(fmt.Sprintf("coordinator %s has no Raft log yet; its log output has the reason", c.cfg.ID), "")
+	}
 	t := c.currentLeader()
 	if err != nil {
 		if t == nil && c.auth.LeaderMayKnow(ctx, identity) {

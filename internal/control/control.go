@@ -333,6 +333,10 @@ func SecretService(authority string, step uint32) string {
 	return fmt.Sprintf("weir.secret.%s.%d", authority, step)
 }
 
+// EmptyService returns the health service name under which a coordinator reports that it has no Raft log, and waits for
+// its cluster to be restored.
+func EmptyService(id string) string { return "weir.empty." + id }
+
 // Serves reports whether the coordinator at address reports SERVING for a health service name.
 func (c *Client) Serves(ctx context.Context, address, service string) (bool, error) {
 	conn, err := c.conn(address)

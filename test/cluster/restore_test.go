@@ -88,7 +88,7 @@ func newRestoreCluster(t *testing.T, size int, wrap ...func(blob.Store) blob.Sto
 func (d *restoreCluster) bootstrap() {
 	for _, peer := range d.peers {
 		d.storage[peer.ID] = coordinator.NewMemoryStorage()
-		d.start(peer)
+		d.launch(peer, coordinator.Config{Peers: d.peers, Bootstrap: "new"})
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -131,5 +132,44 @@ func destroyAndRestore(t *testing.T, submissions int, interval time.Duration) {
 		if client.Close(); (err == nil) != (user == "kept") || err != nil && status.Code(err) != codes.Unauthenticated {
 			t.Errorf("the token of %s: %v", user, err)
 		}
+	}
+}
+
+// As in a StatefulSet, the coordinators restart with the same arguments and empty volumes.
+func TestStaticClusterRestoresItself(t *testing.T) {
+	t.Parallel()
+	p := startControlPlane(t, "local", threeTempDirs(t))
+	ctx, cancel := context.WithTimeout(t.Context(), hang.Timeout)
+	defer cancel()
+	api := p.client.Control()
+	submitted, err := submitNoop(ctx, p.client)
+	if err != nil {
+		t.Fatal(err)
+	}
+	token, err := api.CreateToken(ctx, &weirv1.CreateTokenRequest{Person: "ada"})
+	if err == nil { // A revocation waits for the archive.
+		_, err = api.RemoveToken(ctx, &weirv1.RemoveTokenRequest{Id: token.About.Id})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for id, directory := range p.dirs {
+		p.kill(id)
+		if err := os.RemoveAll(filepath.Join(directory, id)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for id := range p.dirs {
+		p.start(id)
+	}
+	for voters, tick := 0, time.Tick(50*time.Millisecond); voters < len(p.dirs); <-tick {
+		cluster, err := api.GetCluster(ctx, &weirv1.GetClusterRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		voters = len(slices.DeleteFunc(cluster.Coordinators, func(c *weirv1.Coordinator) bool { return !c.Voter }))
+	}
+	if _, err := api.GetRun(ctx, &weirv1.GetRunRequest{Run: submitted.Id}); err != nil {
+		t.Errorf("the run from before the loss: %v", err)
 	}
 }

@@ -1,5 +1,6 @@
 // Package restore rebuilds the data directory of one coordinator while the cluster is down: from a backup file, from the
 // log archive, or from a surviving log. The cluster then continues on a new timeline (LA1 to LA5). Start with Run.
+// Bootstrap does the same from within a coordinator that starts without a log (LA6).
 package restore
 
 import (
@@ -89,11 +90,12 @@ func Run(ctx context.Context, r Options) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	restored, err := r.restore(ctx, storage)
+	restored, err := r.restore(ctx, storage, nil)
 	return restored, errors.Join(err, closeStorage())
 }
 
-func (r *Options) restore(ctx context.Context, storage *consensus.Storage) (*Result, error) {
+// restore writes the restored state to storage. checkMembers, if not nil, can first reject the coordinators of the state.
+func (r *Options) restore(ctx context.Context, storage *consensus.Storage, checkMembers func([]*weirv1.Coordinator) error) (*Result, error) {
 	known, err := raft.HasExistingState(storage.Logs, storage.Stable, storage.Snapshots)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", r.Directory, err)
@@ -126,6 +128,9 @@ func (r *Options) restore(ctx context.Context, storage *consensus.Storage) (*Res
 			"from a backup file, or from the data directory of a surviving coordinator (--dir)", r.Directory)
 	default:
 		last, err = replay(machine, storage)
+	}
+	if err == nil && checkMembers != nil {
+		err = checkMembers(machine.Coordinators())
 	}
 	if err != nil {
 		return nil, err

@@ -52,7 +52,9 @@ func WriteInstructions(ctx context.Context, cfg coordinator.Config, out *os.File
 				return
 			}
 		}
-		logger.Warn("cannot write the setup instructions; retrying", "error", err)
+		if ctx.Err() == nil {
+			logger.Warn("cannot write the setup instructions; retrying", "error", err)
+		}
 		wait.Sleep(ctx, time.Second)
 	}
 }

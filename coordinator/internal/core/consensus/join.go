@@ -133,10 +133,9 @@ func (n *Node) joinCluster(ctx context.Context) error {
 	n.logger.Info("joining the cluster", "coordinators", n.cfg.Join)
 	for {
 		err := n.requestMembership(ctx, true)
-		switch status.Code(err) {
-		case codes.OK:
+		if err == nil {
 			return nil
-		case codes.FailedPrecondition, codes.InvalidArgument, codes.Unauthenticated, codes.PermissionDenied:
+		} else if isRejection(err) {
 			return fmt.Errorf("join the cluster: %s", status.Convert(err).Message())
 		}
 		if ctx.Err() != nil {
@@ -145,6 +144,23 @@ func (n *Node) joinCluster(ctx context.Context) error {
 		n.logger.Warn("waiting for a leader to admit this coordinator", "answer", status.Convert(err).Message())
 		wait.Until(ctx, nil, time.Now().Add(RetryInterval))
 	}
+}
+
+// Rejoin makes one attempt to have a leader admit a node of Config.Peers that has no log: as a new member, or as the
+// voter that it already is. It returns an error if the leader rejects it. Only Config.Bootstrap may call it.
+func (n *Node) Rejoin(ctx context.Context) (admitted bool, err error) {
+	if err = n.requestMembership(ctx, true); status.Code(err) == codes.FailedPrecondition {
+		err = n.requestMembership(ctx, false)
+	}
+	if isRejection(err) {
+		return false, fmt.Errorf("join the cluster: %s", status.Convert(err).Message())
+	}
+	return err == nil, nil
+}
+
+// isRejection reports whether repeating a join request is futile.
+func isRejection(err error) bool {
+	return slices.Contains([]codes.Code{codes.FailedPrecondition, codes.InvalidArgument, codes.Unauthenticated, codes.PermissionDenied}, status.Code(err))
 }
 
 // idResolver makes Raft address peers by id. dialPeer finds their network addresses.

@@ -51,6 +51,9 @@ type Config struct {
 	Directory, Profile string
 	Faults             *fault.Plan
 	Dial               func(ctx context.Context, address string) (net.Conn, error)
+	// Bootstrap is called if there is neither a log nor a cluster to join, and reports whether to create one. Otherwise it
+	// has written a state to the storage, or Node.Rejoin has succeeded. Nil always creates a cluster.
+	Bootstrap func(context.Context, *Storage) (create bool, err error)
 }
 
 // Node is one member of the Raft group. Methods that use Raft may be called only after Open has succeeded.
@@ -168,8 +171,8 @@ const (
 	raftPool      = 3 // idle connections to each peer
 )
 
-// Open starts Raft. A node without a log first joins Config.Join, or else bootstraps a cluster of Config.Peers. The
-// returned function stops Raft in bounded time, whatever the state of the peers.
+// Open starts Raft. A node without a log first joins Config.Join, or else bootstraps a cluster of Config.Peers if
+// Config.Bootstrap agrees. The returned function stops Raft in bounded time, whatever the state of the peers.
 func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func() error, err error) {
 	logger := NewRaftLogger(n.logger)
 	storage, closeStorage := n.storage, func() error { return nil }
@@ -182,6 +185,10 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 		return nil, errors.Join(fmt.Errorf("coordinator: %s: %w", n.cfg.Directory, err), closeStorage())
 	}
 	n.latch = newTLSLatch(storage.Stable)
+	create, err := n.findCluster(ctx, storage) // It may wait indefinitely, so it precedes the transport, which would queue RPCs.
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("coordinator: %w", err), closeStorage())
+	}
 	streams := newStreamLayer(n.newRaftListener(listener), n.cfg.Self.RaftAddress, n.dialPeer)
 	transport := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: streams, ServerAddressProvider: idResolver{}, MaxPool: raftPool, Timeout: RPCTimeout, Logger: logger,
@@ -198,18 +205,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 	cfg.ShutdownOnRemove = false // watchMembership stops the whole coordinator instead
 	cfg.BatchApplyCh = true      // group commit (K1)
 	cfg.NoLegacyTelemetry = true // omit duplicate metrics that have the peer in their name
-	known, err := raft.HasExistingState(storage.Logs, storage.Stable, storage.Snapshots)
-	if err != nil {
-		return fail(fmt.Errorf("read log: %w", err))
-	}
-	if !known && len(n.cfg.Join) > 0 {
-		if err := n.joinCluster(ctx); err != nil {
-			return fail(err)
-		}
-	} else if !known {
-		if err := n.latch.close(); err != nil { // All bootstrap peers run this release, so they support TLS.
-			return fail(fmt.Errorf("bootstrap log: %w", err))
-		}
+	if create {
 		if err := raft.BootstrapCluster(cfg, storage.Logs, storage.Stable, storage.Snapshots, transport, n.bootstrapConfiguration()); err != nil {
 			return fail(fmt.Errorf("bootstrap log: %w", err))
 		}
@@ -238,6 +234,26 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 		}
 		return errors.Join(closeErr, closeStorage())
 	}, nil
+}
+
+// findCluster gives a node without a log a cluster, or reports that it must create one.
+func (n *Node) findCluster(ctx context.Context, storage *Storage) (create bool, err error) {
+	known, err := raft.HasExistingState(storage.Logs, storage.Stable, storage.Snapshots)
+	switch {
+	case err != nil:
+		return false, fmt.Errorf("read log: %w", err)
+	case known:
+		return false, nil
+	case len(n.cfg.Join) > 0:
+		return false, n.joinCluster(ctx)
+	}
+	if err := n.latch.close(); err != nil { // Bootstrap peers, and all releases that archive their log, support TLS.
+		return false, fmt.Errorf("bootstrap log: %w", err)
+	}
+	if n.cfg.Bootstrap == nil {
+		return true, nil
+	}
+	return n.cfg.Bootstrap(ctx, storage)
 }
 
 // awaitFutures waits up to stopTimeout for the goroutines in n.futures.

@@ -209,6 +209,11 @@ func (l *Listing) filter(stream Stream, kind string) (found []object) {
 	return found
 }
 
+// HasSnapshot reports whether any cluster has a snapshot that is encrypted with this key.
+func (l *Listing) HasSnapshot(keyName string) bool {
+	return slices.ContainsFunc(l.objects, func(o object) bool { return o.kind == kindSnapshot && o.stream.KeyName == keyName })
+}
+
 // Reserved returns the highest numbers that any timeline but the given one has reserved. Other clusters count, because
 // run numbers name objects in the store that they share.
 func (l *Listing) Reserved(except Timeline) (runs, versions uint64) {

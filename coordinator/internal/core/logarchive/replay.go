@@ -44,8 +44,8 @@ func (l *Listing) Select(keyName, cluster string) (Stream, error) {
 		for i, id := range candidates {
 			candidates[i] = fmt.Sprintf("%s (last written %s)", id, lastWrites[newest[id].stream.Timeline].Format(time.RFC3339))
 		}
-		return Stream{}, fmt.Errorf("log archive: several clusters in this blob store use this cluster secret: %s; select one with --cluster",
-			strings.Join(candidates, ", "))
+		return Stream{}, fmt.Errorf("log archive: several clusters in this blob store use this cluster secret: %s; "+
+			"select one with 'weir admin restore --cluster ID'", strings.Join(candidates, ", "))
 	case len(candidates) == 0 || newest[candidates[0]].stream.KeyName != keyName:
 		return Stream{}, errors.New("log archive: encrypted with a different cluster secret; " +
 			`if you ran 'weir admin rotate-secret', use the secret in the "new" field of a coordinator's secrets.json`)

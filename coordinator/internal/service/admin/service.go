@@ -254,6 +254,12 @@ func (h Handler) JoinCluster(ctx context.Context, request *weirv1.JoinClusterReq
 		return nil, status.Errorf(codes.FailedPrecondition,
 			"coordinator %s already exists; if it has lost its data directory, remove it first with 'weir coordinator remove %s'", next.GetId(), next.GetId())
 	}
+	if known.GetVoter() && request.GetAppliedIndex() == 0 {
+		// The voter may have lost entries that it had acknowledged. A commit puts them on a majority without it (LA6).
+		if err := c.node.Barrier(ctx); err != nil {
+			return nil, err
+		}
+	}
 	caughtUp := !request.GetNewcomer() && request.GetAppliedIndex()+consensus.MaxJoinLag >= c.node.Raft().CommitIndex()
 	next.Voter = known.GetVoter() || caughtUp
 	next.Leader, next.Silent = false, false

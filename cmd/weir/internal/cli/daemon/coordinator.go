@@ -45,7 +45,12 @@ data directory, so a restart needs only --dir.
 For a static configuration, set WEIR_TOKEN to the cluster secret and give all initial
 coordinators the same --peers. To add a coordinator to a static cluster, set --peers to
 its own entry, and --join to the addresses of the existing coordinators. No join token
-is needed.`,
+is needed.
+
+Coordinators without a Raft log do not create a cluster if their secret decrypts a log
+archive in the blob store. Those of a static cluster rejoin it, or restore the archive
+once all of them have started with empty data directories. A single coordinator exits
+unless you pass --bootstrap.`,
 		Example: `  # Create a cluster
   weir coordinator --host 10.0.0.1 --storage s3://models --dir /var/lib/weir
 
@@ -62,6 +67,8 @@ is needed.`,
 	flags.IntVar(&opts.endpoint.Port, "port", 7070, "API port for clients and nodes, used with --host or a join token; Raft uses this port plus 3")
 	flags.StringVar(&opts.endpoint.Join, "join", os.Getenv("WEIR_JOIN"),
 		"cluster to join, as TOKEN@HOST:PORT; if you use --peers, omit the token and list the addresses of the existing coordinators")
+	flags.StringVar(&opts.cfg.Bootstrap, "bootstrap", "auto",
+		"without a Raft log: \"auto\", \"restore\" (the log archive, even if the cluster had other coordinators) or \"new\" (an empty cluster)")
 	flags.StringVar(&opts.cfg.Listen, "listen", "", "bind address of the API and Raft ports, such as 0.0.0.0 (default: the advertised host)")
 	flags.StringSliceVar(&opts.cfg.Hostnames, "hostnames", nil, "comma-separated additional host names that clients use, such as the name of a proxy")
 	flags.StringVar(&opts.cfg.Certificate, "certificate", "", "file with a TLS certificate chain that browsers trust; reloaded when it changes")
