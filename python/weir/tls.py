@@ -18,7 +18,7 @@ from typing import Any
 from weir.errors import Unreachable
 
 DIGEST_LENGTH = 32  # base32 characters
-ROLES = {"coordinator", "node"}  # the certificate roles that are accepted for a server
+ROLES = {"coordinator": "coordinator", "gateway": "node"}  # the role in the certificate of each kind of server
 
 
 def authority(token: str) -> str:
@@ -30,10 +30,10 @@ def authority(token: str) -> str:
 class Connection(http.client.HTTPSConnection):
     """An HTTPS connection to a server whose certificate is signed by the cluster's CA."""
 
-    def __init__(self, netloc: str, *, authority: str, public: bool, timeout: float, blocksize: int) -> None:
+    def __init__(self, netloc: str, *, kind: str, authority: str, public: bool, timeout: float, blocksize: int) -> None:
         """Create a connection. If `public` is set, a certificate from a publicly trusted CA is also accepted."""
         super().__init__(netloc, timeout=timeout, blocksize=blocksize, context=ssl.create_default_context())
-        self._authority, self._public = authority, public
+        self._role, self._authority, self._public = ROLES[kind], authority, public
 
     def connect(self) -> None:
         address = (self.host, self.port, self._authority)
@@ -51,9 +51,9 @@ class Connection(http.client.HTTPSConnection):
         http.client.HTTPConnection.connect(self)
         self.sock = context.wrap_socket(self.sock)
         certificate: Any = self.sock.getpeercert()
-        if not any(name == "organizationalUnitName" and value in ROLES for ((name, value),) in certificate["subject"]):
+        if not any(name == "organizationalUnitName" and value == self._role for ((name, value),) in certificate["subject"]):
             self.close()
-            raise Unreachable(f"{self.host}:{self.port}: the server's certificate is not a coordinator or node certificate")
+            raise Unreachable(f"{self.host}:{self.port}: the server's certificate is not a {self._role} certificate")
 
 
 _contexts: dict[tuple[str, int, str], ssl.SSLContext] = {}

@@ -26,7 +26,7 @@ class ServerPool:
     def __init__(
         self, kind: str, addresses: Sequence[str], timeout: float, header: Mapping[str, str] | None = None, token: str = ""
     ) -> None:
-        self.kind = kind  # "gateway" or "coordinator", for error messages
+        self.kind = kind  # "gateway" or "coordinator"
         self.addresses = [urlsplit(a if "://" in a else f"http://{a}") for a in addresses]
         # The time limit for a request in seconds, including retries and failover.
         self.timeout = timeout
@@ -47,7 +47,7 @@ class ServerPool:
         try:
             connection = self._idle.pop()
         except IndexError:
-            connection = _Connection(self.addresses, self._address_index, self._authority)
+            connection = _Connection(self.kind, self.addresses, self._address_index, self._authority)
         try:
             while True:
                 if not (body is None or isinstance(body, bytes)):
@@ -75,7 +75,7 @@ class ServerPool:
 
     def stream_lines(self, path: str, idle_timeout: float) -> Iterator[bytes]:
         """Stream the lines of a response. Raise OSError if it is truncated or idle for `silence` seconds."""
-        connection = _Connection(self.addresses, self._address_index, self._authority)
+        connection = _Connection(self.kind, self.addresses, self._address_index, self._authority)
         try:
             response = connection.send("GET", path, None, self._header, idle_timeout)
             if response.status >= 400:
@@ -89,7 +89,7 @@ class ServerPool:
 
     def download(self, path: str, target: Path, idle_timeout: float) -> Path:
         """Download a response to a file, or into a directory under the server's file name, and return the path."""
-        connection = _Connection(self.addresses, self._address_index, self._authority)
+        connection = _Connection(self.kind, self.addresses, self._address_index, self._authority)
         try:
             response = connection.send("GET", path, None, self._header, idle_timeout)
             if response.status >= 400:
@@ -122,8 +122,8 @@ class API(Protocol):
 class _Connection:
     """A connection to one of several addresses, used for one request at a time."""
 
-    def __init__(self, addresses: list[SplitResult], address_index: int, authority: str) -> None:
-        self.addresses, self.address_index, self._authority = addresses, address_index, authority
+    def __init__(self, kind: str, addresses: list[SplitResult], address_index: int, authority: str) -> None:
+        self._kind, self.addresses, self.address_index, self._authority = kind, addresses, address_index, authority
         self._connection: http.client.HTTPConnection | None = None
 
     @property
@@ -164,7 +164,7 @@ class _Connection:
         if self._authority:
             public = self.address.scheme == "https"
             connection = tls.Connection(
-                self.address.netloc, authority=self._authority, public=public, timeout=connect_timeout, blocksize=CHUNK_BYTES
+                self.address.netloc, kind=self._kind, authority=self._authority, public=public, timeout=connect_timeout, blocksize=CHUNK_BYTES
             )
         elif self.address.scheme == "https":
             connection = http.client.HTTPSConnection(self.address.netloc, timeout=connect_timeout, blocksize=CHUNK_BYTES)

@@ -34,9 +34,9 @@ func TestPythonVerifiesClusterByToken(t *testing.T) {
 import sys
 from weir.errors import Unreachable
 from weir.transport import ServerPool
-for address in sys.argv[2:]:
+for kind, address in zip(sys.argv[2::2], sys.argv[3::2]):
     try:
-        print(ServerPool("gateway", [address], 5, token=sys.argv[1]).request("GET", "/")[1].decode())
+        print(ServerPool(kind, [address], 5, token=sys.argv[1]).request("GET", "/")[1].decode())
     except Unreachable as error:
         print("refused:", error)
 `
@@ -44,13 +44,14 @@ for address in sys.argv[2:]:
 	if err != nil {
 		t.Skip("SKIPPED: no Python here")
 	}
-	command := exec.Command(interpreter, "-c", script, token, address(issueCert(t, ours, pki.Coordinator, "c1", time.Now())),
-		address(crossSignedCert(t, ours, theirs)), address(issueCert(t, ours, "guest", "c1", time.Now())), address(issueCert(t, theirs, pki.Coordinator, "c1", time.Now())))
+	command := exec.Command(interpreter, "-c", script, token,
+		"coordinator", address(issueCert(t, ours, pki.Coordinator, "c1", time.Now())), "gateway", address(crossSignedCert(t, ours, theirs)),
+		"coordinator", address(issueCert(t, ours, pki.Node, "c1", time.Now())), "coordinator", address(issueCert(t, theirs, pki.Coordinator, "c1", time.Now())))
 	command.Env = []string{"PYTHONPATH=../../../python", "PYTHONDONTWRITEBYTECODE=1"}
 	output, err := command.CombinedOutput()
 	lines := strings.Split(strings.TrimSpace(string(output)), "\n")
 	if err != nil || len(lines) != 4 || lines[0] != "Bearer "+token || lines[1] != lines[0] ||
-		!strings.Contains(lines[2], "not a coordinator or node certificate") || !strings.Contains(lines[3], "different cluster") {
+		!strings.Contains(lines[2], "not a coordinator certificate") || !strings.Contains(lines[3], "different cluster") {
 		t.Errorf("%v:\n%s", err, output)
 	}
 }
