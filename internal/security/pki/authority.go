@@ -24,6 +24,7 @@ import (
 	"fmt"
 	"math/big"
 	"net"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -181,6 +182,9 @@ func (a *Authority) Issue(key crypto.PublicKey, subject Identity, hosts []string
 			template.DNSNames = append(template.DNSNames, host)
 		}
 	}
+	if len(template.DNSNames) == 0 { // OpenSSL would take the subject's name for a host name.
+		template.DNSNames = []string{"weir.invalid"}
+	}
 	encoded, err := x509.CreateCertificate(rand.Reader, template, a.certificate, key, a.key)
 	if err != nil {
 		return nil, fmt.Errorf("pki: create a certificate for %s %s: %w", subject.Role, subject.Name, err)
@@ -253,3 +257,16 @@ func ParseKey(encoded []byte) (crypto.PublicKey, Digest, error) {
 	}
 	return key, digestOf(encoded), nil
 }
+
+// SameHost reports whether a certificate for one host name or IP address is also valid for the other.
+func SameHost(a, b string) bool {
+	if ip := net.ParseIP(a); ip != nil {
+		return ip.Equal(net.ParseIP(b))
+	}
+	return strings.EqualFold(strings.TrimSuffix(a, "."), strings.TrimSuffix(b, "."))
+}
+
+var hostNamePattern = regexp.MustCompile(`^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*\.?$`)
+
+// IsHost reports whether text is an IP address or a host name without a wildcard.
+func IsHost(text string) bool { return net.ParseIP(text) != nil || hostNamePattern.MatchString(text) }

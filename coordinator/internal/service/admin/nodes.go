@@ -263,7 +263,15 @@ func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest)
 		return nil, err
 	}
 	identity := pki.Identity{Role: pki.Node, Name: machine.Name}
-	if response.Certificates, err = authority.Issue(key, identity, append([]string{machine.Name}, request.GetHosts()...), time.Now()); err != nil {
+	hosts, err := c.certifiableHosts(ctx, append([]string{machine.Name}, request.GetHosts()...))
+	if err != nil {
+		return nil, err
+	}
+	if host != "" && !slices.Contains(hosts, host) {
+		response.Problems = append(response.Problems,
+			fmt.Sprintf("the node's certificate omits %s, which is a coordinator's name or not a host name; set another address with --host", host))
+	}
+	if response.Certificates, err = authority.Issue(key, identity, hosts, time.Now()); err != nil {
 		return nil, err
 	}
 	knownAuthorities, err := keyring.AuthoritiesOf(c.Keyring().Known())
