@@ -78,7 +78,7 @@ func Labels(node *weirv1.Node) map[string]string {
 	maps.Copy(labels, node.GetGivenLabels())
 	labels[labelName], labels[labelKernels] = node.GetName(), node.GetCpuClass()
 	maps.DeleteFunc(labels, func(name, value string) bool {
-		return value == "" || name == slurm.JobsLabel || name == edition.DiskLimitsLabel || name == edition.ImagesLabel
+		return value == "" || name == slurm.JobsLabel || name == edition.DiskLimitsLabel || name == edition.ImagesLabel || name == edition.ServeURLLabel
 	})
 	return labels
 }

@@ -191,7 +191,7 @@ func (c change) settleExchange(run *weirv1.Run, step *weirv1.Step) {
 func (c change) succeedDeploy(run *weirv1.Run, step *weirv1.Step, d *weirv1.Deployment, version *weirv1.ServedVersion) {
 	outputs := map[string]string{
 		"name":     strconv.Quote(d.Name),
-		"endpoint": strconv.Quote(c.schemeOf(c.endpoint(d)) + c.endpoint(d)),
+		"endpoint": strconv.Quote(c.endpointURL(d)),
 		"version":  strconv.FormatUint(version.Version, 10),
 	}
 	deploy.ReportSettings(outputs, run, step, d)
@@ -202,6 +202,15 @@ func (c change) succeedDeploy(run *weirv1.Run, step *weirv1.Step, d *weirv1.Depl
 	if workflow.SucceedStep(run, step.Name, outputs, c.now) == nil {
 		workflow.Proceed(run, c.now)
 	}
+}
+
+// endpointURL returns the base URL at which clients reach a deployment.
+func (m *Machine) endpointURL(d *weirv1.Deployment) string {
+	if url := m.ServeURL(); url != "" && m.Has(rules.ServeURL) {
+		return url
+	}
+	address := m.endpoint(d)
+	return m.schemeOf(address) + address
 }
 
 // endpoint returns a host:port for a deployment. It prefers the gateway of a node that runs one of its processes, then
@@ -225,6 +234,15 @@ func (m *Machine) endpoint(d *weirv1.Deployment) string {
 		return tasks[0].Address
 	}
 	return ""
+}
+
+// GatewayURL returns the base URL at which clients reach a connected gateway, or "" if there is none.
+func (m *Machine) GatewayURL() string {
+	addresses := m.Gateways(1)
+	if len(addresses) == 0 {
+		return ""
+	}
+	return cmp.Or(m.ServeURL(), m.schemeOf(addresses[0])+addresses[0])
 }
 
 // schemeOf returns the URL scheme for an address: HTTPS in a TLS-only cluster, except on loopback.

@@ -10,6 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/batchjob"
 	"github.com/weir-ml/weir/internal/state/deploy"
@@ -77,6 +78,16 @@ func (m *Machine) Gateways(limit int) (addresses []string) {
 		}
 	}
 	return addresses
+}
+
+// ServeURL returns the URL that operators have set for the first connected gateway that has one, or "".
+func (m *Machine) ServeURL() string {
+	for _, node := range m.state.Nodes {
+		if url := node.Labels[edition.ServeURLLabel]; url != "" && node.Gateway != "" && node.Connected {
+			return url
+		}
+	}
+	return ""
 }
 
 // Checkpoints returns the checkpoints of a run, or of all runs if runID is empty, in commit order.

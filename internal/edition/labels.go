@@ -6,3 +6,7 @@ const DiskLimitsLabel = "_disk_limits"
 
 // ImagesLabel is the hidden node label of engines that run a step in the container image that it names.
 const ImagesLabel = "_images"
+
+// ServeURLLabel is the hidden node label with the URL at which clients reach the node's gateway. Coordinators of every
+// release store labels, so the URL is known whichever of them the node registered with.
+const ServeURLLabel = "_serve_url"

@@ -507,7 +507,11 @@ class Cluster:
         """Return gateway addresses. Every gateway serves every deployment."""
         deployments = self.call("GET", "/deployments")["deployments"]
         deployments.sort(key=lambda deployment: deployment["name"] != model)
-        return next((d["addresses"] for d in deployments if d["addresses"]), [])
+        for deployment in deployments:
+            if addresses := deployment["addresses"]:
+                # A proxy may limit requests, so it is not the first choice. Outside the cluster's network, it is the only one.
+                return [addresses[0], deployment["url"], *addresses[1:]] if deployment.get("url") else addresses
+        return []
 
     @property
     def notifications(self) -> Notifications:

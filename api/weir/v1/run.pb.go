@@ -4180,6 +4180,9 @@ type Deployment struct {
 	Settings *DeploymentSettings `protobuf:"bytes,28,opt,name=settings,proto3" json:"settings,omitempty"`
 	// Output only. host:port of the gateways that serve the deployment.
 	Addresses []string `protobuf:"bytes,29,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	// Output only. The base URL that clients should call instead of addresses, such as that of a load balancer. Empty
+	// unless a connected agent has --serve-url.
+	Url string `protobuf:"bytes,33,opt,name=url,proto3" json:"url,omitempty"`
 	// Output only. Why the next version is waiting.
 	Reason string `protobuf:"bytes,30,opt,name=reason,proto3" json:"reason,omitempty"`
 	// See ServedVersion.
@@ -4387,6 +4390,13 @@ func (x *Deployment) GetAddresses() []string {
 		return x.Addresses
 	}
 	return nil
+}
+
+func (x *Deployment) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
 }
 
 func (x *Deployment) GetReason() string {
@@ -6172,7 +6182,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05score\x184 \x01(\x01R\x05score\x12&\n" +
 	"\x0flower_is_better\x185 \x01(\bR\rlowerIsBetter\x12+\n" +
 	"\x11direction_unknown\x186 \x01(\bR\x10directionUnknown\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x85\b\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x97\b\n" +
 	"\n" +
 	"Deployment\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -6200,7 +6210,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\aearlier\x18\x1a \x03(\v2\x16.weir.v1.ServedVersionR\aearlier\x12-\n" +
 	"\x05notes\x18\x1b \x03(\v2\x17.weir.v1.DeploymentNoteR\x05notes\x127\n" +
 	"\bsettings\x18\x1c \x01(\v2\x1b.weir.v1.DeploymentSettingsR\bsettings\x12\x1c\n" +
-	"\taddresses\x18\x1d \x03(\tR\taddresses\x12\x16\n" +
+	"\taddresses\x18\x1d \x03(\tR\taddresses\x12\x10\n" +
+	"\x03url\x18! \x01(\tR\x03url\x12\x16\n" +
 	"\x06reason\x18\x1e \x01(\tR\x06reason\x12\x14\n" +
 	"\x05point\x18\x1f \x01(\tR\x05point\x12'\n" +
 	"\x06layout\x18  \x01(\v2\x0f.weir.v1.LayoutR\x06layout\x12\x17\n" +

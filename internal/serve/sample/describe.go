@@ -113,9 +113,9 @@ func QuoteJSON(text string) string {
 }
 
 // AddCommands sets d's example 'weir predict' and curl commands, unless they would be too long to read. name identifies
-// the model to 'weir predict'. host (as host:port) and path locate it at a gateway, and needsToken is set if that gateway
-// requires a token even from its own machine.
-func AddCommands(d *weirv1.DescribeModelResponse, name, host, path string, needsToken bool) {
+// the model to 'weir predict'. base (a URL) and path locate it at a gateway, and needsToken is set if that gateway
+// requires a token.
+func AddCommands(d *weirv1.DescribeModelResponse, name, base, path string, needsToken bool) {
 	if len(d.Takes) > maxLength {
 		return
 	}
@@ -143,8 +143,8 @@ func AddCommands(d *weirv1.DescribeModelResponse, name, host, path string, needs
 	if needsToken {
 		curl += ` -H "Authorization: Bearer $(weir api --token)"`
 	}
-	if host != "" {
-		d.Curl = fmt.Sprintf("%s http://%s%s/infer -d %s", curl, host, path, quote(requestBody(d)))
+	if base != "" {
+		d.Curl = fmt.Sprintf("%s %s%s/infer -d %s", curl, base, path, quote(requestBody(d)))
 	}
 }
 

@@ -82,7 +82,7 @@ func TestExamplesUseRecordOrDefaults(t *testing.T) {
 	s := signature(t, schema)
 	examples := func(record map[string]string) string {
 		d := sample.Describe(s, &schema, record)
-		sample.AddCommands(d, "flats", "localhost:8000", "/v2/models/flats", false)
+		sample.AddCommands(d, "flats", "http://localhost:8000", "/v2/models/flats", false)
 		request := strings.ReplaceAll(d.Curl[strings.Index(d.Curl, "'")+1:len(d.Curl)-1], `'\''`, "'")
 		if !json.Valid([]byte(request)) {
 			t.Errorf("the curl command has invalid JSON: %s", request)
@@ -106,7 +106,7 @@ func TestCommandsFitEachKindOfInput(t *testing.T) {
 		Categories: []string{"origin", "hour(when) * origin", "each(tags)", "bin(age, 10)"}, Classes: []string{"late", "punctual"},
 	}
 	d := sample.Describe(signature(t, schema), &schema, nil)
-	sample.AddCommands(d, "flights@2", "node:8000", "/v2/models/flights/versions/2", false)
+	sample.AddCommands(d, "flights@2", "http://node:8000", "/v2/models/flights/versions/2", false)
 	if want := "weir predict flights@2 -- '-733,0,ORIGIN,2006-01-02 15:04,a|b,10'"; d.Command != want {
 		t.Errorf("got  %s\nwant %s", d.Command, want)
 	}

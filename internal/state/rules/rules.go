@@ -247,3 +247,9 @@ const (
 	// RollbackUsers: the history of a deployment names the user who ended a rollout.
 	RollbackUsers Rule = 7
 )
+
+// Rules introduced by format 8.
+const (
+	// ServeURL: the endpoint that a deploy step outputs is the URL that operators have set for the gateways, if any.
+	ServeURL Rule = 8
+)

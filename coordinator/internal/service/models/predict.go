@@ -73,13 +73,10 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 	if record != nil && schema != nil {
 		response.Truth = record[schema.Label]
 	}
-	host := ""
-	c.View(func(m *state.Machine) {
-		if gateways := m.Gateways(1); len(gateways) > 0 {
-			host = gateways[0]
-		}
-	})
-	sample.AddCommands(response, request.GetModel(), host, sample.ModelPath(request.GetModel()), ownership.HasSeveralTeams(c.Term))
+	base := ""
+	c.View(func(m *state.Machine) { base = m.GatewayURL() })
+	needsToken := ownership.HasSeveralTeams(c.Term) || strings.HasPrefix(base, "https://")
+	sample.AddCommands(response, request.GetModel(), base, sample.ModelPath(request.GetModel()), needsToken)
 	return response, nil
 }
 

@@ -129,9 +129,9 @@ const shownGateways = 3
 func (c *call) fillDeployments(deployments ...*weirv1.Deployment) {
 	blocked := c.blockedReasons.Current()
 	c.View(func(m *state.Machine) {
-		gateways := m.Gateways(shownGateways)
+		gateways, url := m.Gateways(shownGateways), m.ServeURL()
 		for _, d := range deployments {
-			d.Addresses, d.Closed, d.Reason = gateways, m.Access().GetTlsOnly(), stateview.ExplainDeployment(d, blocked)
+			d.Addresses, d.Url, d.Closed, d.Reason = gateways, url, m.Access().GetTlsOnly(), stateview.ExplainDeployment(d, blocked)
 		}
 	})
 	for _, d := range deployments {

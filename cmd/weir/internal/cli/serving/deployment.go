@@ -184,11 +184,12 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 	if alias := d.GetSettings().GetFollow(); alias != "" {
 		fmt.Fprintf(w, "follows   %s@%s (redeployed whenever the alias moves)\n", d.GetModel(), alias)
 	}
-	for _, address := range d.GetAddresses() {
-		fmt.Fprintf(w, "address   %s/v2/models/%s/infer\n", login.BaseURL(address, d.GetClosed()), d.GetName())
+	urls := baseURLs(d)
+	for _, url := range urls {
+		fmt.Fprintf(w, "address   %s/v2/models/%s/infer\n", url, d.GetName())
 	}
-	if addresses := d.GetAddresses(); len(addresses) > 0 {
-		base := login.BaseURL(addresses[0], d.GetClosed()) + "/v2/models/" + d.GetName()
+	if len(urls) > 0 {
+		base := urls[0] + "/v2/models/" + d.GetName()
 		fmt.Fprintf(w, "json      %[1]s/predict\ndocs      %[1]s/docs\n", base)
 	}
 	if len(d.GetNotes()) == 0 {
@@ -346,8 +347,8 @@ func ListDeployments(deployments []*weirv1.Deployment) output.List {
 				address = "http://" + d.GetTasks()[i].GetAddress()
 			}
 		}
-		if len(d.GetAddresses()) > 0 {
-			address = login.BaseURL(d.GetAddresses()[0], d.GetClosed())
+		if urls := baseURLs(d); len(urls) > 0 {
+			address = urls[0]
 		}
 		candidate := "-"
 		if rollout := d.GetTrial(); rollout != nil {

@@ -2,19 +2,23 @@ package serving
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/internal/security/pki"
@@ -34,6 +38,13 @@ func newHTTPClient(ctx context.Context, authRequired bool) *httpClient {
 	c := &httpClient{client: http.Client{Transport: &http.Transport{
 		MaxIdleConnsPerHost: 4,
 		DialContext:         func(ctx context.Context, _, address string) (net.Conn, error) { return dialer.Connect(ctx, address) },
+		// Only the URL of --serve-url has the scheme https. It leads to a gateway, or to a proxy with a certificate of its own.
+		DialTLSContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+			if conn, err := (pki.Dialer{Keys: dialer.Keys, Roles: dialer.Roles, AlwaysTLS: true}).Connect(ctx, address); err == nil {
+				return conn, nil
+			}
+			return new(tls.Dialer).DialContext(ctx, network, address)
+		},
 	}}}
 	if authRequired && cluster.Token != "" {
 		c.token = coordinator.ServingToken(cluster.Token)
@@ -117,12 +128,36 @@ func findGateways(ctx context.Context, client weirv1.ControlClient) (addresses [
 	if err != nil {
 		return nil, false, err
 	}
+	url := ""
 	for _, node := range response.GetNodes() {
 		if node.GetConnected() && node.GetGateway() != "" {
-			addresses = append(addresses, node.GetGateway())
+			addresses, url = append(addresses, node.GetGateway()), cmp.Or(url, node.GetLabels()[edition.ServeURLLabel])
 		}
 	}
+	if url != "" { // A proxy may limit requests, so it is not the first choice. Outside the cluster's network, it is the only one.
+		addresses = slices.Insert(addresses, 1, url)
+	}
 	return addresses, response.GetClosed(), nil
+}
+
+// requestURL returns the URL of path at an endpoint, which is a host:port or a base URL. For the former, httpClient
+// decides on TLS when it connects.
+func requestURL(address, path string) string {
+	if strings.Contains(address, "://") {
+		return address + path
+	}
+	return "http://" + address + path
+}
+
+// baseURLs returns the URLs of a deployment's gateways to show to users.
+func baseURLs(d *weirv1.Deployment) (urls []string) {
+	if d.GetUrl() != "" {
+		return []string{d.GetUrl()}
+	}
+	for _, address := range d.GetAddresses() {
+		urls = append(urls, login.BaseURL(address, d.GetClosed()))
+	}
+	return urls
 }
 
 // statusError is an HTTP response with a status other than 200.
@@ -160,7 +195,7 @@ func (c *httpClient) hedgedGet(ctx context.Context, addresses []string, path str
 	for next, inFlight := 0, 0; next < len(addresses) || inFlight > 0; {
 		if next < len(addresses) {
 			go func(address string) {
-				code, content, err := c.do(ctx, metadataTimeout, http.MethodGet, "http://"+address+path, nil, 0)
+				code, content, err := c.do(ctx, metadataTimeout, http.MethodGet, requestURL(address, path), nil, 0)
 				if err == nil && code != http.StatusOK {
 					var body struct{ Error string }
 					if json.Unmarshal(content, &body) != nil || body.Error == "" {

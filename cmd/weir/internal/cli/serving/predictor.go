@@ -97,7 +97,7 @@ func (p *predictor) connect(ctx context.Context) error {
 		p.wasReady = p.wasReady || len(found.ready) > 0
 		address, content, err := p.http.hedgedGet(ctx, slices.Concat(found.ready, found.notReady), sample.ModelPath(p.deployment))
 		if err == nil {
-			p.url = "http://" + address + sample.ModelPath(p.deployment)
+			p.url = requestURL(address, sample.ModelPath(p.deployment))
 			return p.parseMetadata(content)
 		}
 		if statusErr := (*statusError)(nil); errors.As(err, &statusErr) && statusErr.code == http.StatusNotFound {
