@@ -73,12 +73,20 @@ type Config struct {
 	Serving string
 	// Certificate returns the node's current certificate, which the gateway presents to remote clients. Default: none.
 	Certificate func() *tls.Certificate
+	// PublicCertificate and PublicKey are the absolute paths of an operator's certificate chain and its key, which the
+	// gateway presents for the host names in it. Default: none.
+	PublicCertificate, PublicKey string
+	// ServeURL is the base URL at which clients reach the gateway. Default: they use its address.
+	ServeURL string
 	// ExternalGateway means that another supervisor starts the gateway, with the Serving directory and on the first of
 	// ServePorts.
 	ExternalGateway bool
 	// StopServingOnExit stops the gateway and the serving processes when Run returns. They still survive a crash of the
 	// agent.
 	StopServingOnExit bool
+	// Linger is how long the gateway keeps accepting requests after Run's context is canceled. It requires
+	// StopServingOnExit. Default: none.
+	Linger time.Duration
 	// WhileLocked is passed to those processes as WEIR_WHILE_LOCKED. They exit when no process holds the lock on this
 	// file.
 	WhileLocked string
@@ -290,10 +298,11 @@ func (a *Agent) Run(ctx context.Context) error {
 	connWG.Go(func() { a.maintainStream(connCtx) })
 
 	<-ctx.Done()
-	if a.cfg.StopServingOnExit { // drain the gateway while the serving processes are still running
+	if a.cfg.StopServingOnExit { // drain the gateway while the serving processes are still running (Q6)
+		a.stopTasks(a.isDetached)
 		stopServing()
 	}
-	a.stopTasks()
+	a.stopTasks(func(*weirv1.TaskSpec) bool { return false })
 	a.supervisors.Wait()
 
 	close(a.drained)
@@ -316,9 +325,9 @@ func openDirectory(path string) (directory string, remove func(), err error) {
 	return path, func() {}, workdir.Clear(path)
 }
 
-// stopTasks announces the shutdown, detaches from the tasks that outlive the agent, stops all others, and prevents new
-// ones from starting.
-func (a *Agent) stopTasks() {
+// stopTasks announces the shutdown, detaches from the tasks that outlive the agent, stops all others but those to
+// spare, and prevents new ones from starting.
+func (a *Agent) stopTasks(spare func(*weirv1.TaskSpec) bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.closing = true
@@ -327,7 +336,9 @@ func (a *Agent) stopTasks() {
 		a.tasks[id].cancel(process.ErrDetach)
 	}
 	for _, t := range a.tasks {
-		t.cancel(errAgentStopped)
+		if !spare(t.spec) {
+			t.cancel(errAgentStopped)
+		}
 	}
 }
 
@@ -424,6 +435,9 @@ func (a *Agent) hello() *weirv1.NodeReport {
 		a.addEngineInfo(hello)
 	}
 	labels := map[string]string{slurm.JobsLabel: "yes", edition.DiskLimitsLabel: "yes"}
+	if a.cfg.ServeURL != "" {
+		labels[edition.ServeURLLabel] = a.cfg.ServeURL
+	}
 	maps.Copy(labels, hello.Node.Labels)
 	hello.Node.Labels = labels
 	for _, id := range slices.Sorted(maps.Keys(a.tasks)) {

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"path/filepath"
 	"sync"
@@ -26,6 +27,10 @@ func (a *Agent) startServing() (stop func(), err error) {
 	if a.serving, err = openServingDir(a.cfg.Serving); err != nil {
 		return nil, err
 	}
+	if err := discovery.SetPublicCertificate(a.serving.path, a.cfg.PublicCertificate, a.cfg.PublicKey); err != nil {
+		a.serving.close()
+		return nil, fmt.Errorf("pass the certificate to the gateway: %w", err)
+	}
 	a.detacher = detacher
 	a.labels.Dir, a.labels.Store, a.labels.Node = filepath.Join(a.serving.path, feedback.DirName), a.store, a.cfg.Node
 	a.routes = gateway.NewRoutes(a.serving.path, a.logger)
@@ -44,22 +49,44 @@ func (a *Agent) startServing() (stop func(), err error) {
 	outdated := a.adoptServing()
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	wg.Go(func() { a.gateway.Run(ctx, a.queueLoad) })
+	stopSupervising := background(ctx, func(ctx context.Context) { a.gateway.Run(ctx, a.queueLoad) })
 	wg.Go(func() { a.routes.Run(ctx) })
 	wg.Go(func() { a.routes.Confirm(ctx, a.gateway.ReloadRoutes, a.reportPending) })
 	wg.Go(func() { a.uploadFeedback(ctx) })
 	wg.Go(func() { a.uploadLabels(ctx) })
 	wg.Go(func() { a.upgradeServing(ctx, outdated) })
 	return sync.OnceFunc(func() {
-		cancel()
-		wg.Wait()
+		grace := gatewayGrace
+		if a.cfg.Linger > 0 && !a.cfg.ExternalGateway && a.routes.Exist() {
+			a.linger(ctx)
+			grace = lingeringGatewayGrace
+		}
+		stopSupervising()
 		if a.cfg.StopServingOnExit || !a.routes.Exist() { // The gateway of a node that never joined has no routes, and would only occupy the port.
-			a.gateway.Stop()
-			a.uploadLabels(ctx) // The gateway has completed its last journal.
+			a.gateway.Stop(grace)
 		} else {
 			a.gateway.Detach()
 		}
+		cancel() // only now, because the gateway's last requests need current routes, and its last journals must be uploaded
+		wg.Wait()
 	}), nil
+}
+
+// These limit how long a stopping gateway may take to finish its requests. After Config.Linger, it has as long as a
+// request may take.
+const (
+	gatewayGrace          = 2 * time.Second
+	lingeringGatewayGrace = 30 * time.Second
+)
+
+// linger keeps the gateway serving while load balancers remove it. They do not report when they have, so it waits for a
+// fixed time (Q6).
+func (a *Agent) linger(ctx context.Context) {
+	a.logger.Info("the gateway cannot outlive the agent; it accepts requests until load balancers have removed it", "for", a.cfg.Linger)
+	if err := a.gateway.AnnounceStop(ctx); err != nil {
+		a.logger.Warn("cannot announce the shutdown to the gateway", "error", err)
+	}
+	wait.Sleep(ctx, a.cfg.Linger)
 }
 
 // uploadFeedback periodically moves the gateway's rollout feedback to the blob store, and a last time when ctx is

@@ -161,7 +161,7 @@ func (c *fastConn) respond() bool {
 	}
 	defer body.release(inUse)
 	c.setPhase(phaseWriting)
-	last := !complete || h.connectionClose || s.draining.Load()
+	last := !complete || h.connectionClose || s.isClosing()
 	o := append(c.out[:0], "HTTP/1.1 "...)
 	o = strconv.AppendInt(o, int64(a.Code), 10)
 	o = append(append(append(o, ' '), http.StatusText(a.Code)...), "\r\nDate: "...)

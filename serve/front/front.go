@@ -42,6 +42,8 @@ type Config struct {
 	Rules func() *auth.Rules
 	// TLS returns the configuration for TLS clients. A nil function or result disables TLS.
 	TLS func() *tls.Config
+	// Leaving reports whether Shutdown will be called soon. Clients are then asked to reconnect. It may be nil.
+	Leaving func() bool
 	// ReadTimeout bounds reading a request, and ResponseTimeout the time from then until the response. Defaults 10 s
 	// and 30 s.
 	ReadTimeout, ResponseTimeout time.Duration
@@ -59,6 +61,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.TLS == nil {
 		c.TLS = func() *tls.Config { return nil }
+	}
+	if c.Leaving == nil {
+		c.Leaving = func() bool { return false }
 	}
 	return c
 }
@@ -163,6 +168,9 @@ func (s *Server) closeListeners() {
 	}
 	s.listeners = nil
 }
+
+// isClosing reports whether a response must ask its client to reconnect.
+func (s *Server) isClosing() bool { return s.draining.Load() || s.cfg.Leaving() }
 
 // serve is the handler of the net/http server.
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {

@@ -58,7 +58,7 @@ func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 	c.requestID = requestid.OrNew(r.Header.Get(requestid.Header))
 	header := w.Header()
 	header.Set(requestid.Header, c.requestID)
-	if s.draining.Load() {
+	if s.isClosing() {
 		header.Set("Connection", "close") // Ask the client to reconnect.
 	}
 	header.Set("Content-Type", "application/grpc")

@@ -30,7 +30,7 @@ const (
 
 // serveHTTP handles a non-gRPC request that net/http has parsed.
 func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
-	if s.draining.Load() {
+	if s.isClosing() {
 		w.Header().Set("Connection", "close") // Over HTTP/2, this also makes the client reconnect.
 	}
 	body := body{limiter: s.cfg.Limiter}

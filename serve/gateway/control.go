@@ -64,6 +64,7 @@ func (g *Gateway) serveControl(ctx context.Context, control, listener net.Listen
 		}
 		writeMessage(w, applied)
 	})
+	mux.HandleFunc("POST /leave", func(http.ResponseWriter, *http.Request) { g.leaving.Store(true) })
 	mux.HandleFunc("GET /socket", func(w http.ResponseWriter, _ *http.Request) {
 		if err := sendSocket(w, listener); err != nil {
 			g.cfg.Logger.Info("cannot pass the socket to another gateway", "error", err)

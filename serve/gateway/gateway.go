@@ -9,16 +9,15 @@ package gateway
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -60,8 +59,10 @@ type Gateway struct {
 	metrics *metrics
 	journal *feedback.Journal
 	shadows chan shadowRequest
-	// certificate is presented to clients on other machines.
-	certificate certificate
+	// certificates are presented to clients on other machines.
+	certificates *certificates
+	// leaving is set once the agent has announced that the gateway is about to stop.
+	leaving atomic.Bool
 }
 
 // New returns a Gateway. It loads the routing table if the file exists.
@@ -77,7 +78,7 @@ func New(cfg Config) (*Gateway, error) {
 	g.metrics = newMetrics(cfg.Registry, &g.load)
 	g.routes = routeWatcher{path: filepath.Join(cfg.Dir, discovery.RoutesFile), fleet: &g.fleet, logger: cfg.Logger, changed: make(chan struct{})}
 	g.routes.poll()
-	g.certificate.path = filepath.Join(cfg.Dir, discovery.CertificateFile)
+	g.certificates = newCertificates(cfg.Dir, cfg.Logger)
 	return g, nil
 }
 
@@ -93,7 +94,8 @@ func (g *Gateway) rules() *auth.Rules {
 // requests.
 func (g *Gateway) Run(ctx context.Context, listener net.Listener, ready func() error) error {
 	server := front.New(front.Config{
-		Handler: g, Shed: g.shed, MaxBodyBytes: maxBodyBytes, Logger: g.cfg.Logger, Tracer: g.cfg.Tracer, Rules: g.rules, TLS: g.certificate.config,
+		Handler: g, Shed: g.shed, MaxBodyBytes: maxBodyBytes, Logger: g.cfg.Logger, Tracer: g.cfg.Tracer, Rules: g.rules, TLS: g.certificates.config,
+		Leaving: g.leaving.Load,
 	})
 	backgroundCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
@@ -232,7 +234,10 @@ func (g *Gateway) feedback(ctx context.Context, d *destination, r *mux.Request) 
 	return &mux.Answer{Code: code, Header: mux.Header{ContentType: "application/json", JSONBytes: -1}, Body: body}
 }
 
-var errNoTable = errors.New("this gateway has not received a routing table from its agent yet")
+var (
+	errNoTable = errors.New("this gateway has not received a routing table from its agent yet")
+	errLeaving = errors.New("this gateway is about to stop")
+)
 
 // noTableResponse rejects a request that arrives before the first routing table.
 func noTableResponse() *mux.Answer { return retryLater("%v", errNoTable) }
@@ -242,30 +247,4 @@ func retryLater(format string, args ...any) *mux.Answer {
 	a := protocol.Errorf(http.StatusServiceUnavailable, format, args...).Response()
 	a.RetryAfter = 1
 	return a
-}
-
-// certificate provides the gateway's TLS certificate, and reloads it when its file changes.
-type certificate struct {
-	path string
-
-	mu        sync.Mutex // guards the fields below
-	modTime   time.Time
-	tlsConfig *tls.Config // nil if there is no certificate
-}
-
-// config returns the TLS configuration, or nil if there is no certificate. It is called once per connection.
-func (c *certificate) config() *tls.Config {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	info, err := os.Stat(c.path)
-	if err != nil || info.ModTime().Equal(c.modTime) {
-		return c.tlsConfig // The cached certificate remains valid for some time.
-	}
-	pair, err := tls.LoadX509KeyPair(c.path, c.path)
-	if err != nil {
-		return c.tlsConfig
-	}
-	c.modTime = info.ModTime()
-	c.tlsConfig = &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{pair}, NextProtos: []string{"h2", "http/1.1"}}
-	return c.tlsConfig
 }

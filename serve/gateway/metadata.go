@@ -30,6 +30,9 @@ func (g *Gateway) handleServer(ctx context.Context, t *table, r *mux.Request) *m
 			if t == nil {
 				return errNoTable
 			}
+			if g.leaving.Load() {
+				return errLeaving
+			}
 			return nil
 		},
 		Models: func() []protocol.ModelState { return models(t.routes, r.Visitor) },

@@ -69,8 +69,7 @@ func (w *routeWatcher) poll() {
 	}
 	defer func() { w.next = time.Now().Add(min(9*time.Since(start), maxPollPause)) }()
 	info, err := os.Stat(w.path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && w.last != nil &&
-		os.SameFile(info, w.last) && info.ModTime().Equal(w.last.ModTime()) && info.Size() == w.last.Size() {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && isUnchanged(w.last, info) {
 		return
 	}
 	routes := new(weirv1.Routes)

@@ -2,10 +2,12 @@ package e2e
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
+	"net"
 	"net/http"
 	"os/exec"
 	"path/filepath"
@@ -35,7 +37,8 @@ func (c *cluster) deploy(t *testing.T, epochs int) (address, version string) {
 // load is a load generator that sends prediction requests until it is stopped.
 type load struct {
 	address       string
-	retry         bool // retry a request once on a new connection if it gets no response
+	dial          func(ctx context.Context, network, address string) (net.Conn, error) // may be nil
+	retry         bool                                                                 // retry a request once on a new connection if it gets no response
 	stopped       atomic.Bool
 	clients       sync.WaitGroup
 	failed        atomic.Int64
@@ -62,7 +65,7 @@ func (l *load) start(t *testing.T, clients int) *load {
 	l.predictions, l.counts = make(map[string]string), make(map[string]int)
 	for range clients {
 		l.clients.Go(func() {
-			client := http.Client{Timeout: hang.Timeout, Transport: &http.Transport{}}
+			client := http.Client{Timeout: hang.Timeout, Transport: &http.Transport{DialContext: l.dial}}
 			defer client.CloseIdleConnections()
 			for !l.stopped.Load() {
 				if err := l.predict(&client); err != nil {

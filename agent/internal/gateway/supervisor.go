@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -72,11 +73,7 @@ type Supervisor struct {
 	lastCertificate *tls.Certificate // the certificate that was last written
 }
 
-const (
-	loadInterval = time.Second
-	// stopGrace is how long a stopping gateway may take to finish its requests.
-	stopGrace = 2 * time.Second
-)
+const loadInterval = time.Second
 
 // info returns what the most recent gateway published about itself, or the zero value.
 func (s *Supervisor) info() discovery.GatewayInfo {
@@ -221,19 +218,25 @@ func (s *Supervisor) exitChan() <-chan struct{} {
 // fetchLoad returns the gateway's load since the previous call.
 func (s *Supervisor) fetchLoad(ctx context.Context) (*weirv1.ServingLoad, error) {
 	load := new(weirv1.ServingLoad)
-	return load, s.get(ctx, "/load", load)
+	return load, s.call(ctx, http.MethodGet, "/load", load)
 }
 
 // ReloadRoutes makes the gateway read the routing table, and returns the index of the table that it uses.
 func (s *Supervisor) ReloadRoutes(ctx context.Context) (uint64, error) {
 	applied := new(weirv1.RoutesApplied)
-	err := s.get(ctx, "/routes", applied)
+	err := s.call(ctx, http.MethodGet, "/routes", applied)
 	return applied.Index, err
 }
 
-// get sends a request to the gateway's socket and decodes the response.
-func (s *Supervisor) get(ctx context.Context, path string, dst proto.Message) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://gateway"+path, nil)
+// AnnounceStop makes the gateway fail its readiness check and ask its clients to reconnect, while it keeps serving. It
+// may be called during Run.
+func (s *Supervisor) AnnounceStop(ctx context.Context) error {
+	return s.call(ctx, http.MethodPost, "/leave", new(emptypb.Empty))
+}
+
+// call sends a request to the gateway's socket and decodes the response.
+func (s *Supervisor) call(ctx context.Context, method, path string, dst proto.Message) error {
+	request, err := http.NewRequestWithContext(ctx, method, "http://gateway"+path, nil)
 	if err != nil {
 		return err
 	}
@@ -313,15 +316,16 @@ func (s *Supervisor) Detach() {
 	}
 }
 
-// Stop terminates the gateway, unless it is supervised externally. Run must have returned.
-func (s *Supervisor) Stop() {
+// Stop terminates the gateway, unless it is supervised externally. The gateway has grace to finish its requests. Run
+// must have returned.
+func (s *Supervisor) Stop(grace time.Duration) {
 	if !s.isRunning() {
 		return
 	}
 	s.child.Signal(syscall.SIGTERM)
 	select {
 	case <-s.exited:
-	case <-time.After(stopGrace):
+	case <-time.After(grace):
 		s.child.Signal(syscall.SIGKILL)
 		<-s.exited
 	}

@@ -27,6 +27,8 @@ type NodeConfig struct {
 	Name string
 	// Host is the address to advertise. Default: the machine's first address that the cluster can reach.
 	Host string
+	// Hostnames are further names and IP addresses for the node's certificate.
+	Hostnames []string
 	// Ports is the range that other machines must be able to reach.
 	Ports  portrange.Range
 	Logger *slog.Logger
@@ -54,9 +56,38 @@ type Node struct {
 // ErrNotJoined is returned by Join if there is neither a stored identity nor an invitation.
 var ErrNotJoined = errors.New("this machine has not joined a cluster yet")
 
+// ErrCoordinatorName is returned for a requested host name with which the node could pass as a coordinator.
+var ErrCoordinatorName = errors.New("a node cannot have a certificate for a coordinator's name; give the gateways a name of their own")
+
 // Join enrolls this machine in a cluster. An enrolled node calls it at every start to refresh its configuration, and
 // waits indefinitely for the cluster. A first join times out after some seconds.
 func Join(ctx context.Context, cfg NodeConfig) (*Node, error) {
+	n, err := enter(ctx, cfg)
+	if err != nil || len(cfg.Hostnames) == 0 {
+		return n, err
+	}
+	// The leader probes the hosts of the first request and advertises one of them, so only a renewal can add names.
+	if err := n.requestUntilAdmitted(ctx, control.Config{Addresses: n.Coordinators, Keys: n.Keys}); err != nil {
+		return nil, err
+	}
+	if name := n.missingHostname(); name != "" {
+		return nil, fmt.Errorf("%s: %w", name, ErrCoordinatorName)
+	}
+	return n, nil
+}
+
+// missingHostname returns one of NodeConfig.Hostnames that the leader has omitted from the certificate, or "".
+func (n *Node) missingHostname() string {
+	for _, name := range n.cfg.Hostnames {
+		if n.Keys.Certificate().Leaf.VerifyHostname(name) != nil {
+			return name
+		}
+	}
+	return ""
+}
+
+// enter obtains a certificate with the stored identity, or else with the invitation.
+func enter(ctx context.Context, cfg NodeConfig) (*Node, error) {
 	stored, err := readIdentity(cfg.Dir)
 	if err != nil {
 		return nil, err
@@ -106,19 +137,27 @@ func rejoin(ctx context.Context, cfg NodeConfig, stored *identity) (*Node, error
 	}
 	n := &Node{cfg: cfg, identity: stored}
 	keys := pki.NewKeyring(stored.Authorities, certificate)
+	if err := n.requestUntilAdmitted(ctx, control.Config{Addresses: stored.Coordinators, Keys: keys}); err != nil {
+		return nil, err
+	}
+	return n, nil
+}
+
+// requestUntilAdmitted repeats requestCertificate until a coordinator responds.
+func (n *Node) requestUntilAdmitted(ctx context.Context, cfg control.Config) error {
 	for {
-		err := n.requestCertificate(ctx, admissionTimeout, control.Config{Addresses: stored.Coordinators, Keys: keys})
+		err := n.requestCertificate(ctx, admissionTimeout, cfg)
 		switch {
 		case err == nil:
-			return n, nil
+			return nil
 		case ctx.Err() != nil:
-			return nil, context.Cause(ctx)
+			return context.Cause(ctx)
 		case control.IsAuthError(err):
-			return nil, ErrRemoved
+			return ErrRemoved
 		case !isRetryable(err):
-			return nil, rejectionError(err)
+			return rejectionError(err)
 		}
-		cfg.Logger.Warn("waiting for a coordinator to admit this node", "error", err)
+		n.cfg.Logger.Warn("waiting for a coordinator to admit this node", "error", err)
 	}
 }
 
@@ -136,7 +175,7 @@ func (n *Node) requestCertificate(ctx context.Context, timeout time.Duration, cf
 	}
 	request := &weirv1.EnterRequest{Role: string(pki.Node), Name: n.identity.Name, PublicKey: publicKey, Ports: n.cfg.Ports.String()}
 	if n.Host != "" {
-		request.Hosts = []string{n.Host} // Tasks already use this address.
+		request.Hosts = append([]string{n.Host}, n.cfg.Hostnames...) // Tasks already use the first, which the leader keeps.
 	} else {
 		request.Hosts = []string{n.cfg.Host}
 		if n.cfg.Host == "" {
@@ -203,6 +242,8 @@ func (n *Node) Renew(ctx context.Context) {
 		err := n.requestCertificate(ctx, admissionTimeout, control.Config{Addresses: n.Coordinators, Keys: n.Keys})
 		if err != nil && ctx.Err() == nil {
 			n.cfg.Logger.Warn("cannot renew the node certificate yet", "expires", n.Keys.Certificate().Leaf.NotAfter, "error", err)
+		} else if name := n.missingHostname(); name != "" {
+			n.cfg.Logger.Error("the renewed certificate omits a name that a coordinator now has; give the gateways another", "name", name)
 		}
 	}
 }

@@ -63,6 +63,13 @@ func ClientPins(hello *tls.ClientHelloInfo) (Pins, bool) {
 	return nil, false
 }
 
+// IsDialer reports whether a handshake comes from a Dialer, which accepts only the cluster's certificates. One without
+// Protocols cannot announce its pins, but unlike browsers and HTTP libraries it offers neither ALPN nor TLS 1.2.
+func IsDialer(hello *tls.ClientHelloInfo) bool {
+	_, announced := ClientPins(hello)
+	return announced || len(hello.SupportedProtos) == 0 && slices.Equal(hello.SupportedVersions, []uint16{tls.VersionTLS13})
+}
+
 // Server returns a server configuration. Weir clients may present a certificate, which the caller verifies with
 // Identify. An untrusted certificate is treated as no certificate.
 func Server(certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error), protocols []string) *tls.Config {

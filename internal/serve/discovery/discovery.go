@@ -18,7 +18,7 @@ const (
 	RoutesFile = "routes"
 	// SocketFile is the gateway's Unix socket. GET /load returns the weirv1.ServingLoad since the previous call. GET
 	// /socket passes the listening socket to another gateway. GET /routes reloads RoutesFile and returns a
-	// weirv1.RoutesApplied.
+	// weirv1.RoutesApplied. POST /leave announces that the gateway is about to stop.
 	SocketFile = "gateway.sock"
 	// InfoFile holds a GatewayInfo. The gateway writes it once it is ready.
 	InfoFile = "gateway.json"
@@ -27,6 +27,9 @@ const (
 	// CertificateFile holds the node's certificate and key in PEM format, for clients on other machines. The agent
 	// replaces it atomically. It is absent until the node has a certificate.
 	CertificateFile = "certificate.pem"
+	// PublicCertificateFile and PublicKeyFile are symbolic links to an operator's certificate chain and its key, so that
+	// the gateway notices a renewal even without an agent. They are absent if there is no such certificate.
+	PublicCertificateFile, PublicKeyFile = "public-certificate.pem", "public-key.pem"
 	// ProgramFile holds the path of the binary that the gateway runs after the next SIGHUP. If it is absent, the
 	// gateway uses its own path.
 	ProgramFile = "gateway.program"
@@ -95,6 +98,30 @@ func SetTracing(dir string, variables []string) (changed bool, err error) {
 	default:
 		return true, replaceFile(path, []byte(strings.Join(variables, "\x00")+"\x00"))
 	}
+}
+
+// SetPublicCertificate links PublicCertificateFile and PublicKeyFile in dir to the given absolute paths, or removes
+// them if the paths are empty.
+func SetPublicCertificate(dir, certificate, key string) error {
+	for name, target := range map[string]string{PublicCertificateFile: certificate, PublicKeyFile: key} {
+		path := filepath.Join(dir, name)
+		if current, _ := os.Readlink(path); current == target { // It is "" without a link.
+			continue
+		}
+		var err error
+		if target == "" {
+			err = os.Remove(path)
+		} else {
+			_ = os.Remove(path + ".new") // It exists only after a crash.
+			if err = os.Symlink(target, path+".new"); err == nil {
+				err = os.Rename(path+".new", path)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Tracing returns the OTEL_ variables for the gateway of dir, as "NAME=value".

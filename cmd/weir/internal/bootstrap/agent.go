@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -27,6 +29,8 @@ type Agent struct {
 	Join, Dir string
 	// Coordinators is a comma-separated list of addresses, for agents that authenticate with the cluster secret.
 	Coordinators string
+	// Hostnames are further names and IP addresses for the node's certificate.
+	Hostnames []string
 	// Joined is set by Configure if the node authenticates with a certificate from a join.
 	Joined bool
 }
@@ -39,7 +43,7 @@ func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig 
 	if _, err := pki.ParseToken(secret); a.Join == "" && secret != "" && err != nil { // the cluster secret, not a user's token
 		return a.configureWithSecret(cfg, secret)
 	}
-	nodeConfig := enroll.NodeConfig{Dir: a.Dir, Name: cfg.Node, Host: cfg.Host, Ports: cfg.TaskPorts, Logger: cfg.Logger}
+	nodeConfig := enroll.NodeConfig{Dir: a.Dir, Name: cfg.Node, Host: cfg.Host, Hostnames: a.Hostnames, Ports: cfg.TaskPorts, Logger: cfg.Logger}
 	if a.Join != "" {
 		invitation, err := enroll.ParseInvitation(a.Join)
 		if err != nil {
@@ -80,7 +84,14 @@ func (a *Agent) configureWithSecret(cfg *agent.Config, secret string) (clientCon
 			return clientConfig, nil, err
 		}
 	}
-	cfg.Certificate = selfIssuedCertificate(secret, cfg.Node, cfg.Host, cfg.Logger)
+	// The secret can sign any certificate, so this only catches a mistake.
+	for _, address := range addresses {
+		host, _, _ := net.SplitHostPort(address) // An invalid address is reported when the agent connects.
+		if !pki.SameHost(host, cfg.Host) && slices.ContainsFunc(a.Hostnames, func(name string) bool { return pki.SameHost(name, host) }) {
+			return clientConfig, nil, fmt.Errorf("%s: %w", host, enroll.ErrCoordinatorName)
+		}
+	}
+	cfg.Certificate = selfIssuedCertificate(secret, cfg.Node, append([]string{cfg.Host, cfg.Node}, a.Hostnames...), cfg.Logger)
 	keys := pki.KeyringOf(secret)
 	return control.Config{Addresses: addresses, Token: coordinator.NodeToken(secret), Keys: keys}, func(context.Context) {}, nil
 }
@@ -96,7 +107,7 @@ func HostToward(coordinators []string) (string, error) {
 
 // selfIssuedCertificate returns a function that issues the node's certificate from the cluster secret on first use, and
 // renews it after pki.RenewAfter.
-func selfIssuedCertificate(secret, node, host string, logger *slog.Logger) func() *tls.Certificate {
+func selfIssuedCertificate(secret, node string, hosts []string, logger *slog.Logger) func() *tls.Certificate {
 	var mu sync.Mutex // guards issued and cert
 	var issuedAt time.Time
 	var cert *tls.Certificate
@@ -106,7 +117,7 @@ func selfIssuedCertificate(secret, node, host string, logger *slog.Logger) func(
 		if now := time.Now(); cert == nil || now.Sub(issuedAt) > pki.RenewAfter {
 			authority, err := pki.NewAuthority(secret)
 			if err == nil {
-				cert, err = authority.IssueWithKey(pki.Identity{Role: pki.Node, Name: node}, []string{host, node}, now)
+				cert, err = authority.IssueWithKey(pki.Identity{Role: pki.Node, Name: node}, hosts, now)
 			}
 			if err != nil {
 				logger.Error("cannot issue the node's certificate", "error", err)

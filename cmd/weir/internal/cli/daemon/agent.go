@@ -38,6 +38,9 @@ const numServePorts = 100
 // defaultTaskPorts is below the ephemeral port range and avoids the ports of common services.
 const defaultTaskPorts = "20000-20999"
 
+// containerLinger allows for the time that Kubernetes takes to remove a terminating pod from its Services.
+const containerLinger = 5 * time.Second
+
 // NewAgentCommand returns the command 'weir agent'.
 func NewAgentCommand() *cobra.Command {
 	var opts agentOptions
@@ -54,7 +57,9 @@ passed with --join is briefly visible in the process list during startup.
 Alternatively, set WEIR_TOKEN to the cluster secret and pass --coordinators and --storage.
 
 Deployed models are served on --serve-port. The node's gateway and serving processes keep
-running while the agent is down, and the agent reattaches to them when it restarts.`,
+running while the agent is down, and the agent reattaches to them when it restarts. As
+PID 1 of a container they cannot, so after SIGTERM the agent keeps serving for 5 seconds,
+finishes the requests in progress, and then exits.`,
 		Example: `  env WEIR_JOIN=TOKEN@10.0.0.1:7070 weir agent
   weir agent --cpus 16 --memory 60GiB --label zone=a`,
 		Args: cobra.NoArgs,
@@ -87,6 +92,7 @@ running while the agent is down, and the agent reattaches to them when it restar
 	flags.StringVar(&opts.metricsAddress, "metrics-listen", "127.0.0.1:7079",
 		"listen address for /metrics (this node and its tasks), /livez and /readyz; \"\" disables it")
 	registerLimitFlags(flags, &opts.cfg)
+	opts.gateway.register(flags)
 	opts.engines.register(flags)
 	opts.devices.register(flags)
 	return cmd
@@ -102,6 +108,7 @@ type agentOptions struct {
 	cacheSize      uint64
 	startGateway   bool
 	sandboxed      bool
+	gateway        gatewayFlags
 	engines        engineFlags
 	devices        deviceFlags
 	ids            string
@@ -118,6 +125,9 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	var err error
 	if cfg.TaskPorts, err = portrange.Parse(opts.taskPorts); err != nil {
 		return exitcode.Usagef("--task-ports: %w", err)
+	}
+	if opts.identity.Hostnames, err = opts.gateway.apply(&cfg); err != nil {
+		return err
 	}
 	if cfg.Logger, err = cmdline.NewLogger(cmd); err != nil {
 		return err
@@ -153,12 +163,18 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	cfg.ExternalGateway, cfg.NoSandbox = !opts.startGateway, !opts.sandboxed
 	cfg.WhileLocked = os.Getenv("WEIR_WHILE_LOCKED")
 	cfg.StopServingOnExit = cfg.WhileLocked != ""
+	if os.Getpid() == 1 { // The kernel kills all processes of a container when its first one exits.
+		cfg.StopServingOnExit, cfg.Linger = true, containerLinger
+	}
 	cfg.Faults = watchFaultFile(ctx, cfg.Logger)
 	controlConfig, renew, err := opts.identity.Configure(ctx, &cfg)
 	if err != nil {
 		return err
 	}
 	cfg.Environment, cfg.Private = os.Environ(), []string{opts.identity.Dir}
+	if cfg.PublicKey != "" {
+		cfg.Private = append(cfg.Private, cfg.PublicKey)
+	}
 	if cfg.Serving == "" {
 		cfg.Serving = defaultServingDir(cfg.Node, cfg.Storage)
 	}
