@@ -40,9 +40,9 @@ func (c *call) certifiableHosts(ctx context.Context, requested []string) ([]stri
 	reserved = append(append(reserved, destination), machines...)
 
 	// A node on a coordinator's machine has that machine's address too.
-	shared := []string{source}
+	var shared []string
 	if portmux.FromContext(ctx).Local {
-		shared = append(append(shared, machines[0]), loopbackHosts...)
+		shared = append([]string{source, machines[0]}, loopbackHosts...)
 	}
 	return slices.DeleteFunc(slices.Clone(requested), func(host string) bool {
 		isIn := func(hosts []string) bool {
