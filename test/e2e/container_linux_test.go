@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/test/hang"
+	"github.com/weir-ml/weir/test/python"
 )
 
 const (
@@ -264,5 +266,32 @@ func TestGatewayCertificates(t *testing.T) {
 		if err := p.Wait(); !timeout.Stop() || err == nil || !strings.Contains(output.String(), want) {
 			t.Errorf("%s: got %v, want an error with %q:\n%s", flag, err, want, &output)
 		}
+	}
+}
+
+// Nothing listens at the node's address, as for a client outside the cluster's network.
+func TestClientsFallBackToServeURL(t *testing.T) {
+	t.Parallel()
+	c := startPodCluster(t)
+	serving, address := t.TempDir(), net.JoinHostPort("127.0.0.200", c.port)
+	startUntilCleanup(t, c.newPod(t, "n1", c.bySecret, "--serve-url", "https://"+address, "--start-gateway=false", "--serving", serving).Cmd)
+	gateway := &pod{inContainer(c.binary, "gateway", "--dir", serving, "--listen", address), address}
+	gateway.Env = baseEnvironment(t.TempDir())
+	startUntilCleanup(t, gateway.Cmd)
+	awaitSuccess(t, func() error { return gateway.probe("127.0.0.200", c.authority) })
+	c.deploy(t, 1)
+	if r := c.weir(t, "predict", "served", strings.Repeat("0,", 63)+"0"); r.code != 0 {
+		t.Errorf("weir predict: %+v", r)
+	}
+	var created struct{ Token string }
+	r := c.weir(t, "token", "create", "--user", "ann", "--team", "default", "--role", "admin", "-o", "json")
+	if err := json.Unmarshal([]byte(r.stdout), &created); err != nil {
+		t.Fatalf("weir token create: %v: %+v", err, r)
+	}
+	const script = `import weir; print(weir.predict("served", {"features": [[0] * 64]}).version)`
+	environment := baseEnvironment(t.TempDir(), "WEIR_ADDR="+c.address, "WEIR_TOKEN="+created.Token,
+		"PYTHONPATH="+absPath(t, "..", "..", "python"), "PYTHONDONTWRITEBYTECODE=1")
+	if r := run(t, python.System(t), environment, "-c", script); r.stdout != "1\n" {
+		t.Errorf("Python: %+v", r)
 	}
 }
