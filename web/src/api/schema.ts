@@ -2518,6 +2518,8 @@ export interface components {
             trial?: components["schemas"]["Trial"];
             /** Format: date-time */
             updated_at?: string;
+            /** @description Output only. The base URL that clients should call instead of addresses, such as that of a load balancer. Empty unless a connected agent has --serve-url. */
+            url?: string;
             version?: number;
             /** @description Node selector for the deployment's dedicated processes. */
             where?: components["schemas"]["Where"][];

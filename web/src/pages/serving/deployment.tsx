@@ -84,9 +84,9 @@ export function Deployment({ name }: { name: string }) {
                 {d?.least_replicas !== d?.most_replicas && ` (autoscaling from ${d?.least_replicas} to ${d?.most_replicas})`}. Send JSON
                 records to any of these URLs:
               </p>
-              {d?.addresses?.map((url) => (
+              {baseURLs(d).map((url) => (
                 <p key={url}>
-                  <Command line={`${d.closed && !url.startsWith('127.') ? 'https' : 'http'}://${url}/v2/models/${name}/predict`} />
+                  <Command line={`${url}/v2/models/${name}/predict`} />
                 </p>
               ))}
               <p>
@@ -137,3 +137,9 @@ const columns: Column<Note>[] = [
   },
   { key: 'text', head: 'Details', width: 'minmax(80px, 1fr)', cell: (note) => <span title={detailsOf(note)}>{detailsOf(note)}</span> },
 ]
+
+/** Returns the URLs at which clients reach a deployment's gateways. */
+function baseURLs(d?: { url?: string; addresses?: string[]; closed?: boolean }): string[] {
+  if (d?.url) return [d.url];
+  return d?.addresses?.map((address) => `${d.closed && !address.startsWith('127.') ? 'https' : 'http'}://${address}`) ?? [];
+}
