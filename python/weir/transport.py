@@ -164,7 +164,12 @@ class _Connection:
         if self._authority:
             public = self.address.scheme == "https"
             connection = tls.Connection(
-                self.address.netloc, kind=self._kind, authority=self._authority, public=public, timeout=connect_timeout, blocksize=CHUNK_BYTES
+                self.address.netloc,
+                kind=self._kind,
+                authority=self._authority,
+                public=public,
+                timeout=connect_timeout,
+                blocksize=CHUNK_BYTES,
             )
         elif self.address.scheme == "https":
             connection = http.client.HTTPSConnection(self.address.netloc, timeout=connect_timeout, blocksize=CHUNK_BYTES)

@@ -140,6 +140,6 @@ const columns: Column<Note>[] = [
 
 /** Returns the URLs at which clients reach a deployment's gateways. */
 function baseURLs(d?: { url?: string; addresses?: string[]; closed?: boolean }): string[] {
-  if (d?.url) return [d.url];
-  return d?.addresses?.map((address) => `${d.closed && !address.startsWith('127.') ? 'https' : 'http'}://${address}`) ?? [];
+  if (d?.url) return [d.url]
+  return d?.addresses?.map((address) => `${d.closed && !address.startsWith('127.') ? 'https' : 'http'}://${address}`) ?? []
 }
