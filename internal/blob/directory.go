@@ -115,32 +115,43 @@ func (d *directory) Create(ctx context.Context, key string, content []byte) (boo
 }
 
 func (d *directory) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
-	if err := check(ctx, key); err != nil {
+	file, size, err := d.Stream(ctx, key, limit)
+	if err != nil {
 		return nil, err
 	}
-	file, err := d.root.Open(key)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("blob: read %s: %w", key, ErrNotFound)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("blob: read %s: %w", key, err)
-	}
 	defer file.Close()
-	info, err := file.Stat()
-	if err != nil {
-		return nil, fmt.Errorf("blob: read %s: %w", key, err)
-	}
-	if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("blob: read %s: %w", key, ErrNotFound)
-	}
-	if info.Size() > limit {
-		return nil, errTooLarge(key, info.Size(), limit)
-	}
-	content := GetBuffer(info.Size())
+	content := GetBuffer(size)
 	if _, err := io.ReadFull(file, content); err != nil {
 		return nil, fmt.Errorf("blob: read %s: %w", key, err)
 	}
 	return content, nil
+}
+
+// Stream implements Streamer.
+func (d *directory) Stream(ctx context.Context, key string, limit int64) (io.ReadCloser, int64, error) {
+	if err := check(ctx, key); err != nil {
+		return nil, 0, err
+	}
+	file, err := d.root.Open(key)
+	if errors.Is(err, fs.ErrNotExist) {
+		err = ErrNotFound
+	}
+	if err != nil {
+		return nil, 0, fmt.Errorf("blob: read %s: %w", key, err)
+	}
+	info, err := file.Stat()
+	switch {
+	case err != nil:
+		err = fmt.Errorf("blob: read %s: %w", key, err)
+	case !info.Mode().IsRegular():
+		err = fmt.Errorf("blob: read %s: %w", key, ErrNotFound)
+	case info.Size() > limit:
+		err = errTooLarge(key, info.Size(), limit)
+	default:
+		return file, info.Size(), nil
+	}
+	_ = file.Close() // read-only
+	return nil, 0, err
 }
 
 func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {

@@ -6,7 +6,6 @@ package taskscope
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"maps"
 	"path"
 	"slices"
@@ -161,7 +160,7 @@ func (g scopeBuilder) allowCheckpoint(ctx context.Context, manifest string, team
 
 // ignorePermanent drops the errors that the task will encounter and report itself.
 func ignorePermanent(err error) error {
-	if errors.Is(err, blob.ErrNotFound) || errors.Is(err, blob.ErrTooLarge) || errors.Is(err, cas.ErrDamaged) {
+	if cas.IsPermanent(err) {
 		return nil
 	}
 	return err

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -29,6 +30,7 @@ func Run(t *testing.T, open func(t *testing.T) blob.Store) {
 		{"exactly one concurrent create wins", testConcurrentCreate},
 		{"replacement is atomic", testAtomicReplace},
 		{"get enforces the size limit", testLimit},
+		{"stream reads what get returns", testStream},
 		{"list sorts and filters by prefix", testList},
 		{"walk visits what list returns", testWalk},
 		{"walk allows deleting", testWalkAndDelete},
@@ -73,6 +75,30 @@ func testRoundTrip(t *testing.T, store blob.Store) {
 	// A directory is not an object.
 	if _, err := store.Get(ctx, "a/b", 1<<20); !errors.Is(err, blob.ErrNotFound) {
 		t.Errorf("Get of a directory: %v, want ErrNotFound", err)
+	}
+}
+
+func testStream(t *testing.T, store blob.Store) {
+	ctx := t.Context()
+	for _, size := range []int64{1, 9 << 20} { // Buckets stream a large object by range requests.
+		content := bytes.Repeat([]byte("abcdefg"), int(size))[:size]
+		if err := store.PutUnsynced(ctx, "key", content); err != nil {
+			t.Fatal(err)
+		}
+		reader, gotSize, err := blob.Stream(ctx, store, "key", size)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got, err := io.ReadAll(reader)
+		if err := errors.Join(err, reader.Close()); err != nil || gotSize != size || !bytes.Equal(got, content) {
+			t.Errorf("Stream reports %d bytes and returns %d, want %d: %v", gotSize, len(got), size, err)
+		}
+		if _, _, err := blob.Stream(ctx, store, "key", size-1); !errors.Is(err, blob.ErrTooLarge) {
+			t.Errorf("Stream of %d bytes with a lower limit: %v, want ErrTooLarge", size, err)
+		}
+	}
+	if _, _, err := blob.Stream(ctx, store, "absent", 1<<30); !errors.Is(err, blob.ErrNotFound) {
+		t.Errorf("Stream of an absent key: %v, want ErrNotFound", err)
 	}
 }
 

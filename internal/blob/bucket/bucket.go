@@ -155,6 +155,23 @@ func (b *bucket) Get(ctx context.Context, key string, limit int64) (content []by
 	return content, nil
 }
 
+// Stream implements weirblob.Streamer. An object of up to one block costs one request. A larger one is read by range
+// requests, so it must not be replaced meanwhile.
+func (b *bucket) Stream(ctx context.Context, key string, limit int64) (io.ReadCloser, int64, error) {
+	content, err := b.Get(ctx, key, min(limit, blockBytes))
+	if limit <= blockBytes || !errors.Is(err, weirblob.ErrTooLarge) {
+		return weirblob.AsStream(content, err)
+	}
+	o := &Object{name: key, objects: b.objects, key: key, ctx: ctx}
+	if err := o.stat(); err != nil {
+		return nil, 0, o.pathError("open", err)
+	}
+	if o.size > limit {
+		return nil, 0, fmt.Errorf("blob: read %s: %w: got %d bytes, the limit is %d", key, weirblob.ErrTooLarge, o.size, limit)
+	}
+	return io.NopCloser(o), o.size, nil // Closing o would close the bucket.
+}
+
 func (b *bucket) List(ctx context.Context, prefix string) ([]weirblob.Object, error) {
 	if err := weirblob.CheckPrefix(prefix); err != nil {
 		return nil, err

@@ -21,7 +21,8 @@ import (
 // Weir, so its key is unrestricted. Errors are of type *fs.PathError. An Object is not safe for concurrent use.
 type Object struct {
 	name        string
-	objects     *blob.Bucket
+	objects     *blob.Bucket // nil if remote is set
+	remote      Remote
 	key         string
 	size        int64
 	modified    time.Time
@@ -45,18 +46,19 @@ func IsURL(name string) bool {
 // OpenObject opens a URL such as "s3://bucket/dir/file", with the same parameters as Open. It enforces the policy,
 // unless p is nil. The caller must close the result.
 func (p *Policy) OpenObject(ctx context.Context, rawURL string) (*Object, error) {
+	if p.isRemote() {
+		size, modified, err := p.Remote.StatObject(ctx, rawURL)
+		if err != nil {
+			return nil, err
+		}
+		return &Object{name: rawURL, remote: p.Remote, size: size, modified: modified, ctx: ctx}, nil
+	}
 	objects, r, err := p.openBucket(ctx, rawURL)
 	if err != nil {
 		return nil, err
 	}
 	o := &Object{name: rawURL, objects: objects, key: r.key, ctx: ctx, usesTeamKey: r.credentials != nil}
-	err = retry(ctx, func(ctx context.Context, _ func(size int64)) error {
-		attributes, err := objects.Attributes(ctx, o.key)
-		if err == nil {
-			o.size, o.modified = attributes.Size, attributes.ModTime
-		}
-		return err
-	})
+	err = o.stat()
 	if gcerrors.Code(err) == gcerrors.NotFound && isBucketMissing(ctx, objects) {
 		err = noBucketError(rawURL)
 	}
@@ -64,6 +66,17 @@ func (p *Policy) OpenObject(ctx context.Context, rawURL string) (*Object, error)
 		return nil, errors.Join(o.pathError("open", err), objects.Close())
 	}
 	return o, nil
+}
+
+// stat sets the object's size and modification time.
+func (o *Object) stat() error {
+	return retry(o.ctx, func(ctx context.Context, _ func(size int64)) error {
+		attributes, err := o.objects.Attributes(ctx, o.key)
+		if err == nil {
+			o.size, o.modified = attributes.Size, attributes.ModTime
+		}
+		return err
+	})
 }
 
 // ModTime returns the modification time that the object had when it was opened.
@@ -91,11 +104,17 @@ func noBucketError(rawURL string) error {
 // Find returns the URLs of the objects that match pattern, sorted by key. '*' matches any characters except a slash. It
 // enforces the policy, unless p is nil.
 func (p *Policy) Find(ctx context.Context, pattern string) (urls []string, err error) {
+	if p.isRemote() {
+		return p.Remote.Find(ctx, pattern)
+	}
 	return p.find(ctx, pattern, path.Match)
 }
 
 // Below returns the URLs of all objects at any depth below prefix, which ends in a slash and may be a pattern.
 func (p *Policy) Below(ctx context.Context, prefix string) (urls []string, err error) {
+	if p.isRemote() {
+		return p.Remote.Below(ctx, prefix)
+	}
 	base, parameters, hasQuery := strings.Cut(prefix, "?")
 	if base += "*"; hasQuery {
 		base += "?" + parameters
@@ -180,23 +199,34 @@ func (o *Object) ReadAt(p []byte, offset int64) (n int, err error) {
 		return 0, io.EOF
 	}
 	want := p[:min(int64(len(p)), o.size-offset)]
-	err = retry(o.ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
-		extendDeadline(int64(len(want)))
-		reader, err := o.objects.NewRangeReader(ctx, o.key, offset, int64(len(want)), nil)
-		if err != nil {
-			return err
-		}
-		defer reader.Close() // read-only, so the error does not matter
-		_, err = io.ReadFull(reader, want)
-		return err
-	})
-	if err != nil {
-		return 0, o.pathError("read", err)
+	if err := o.ReadRange(o.ctx, want, offset); err != nil {
+		return 0, err
 	}
 	if len(want) < len(p) {
 		return len(want), io.EOF
 	}
 	return len(want), nil
+}
+
+// ReadRange fills p with the bytes at offset, which must all exist. It is safe for concurrent use.
+func (o *Object) ReadRange(ctx context.Context, p []byte, offset int64) error {
+	if o.remote != nil {
+		return o.remote.ReadObject(ctx, o.name, p, offset)
+	}
+	err := retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
+		extendDeadline(int64(len(p)))
+		reader, err := o.objects.NewRangeReader(ctx, o.key, offset, int64(len(p)), nil)
+		if err != nil {
+			return err
+		}
+		defer reader.Close() // read-only, so the error does not matter
+		_, err = io.ReadFull(reader, p)
+		return err
+	})
+	if err != nil {
+		return o.pathError("read", err)
+	}
+	return nil
 }
 
 // Read implements io.Reader.
@@ -221,7 +251,12 @@ func (o *Object) Read(p []byte) (int, error) {
 }
 
 // Close implements io.Closer.
-func (o *Object) Close() error { return o.objects.Close() }
+func (o *Object) Close() error {
+	if o.remote != nil {
+		return nil
+	}
+	return o.objects.Close()
+}
 
 func (o *Object) pathError(op string, err error) error {
 	switch gcerrors.Code(err) {

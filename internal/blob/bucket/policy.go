@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -35,7 +36,19 @@ type Policy struct {
 	// Team appears in error messages. Credentials are the team's key for all other buckets, or nil if it has none.
 	Team        string
 	Credentials *Credentials
+	// Remote, if set, does all reading for a process that has no credentials, and enforces its own policy.
+	Remote Remote
 }
+
+// Remote reads buckets in another process. Its errors are those of Policy and Object.
+type Remote interface {
+	Find(ctx context.Context, pattern string) (urls []string, err error)
+	Below(ctx context.Context, prefix string) (urls []string, err error)
+	StatObject(ctx context.Context, url string) (size int64, modified time.Time, err error)
+	ReadObject(ctx context.Context, url string, p []byte, offset int64) error
+}
+
+func (p *Policy) isRemote() bool { return p != nil && p.Remote != nil }
 
 // Credentials are an S3 access key. SessionToken may be empty.
 type Credentials struct{ AccessKeyID, SecretAccessKey, SessionToken string }

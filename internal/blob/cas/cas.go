@@ -219,7 +219,7 @@ func (s Store) Missing(ctx context.Context, digests []string) (missing []string,
 // Join creates an object from stored chunks. It trusts the caller's digest, since verifying it would mean rereading
 // every chunk; a reader of the whole object detects a mismatch. An existing object with a different chunk list is
 // replaced if it fails verification.
-func (s Store) Join(ctx context.Context, ref Ref, chunks []string) error {
+func (s Store) Join(ctx context.Context, ref Ref, chunks []string, deps ...string) error {
 	if err := CheckDigest(ref.Digest); err != nil {
 		return err
 	}
@@ -234,7 +234,7 @@ func (s Store) Join(ctx context.Context, ref Ref, chunks []string) error {
 		return fmt.Errorf("object: %d of %d chunks of %s are missing: %w", len(missing), len(chunks), ref.Digest, blob.ErrNotFound)
 	}
 	s.guard = nil // Naming chunks does not prove that they make up this content.
-	return s.join(ctx, ref.Digest, header{Bytes: ref.Bytes, Chunks: chunks})
+	return s.join(ctx, ref.Digest, header{Bytes: ref.Bytes, Chunks: chunks, Needs: deps})
 }
 
 func (s Store) join(ctx context.Context, digest string, h header) error {
@@ -269,6 +269,11 @@ func (s Store) read(ctx context.Context, digest string) (header, []byte, error) 
 	if err != nil {
 		return header{}, nil, err
 	}
+	return parse(digest, stored)
+}
+
+// parse splits the blob of an object into its header and its stored content.
+func parse(digest string, stored []byte) (header, []byte, error) {
 	var h header
 	line, content, found := bytes.Cut(stored, []byte{'\n'})
 	if err := json.Unmarshal(line, &h); err != nil || !found || !h.isConsistent() {

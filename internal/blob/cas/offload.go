@@ -77,13 +77,17 @@ func (s Store) ResolveTask(ctx context.Context, spec *weirv1.TaskSpec) error {
 // retryInterval is the delay between attempts in retry.
 const retryInterval = time.Second
 
+// IsPermanent reports whether reading an object again would fail with the same error.
+func IsPermanent(err error) bool {
+	return errors.Is(err, blob.ErrNotFound) || errors.Is(err, ErrDamaged) || errors.Is(err, blob.ErrTooLarge)
+}
+
 // retry calls f until it succeeds, fails permanently or ctx is done. It has no attempt limit, because a full or
 // unreachable store may recover.
 func retry(ctx context.Context, f func() error) error {
 	for {
 		err := f()
-		isPermanent := errors.Is(err, blob.ErrNotFound) || errors.Is(err, ErrDamaged) || errors.Is(err, blob.ErrTooLarge)
-		if err == nil || ctx.Err() != nil || isPermanent {
+		if err == nil || ctx.Err() != nil || IsPermanent(err) {
 			return err
 		}
 		if !wait.Sleep(ctx, retryInterval) {

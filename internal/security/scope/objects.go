@@ -119,17 +119,26 @@ func (s *Store) isShared(ctx context.Context, shared *weirv1.SharedObjects, dige
 
 // Record implements cas.Guard.
 func (s *Store) Record(ctx context.Context, digest string, exists bool) error {
+	if err := s.addOwner(ctx, digest, s.scope.Team, exists); err != nil {
+		return err
+	}
+	s.Allow(digest)
+	return nil
+}
+
+// addOwner records an owner of an object. existed reports whether the object was stored before that owner supplied it.
+func (s *Store) addOwner(ctx context.Context, digest, owner string, existed bool) error {
 	if s.scope.OnlyTeam {
 		return nil
 	}
-	add := []string{s.scope.Team}
-	if exists {
+	add := []string{owner}
+	if existed {
 		owners, err := s.owners(ctx, digest)
 		if err != nil {
 			return err
 		}
 		if len(owners) == 0 { // The first record must not revoke access from teams that could read the unowned object.
-			add = []string{Unowned, DefaultTeam, s.scope.Team}
+			add = []string{Unowned, DefaultTeam, owner}
 		}
 	}
 	for _, owner := range add {
@@ -137,6 +146,5 @@ func (s *Store) Record(ctx context.Context, digest string, exists bool) error {
 			return err
 		}
 	}
-	s.Allow(digest)
 	return nil
 }

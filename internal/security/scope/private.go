@@ -9,6 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/blob/proxy"
 )
 
 // PrivateVariable is the environment variable in which an agent passes its private directories to a worker, as a JSON array.
@@ -79,6 +80,9 @@ func (p Private) Allows(path string, opened os.FileInfo) bool {
 // Buckets returns the bucket policy of a scope. A nil scope comes from a leader of an earlier release, and selects the
 // open mode.
 func Buckets(scope *weirv1.TaskScope, storeURL string) *bucket.Policy {
+	if client, ok := proxy.Open(storeURL); ok {
+		return &bucket.Policy{Remote: client}
+	}
 	mode := scope.GetBuckets().GetMode()
 	policy := &bucket.Policy{
 		Store: storeURL, Team: scope.GetTeam(),

@@ -4,7 +4,7 @@
 // can write by hand, assemble in an expression, or emit from a command. Validating a spec cannot find all of those
 // references, so each is checked when it is opened: keys and digests by Store, local paths by Private, and bucket URLs
 // by the policy that Buckets returns. The leader decides what a task may access (weirv1.TaskScope); this package
-// enforces it. Start with ForTask.
+// enforces it. Start with ForTask. Confined applies the same limits to a process that is not trusted to check them.
 package scope
 
 import (
@@ -89,9 +89,12 @@ func hasAnyPrefix(key string, prefixes []string) bool {
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
 }
 
-func (s *Store) mayRead(key string) bool {
-	return hasAnyPrefix(key, s.scope.Readable) || hasAnyPrefix(key, s.scope.Writable)
+// MayRead reports whether a scope includes a key that is not a content-addressed object.
+func MayRead(scope *weirv1.TaskScope, key string) bool {
+	return hasAnyPrefix(key, scope.GetReadable()) || hasAnyPrefix(key, scope.GetWritable())
 }
+
+func (s *Store) mayRead(key string) bool { return MayRead(s.scope, key) }
 
 func (s *Store) checkWrite(key string) error {
 	if !hasAnyPrefix(key, s.scope.Writable) {

@@ -1,0 +1,184 @@
+package proxy
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"strconv"
+	"sync"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/bucket"
+)
+
+const (
+	// maxCalls bounds the concurrent calls that carry content, and thus the server's memory. Further calls wait.
+	maxCalls = 8
+	// maxOpenObjects bounds the bucket objects that the server keeps open. When it is reached, all are forgotten.
+	maxOpenObjects = 64
+)
+
+type server struct {
+	store   blob.Store
+	buckets *bucket.Policy
+	slots   chan struct{} // has one element per call that carries content
+
+	mu   sync.Mutex                // guards open
+	open map[string]*bucket.Object // by URL
+}
+
+// Handler serves a store, and the buckets that a policy allows. Its memory use does not depend on the size of objects
+// if store is a blob.Streamer: large uploads pass through a temporary file.
+func Handler(store blob.Store, buckets *bucket.Policy) http.Handler {
+	return &server{store: store, buckets: buckets, slots: make(chan struct{}, maxCalls), open: make(map[string]*bucket.Object)}
+}
+
+// content is a result that is sent as it is.
+type content struct {
+	io.ReadCloser
+	size int64
+}
+
+func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.ContentLength != 0 || r.URL.Query().Has("bytes") {
+		select {
+		case s.slots <- struct{}{}:
+			defer func() { <-s.slots }()
+		case <-r.Context().Done():
+			return
+		}
+	}
+	value, err := s.call(r)
+	if err != nil {
+		_, _ = io.Copy(io.Discard, r.Body) // A client that is still sending would miss the response.
+		w.WriteHeader(http.StatusInternalServerError)
+		value = encodeError(err)
+	}
+	if c, ok := value.(content); ok {
+		defer c.Close()
+		w.Header().Set("Content-Length", strconv.FormatInt(c.size, 10))
+		_, _ = io.Copy(w, c) // After an error, the client finds the body too short.
+		return
+	}
+	_ = json.NewEncoder(w).Encode(value) // It fails only if the client is gone.
+}
+
+// call performs the operation of a request.
+func (s *server) call(r *http.Request) (any, error) {
+	ctx, args := r.Context(), r.URL.Query()
+	key := args.Get("key")
+	switch op := r.URL.Path[1:]; op {
+	case "put", "put-unsynced", "create":
+		return s.write(r, op, key)
+	case "get":
+		limit, err := strconv.ParseInt(args.Get("bytes"), 10, 64)
+		if err != nil {
+			return nil, err
+		}
+		reader, size, err := blob.Stream(ctx, s.store, key, limit)
+		return content{reader, size}, err
+	case "list":
+		return s.store.List(ctx, key)
+	case "touch":
+		return s.store.Touch(ctx, key)
+	case "delete":
+		return true, s.store.Delete(ctx, key)
+	case "find":
+		return s.buckets.Find(ctx, key)
+	case "below":
+		return s.buckets.Below(ctx, key)
+	case "stat-object":
+		object, err := s.openObject(ctx, key)
+		if err != nil {
+			return nil, err
+		}
+		return objectInfo{object.Size(), object.ModTime()}, nil
+	case "read-object":
+		return s.readObject(ctx, key, args.Get("offset"), args.Get("bytes"))
+	default:
+		return nil, fmt.Errorf("store proxy: unknown operation %q", op)
+	}
+}
+
+func (s *server) write(r *http.Request, op, key string) (written bool, err error) {
+	body, release, err := readBody(r)
+	if err != nil {
+		return false, &fs.PathError{Op: "receive", Path: key, Err: err}
+	}
+	defer release()
+	switch op {
+	case "create":
+		return s.store.Create(r.Context(), key, body)
+	case "put-unsynced":
+		return true, s.store.PutUnsynced(r.Context(), key, body)
+	}
+	return true, s.store.Put(r.Context(), key, body)
+}
+
+// readBody returns the body of a request, which is valid until release is called. A large one is a mapping of a
+// temporary file, whose pages the kernel can reclaim.
+func readBody(r *http.Request) (body []byte, release func(), err error) {
+	if r.ContentLength < 0 {
+		return nil, nil, errors.New("the request has no Content-Length")
+	}
+	if r.ContentLength <= blockBytes {
+		body = blob.GetBuffer(r.ContentLength)
+		_, err = io.ReadFull(r.Body, body)
+		return body, func() { blob.Recycle(body) }, err
+	}
+	file, err := os.CreateTemp("", "upload-")
+	if err != nil {
+		return nil, nil, err
+	}
+	defer file.Close() // The mapping outlives it.
+	if err := os.Remove(file.Name()); err != nil {
+		return nil, nil, err
+	}
+	if _, err := io.CopyN(file, r.Body, r.ContentLength); err != nil {
+		return nil, nil, err
+	}
+	body, err = unix.Mmap(int(file.Fd()), 0, int(r.ContentLength), unix.PROT_READ, unix.MAP_SHARED)
+	return body, func() { _ = unix.Munmap(body) }, err // It cannot fail for a valid mapping.
+}
+
+// openObject opens a bucket object, and keeps it for the reads that follow, so that they share its connections.
+func (s *server) openObject(ctx context.Context, url string) (*bucket.Object, error) {
+	object, err := s.buckets.OpenObject(ctx, url)
+	if err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.open) >= maxOpenObjects {
+		clear(s.open) // Closing one would fail its reads in flight, and it holds only connections that time out.
+	}
+	s.open[url] = object
+	return object, nil
+}
+
+func (s *server) readObject(ctx context.Context, url, offsetText, sizeText string) (content, error) {
+	offset, offsetErr := strconv.ParseInt(offsetText, 10, 64)
+	size, sizeErr := strconv.ParseInt(sizeText, 10, 64)
+	if offsetErr != nil || sizeErr != nil || offset < 0 || size <= 0 || size > blockBytes {
+		return content{}, fmt.Errorf("store proxy: invalid range of %s bytes at %s", sizeText, offsetText)
+	}
+	s.mu.Lock()
+	object := s.open[url]
+	s.mu.Unlock()
+	if object == nil {
+		var err error
+		if object, err = s.openObject(ctx, url); err != nil {
+			return content{}, err
+		}
+	}
+	block := make([]byte, size)
+	return content{io.NopCloser(bytes.NewReader(block)), size}, object.ReadRange(ctx, block, offset)
+}
