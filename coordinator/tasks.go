@@ -10,14 +10,11 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/checkpointer"
-	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
-	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/internal/routing"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/coordinator/internal/stepcache"
-	"github.com/weir-ml/weir/coordinator/internal/taskscope"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/state/rules"
@@ -259,6 +256,9 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	if report.Number != 0 {
 		c.last = report.Number
 	}
+	if err := checkTraining(c.taskID, report); err != nil {
+		return err
+	}
 	delivery := &weirv1.TaskDelivery{TaskId: c.taskID}
 	switch r := report.Report.(type) {
 	case *weirv1.TaskReport_Progress:
@@ -299,7 +299,11 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	case *weirv1.TaskReport_Damage:
 		return checkpointer.ReportDamage(ctx, c.Term, r.Damage)
 	case *weirv1.TaskReport_Outputs:
-		if !r.Outputs.GetOwnershipRecorded() { // The worker runs an earlier release.
+		if err := checkExport(c.sent.Spec, r.Outputs.GetOutputs()); err != nil {
+			delivery.Delivery = &weirv1.TaskDelivery_Failure{Failure: &weirv1.TaskFailure{Message: err.Error(), Permanent: true}}
+			break
+		}
+		if !r.Outputs.GetOwnershipRecorded() && !c.isConfined() { // The worker runs an earlier release.
 			c.owners.For(c.Term).RecordOutputs(ctx, c.taskID, r.Outputs.GetOutputs())
 		}
 		delivery.Delivery = &weirv1.TaskDelivery_Outputs{Outputs: &weirv1.TaskOutputs{Outputs: r.Outputs.GetOutputs()}}
@@ -386,20 +390,6 @@ func endOfStream(err error) error {
 		return nil
 	}
 	return err
-}
-
-// scopeOfTask returns the team data that a worker or parameter server may access, or nil for a serving process.
-func (l *leaderState) scopeOfTask(ctx context.Context, task stateview.Task) (*weirv1.TaskScope, error) {
-	ctx, cancel := context.WithTimeout(ctx, consensus.RPCTimeout)
-	defer cancel()
-	limits, err := taskscope.Resolver{View: l.ViewAll, Blobs: l.Blobs(), TeamOfRun: l.runs().TeamOf}.Resolve(ctx, task)
-	if err != nil {
-		return nil, status.Errorf(codes.Unavailable, "look up the inputs of task %s: %v", task.Spec.GetTaskId(), err)
-	}
-	if limits != nil && task.Spec.GetRole() == weirv1.Role_ROLE_WORKER {
-		ownership.AddBuckets(l.Term, limits)
-	}
-	return limits, nil
 }
 
 // servingAccess returns the access rules for serving processes. It omits user tokens, because users' requests pass

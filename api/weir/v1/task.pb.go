@@ -1346,6 +1346,42 @@ func (x *TaskFolder) GetCode() *Content {
 	return nil
 }
 
+type GetScopeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetScopeRequest) Reset() {
+	*x = GetScopeRequest{}
+	mi := &file_weir_v1_task_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetScopeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetScopeRequest) ProtoMessage() {}
+
+func (x *GetScopeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_task_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetScopeRequest.ProtoReflect.Descriptor instead.
+func (*GetScopeRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{11}
+}
+
 // TaskReport carries exactly one of its fields.
 type TaskReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1380,7 +1416,7 @@ type TaskReport struct {
 
 func (x *TaskReport) Reset() {
 	*x = TaskReport{}
-	mi := &file_weir_v1_task_proto_msgTypes[11]
+	mi := &file_weir_v1_task_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1392,7 +1428,7 @@ func (x *TaskReport) String() string {
 func (*TaskReport) ProtoMessage() {}
 
 func (x *TaskReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[11]
+	mi := &file_weir_v1_task_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1405,7 +1441,7 @@ func (x *TaskReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskReport.ProtoReflect.Descriptor instead.
 func (*TaskReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TaskReport) GetNumber() uint64 {
@@ -1698,7 +1734,7 @@ type CopyReport struct {
 
 func (x *CopyReport) Reset() {
 	*x = CopyReport{}
-	mi := &file_weir_v1_task_proto_msgTypes[12]
+	mi := &file_weir_v1_task_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1710,7 +1746,7 @@ func (x *CopyReport) String() string {
 func (*CopyReport) ProtoMessage() {}
 
 func (x *CopyReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[12]
+	mi := &file_weir_v1_task_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1723,7 +1759,7 @@ func (x *CopyReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyReport.ProtoReflect.Descriptor instead.
 func (*CopyReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CopyReport) GetTraining() string {
@@ -1802,7 +1838,7 @@ type TaskHello struct {
 
 func (x *TaskHello) Reset() {
 	*x = TaskHello{}
-	mi := &file_weir_v1_task_proto_msgTypes[13]
+	mi := &file_weir_v1_task_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1814,7 +1850,7 @@ func (x *TaskHello) String() string {
 func (*TaskHello) ProtoMessage() {}
 
 func (x *TaskHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[13]
+	mi := &file_weir_v1_task_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1827,7 +1863,7 @@ func (x *TaskHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskHello.ProtoReflect.Descriptor instead.
 func (*TaskHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TaskHello) GetTaskId() string {
@@ -1915,7 +1951,7 @@ type CheckpointPart struct {
 
 func (x *CheckpointPart) Reset() {
 	*x = CheckpointPart{}
-	mi := &file_weir_v1_task_proto_msgTypes[14]
+	mi := &file_weir_v1_task_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1927,7 +1963,7 @@ func (x *CheckpointPart) String() string {
 func (*CheckpointPart) ProtoMessage() {}
 
 func (x *CheckpointPart) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[14]
+	mi := &file_weir_v1_task_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1940,7 +1976,7 @@ func (x *CheckpointPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPart.ProtoReflect.Descriptor instead.
 func (*CheckpointPart) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CheckpointPart) GetTraining() string {
@@ -1994,7 +2030,7 @@ type CheckpointDamage struct {
 
 func (x *CheckpointDamage) Reset() {
 	*x = CheckpointDamage{}
-	mi := &file_weir_v1_task_proto_msgTypes[15]
+	mi := &file_weir_v1_task_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2006,7 +2042,7 @@ func (x *CheckpointDamage) String() string {
 func (*CheckpointDamage) ProtoMessage() {}
 
 func (x *CheckpointDamage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[15]
+	mi := &file_weir_v1_task_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2019,7 +2055,7 @@ func (x *CheckpointDamage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointDamage.ProtoReflect.Descriptor instead.
 func (*CheckpointDamage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CheckpointDamage) GetTraining() string {
@@ -2066,7 +2102,7 @@ type CheckpointDigest struct {
 
 func (x *CheckpointDigest) Reset() {
 	*x = CheckpointDigest{}
-	mi := &file_weir_v1_task_proto_msgTypes[16]
+	mi := &file_weir_v1_task_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2078,7 +2114,7 @@ func (x *CheckpointDigest) String() string {
 func (*CheckpointDigest) ProtoMessage() {}
 
 func (x *CheckpointDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[16]
+	mi := &file_weir_v1_task_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2091,7 +2127,7 @@ func (x *CheckpointDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointDigest.ProtoReflect.Descriptor instead.
 func (*CheckpointDigest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CheckpointDigest) GetTraining() string {
@@ -2151,7 +2187,7 @@ type TaskOutputs struct {
 
 func (x *TaskOutputs) Reset() {
 	*x = TaskOutputs{}
-	mi := &file_weir_v1_task_proto_msgTypes[17]
+	mi := &file_weir_v1_task_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2163,7 +2199,7 @@ func (x *TaskOutputs) String() string {
 func (*TaskOutputs) ProtoMessage() {}
 
 func (x *TaskOutputs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[17]
+	mi := &file_weir_v1_task_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2176,7 +2212,7 @@ func (x *TaskOutputs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskOutputs.ProtoReflect.Descriptor instead.
 func (*TaskOutputs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TaskOutputs) GetOutputs() map[string]string {
@@ -2213,7 +2249,7 @@ type TaskFailure struct {
 
 func (x *TaskFailure) Reset() {
 	*x = TaskFailure{}
-	mi := &file_weir_v1_task_proto_msgTypes[18]
+	mi := &file_weir_v1_task_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2225,7 +2261,7 @@ func (x *TaskFailure) String() string {
 func (*TaskFailure) ProtoMessage() {}
 
 func (x *TaskFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[18]
+	mi := &file_weir_v1_task_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2238,7 +2274,7 @@ func (x *TaskFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFailure.ProtoReflect.Descriptor instead.
 func (*TaskFailure) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TaskFailure) GetMessage() string {
@@ -2294,7 +2330,7 @@ type Obstacle struct {
 
 func (x *Obstacle) Reset() {
 	*x = Obstacle{}
-	mi := &file_weir_v1_task_proto_msgTypes[19]
+	mi := &file_weir_v1_task_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2306,7 +2342,7 @@ func (x *Obstacle) String() string {
 func (*Obstacle) ProtoMessage() {}
 
 func (x *Obstacle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[19]
+	mi := &file_weir_v1_task_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2319,7 +2355,7 @@ func (x *Obstacle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Obstacle.ProtoReflect.Descriptor instead.
 func (*Obstacle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Obstacle) GetReason() string {
@@ -2341,7 +2377,7 @@ type Accusation struct {
 
 func (x *Accusation) Reset() {
 	*x = Accusation{}
-	mi := &file_weir_v1_task_proto_msgTypes[20]
+	mi := &file_weir_v1_task_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2353,7 +2389,7 @@ func (x *Accusation) String() string {
 func (*Accusation) ProtoMessage() {}
 
 func (x *Accusation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[20]
+	mi := &file_weir_v1_task_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2366,7 +2402,7 @@ func (x *Accusation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Accusation.ProtoReflect.Descriptor instead.
 func (*Accusation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Accusation) GetTaskId() string {
@@ -2407,7 +2443,7 @@ type ServingStatus struct {
 
 func (x *ServingStatus) Reset() {
 	*x = ServingStatus{}
-	mi := &file_weir_v1_task_proto_msgTypes[21]
+	mi := &file_weir_v1_task_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2419,7 +2455,7 @@ func (x *ServingStatus) String() string {
 func (*ServingStatus) ProtoMessage() {}
 
 func (x *ServingStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[21]
+	mi := &file_weir_v1_task_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2432,7 +2468,7 @@ func (x *ServingStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingStatus.ProtoReflect.Descriptor instead.
 func (*ServingStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ServingStatus) GetVersion() uint64 {
@@ -2487,7 +2523,7 @@ type TaskOrder struct {
 
 func (x *TaskOrder) Reset() {
 	*x = TaskOrder{}
-	mi := &file_weir_v1_task_proto_msgTypes[22]
+	mi := &file_weir_v1_task_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2535,7 @@ func (x *TaskOrder) String() string {
 func (*TaskOrder) ProtoMessage() {}
 
 func (x *TaskOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[22]
+	mi := &file_weir_v1_task_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2548,7 @@ func (x *TaskOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskOrder.ProtoReflect.Descriptor instead.
 func (*TaskOrder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TaskOrder) GetOrder() isTaskOrder_Order {
@@ -2725,7 +2761,7 @@ type StopTask struct {
 
 func (x *StopTask) Reset() {
 	*x = StopTask{}
-	mi := &file_weir_v1_task_proto_msgTypes[23]
+	mi := &file_weir_v1_task_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2737,7 +2773,7 @@ func (x *StopTask) String() string {
 func (*StopTask) ProtoMessage() {}
 
 func (x *StopTask) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[23]
+	mi := &file_weir_v1_task_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2750,7 +2786,7 @@ func (x *StopTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopTask.ProtoReflect.Descriptor instead.
 func (*StopTask) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StopTask) GetReason() string {
@@ -2885,7 +2921,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
 	"\n" +
 	"TaskFolder\x12$\n" +
-	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\xda\x06\n" +
+	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\x11\n" +
+	"\x0fGetScopeRequest\"\xda\x06\n" +
 	"\n" +
 	"TaskReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
@@ -3000,9 +3037,10 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\bStopTask\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason2E\n" +
 	"\vNodeService\x126\n" +
-	"\aConnect\x12\x13.weir.v1.NodeReport\x1a\x12.weir.v1.NodeOrder(\x010\x012B\n" +
+	"\aConnect\x12\x13.weir.v1.NodeReport\x1a\x12.weir.v1.NodeOrder(\x010\x012|\n" +
 	"\vTaskService\x123\n" +
-	"\x04Join\x12\x13.weir.v1.TaskReport\x1a\x12.weir.v1.TaskOrder(\x010\x01B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x04Join\x12\x13.weir.v1.TaskReport\x1a\x12.weir.v1.TaskOrder(\x010\x01\x128\n" +
+	"\bGetScope\x12\x18.weir.v1.GetScopeRequest\x1a\x12.weir.v1.TaskScopeB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_task_proto_rawDescOnce sync.Once
@@ -3016,7 +3054,7 @@ func file_weir_v1_task_proto_rawDescGZIP() []byte {
 	return file_weir_v1_task_proto_rawDescData
 }
 
-var file_weir_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_weir_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_weir_v1_task_proto_goTypes = []any{
 	(*NodeReport)(nil),            // 0: weir.v1.NodeReport
 	(*FilesSought)(nil),           // 1: weir.v1.FilesSought
@@ -3029,65 +3067,66 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*TaskSize)(nil),              // 8: weir.v1.TaskSize
 	(*TaskSpec)(nil),              // 9: weir.v1.TaskSpec
 	(*TaskFolder)(nil),            // 10: weir.v1.TaskFolder
-	(*TaskReport)(nil),            // 11: weir.v1.TaskReport
-	(*CopyReport)(nil),            // 12: weir.v1.CopyReport
-	(*TaskHello)(nil),             // 13: weir.v1.TaskHello
-	(*CheckpointPart)(nil),        // 14: weir.v1.CheckpointPart
-	(*CheckpointDamage)(nil),      // 15: weir.v1.CheckpointDamage
-	(*CheckpointDigest)(nil),      // 16: weir.v1.CheckpointDigest
-	(*TaskOutputs)(nil),           // 17: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),           // 18: weir.v1.TaskFailure
-	(*Obstacle)(nil),              // 19: weir.v1.Obstacle
-	(*Accusation)(nil),            // 20: weir.v1.Accusation
-	(*ServingStatus)(nil),         // 21: weir.v1.ServingStatus
-	(*TaskOrder)(nil),             // 22: weir.v1.TaskOrder
-	(*StopTask)(nil),              // 23: weir.v1.StopTask
-	nil,                           // 24: weir.v1.TaskStatus.OutputsEntry
-	nil,                           // 25: weir.v1.TaskSpec.EnvironmentEntry
-	nil,                           // 26: weir.v1.TaskOutputs.OutputsEntry
-	(*ServingLoad)(nil),           // 27: weir.v1.ServingLoad
-	(*ExaminationAnswer)(nil),     // 28: weir.v1.ExaminationAnswer
-	(*TaskWaits)(nil),             // 29: weir.v1.TaskWaits
-	(*NodeHealth)(nil),            // 30: weir.v1.NodeHealth
-	(*RoutesApplied)(nil),         // 31: weir.v1.RoutesApplied
-	(*GaugeSeries)(nil),           // 32: weir.v1.GaugeSeries
-	(*InputFile)(nil),             // 33: weir.v1.InputFile
-	(*Node)(nil),                  // 34: weir.v1.Node
-	(*NodeFault)(nil),             // 35: weir.v1.NodeFault
-	(TaskState)(0),                // 36: weir.v1.TaskState
-	(*Exit)(nil),                  // 37: weir.v1.Exit
-	(*Checkpoint)(nil),            // 38: weir.v1.Checkpoint
-	(*JobReport)(nil),             // 39: weir.v1.JobReport
-	(*Software)(nil),              // 40: weir.v1.Software
-	(*Idle)(nil),                  // 41: weir.v1.Idle
-	(*Routes)(nil),                // 42: weir.v1.Routes
-	(*Examination)(nil),           // 43: weir.v1.Examination
-	(*JobOrder)(nil),              // 44: weir.v1.JobOrder
-	(*StackRequest)(nil),          // 45: weir.v1.StackRequest
-	(*CommandFault)(nil),          // 46: weir.v1.CommandFault
-	(*Resources)(nil),             // 47: weir.v1.Resources
-	(Role)(0),                     // 48: weir.v1.Role
-	(*timestamppb.Timestamp)(nil), // 49: google.protobuf.Timestamp
-	(*Content)(nil),               // 50: weir.v1.Content
-	(*TaskSecret)(nil),            // 51: weir.v1.TaskSecret
-	(*TaskScope)(nil),             // 52: weir.v1.TaskScope
-	(*Doors)(nil),                 // 53: weir.v1.Doors
-	(*GangPlace)(nil),             // 54: weir.v1.GangPlace
-	(*JobPlace)(nil),              // 55: weir.v1.JobPlace
-	(*SoftwareCheck)(nil),         // 56: weir.v1.SoftwareCheck
-	(*StallCheck)(nil),            // 57: weir.v1.StallCheck
-	(*Progress)(nil),              // 58: weir.v1.Progress
-	(*StreamAppend)(nil),          // 59: weir.v1.StreamAppend
-	(*TimingReport)(nil),          // 60: weir.v1.TimingReport
-	(*Fence)(nil),                 // 61: weir.v1.Fence
-	(*SegmentLosses)(nil),         // 62: weir.v1.SegmentLosses
-	(*HeldStatus)(nil),            // 63: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 64: weir.v1.Assignment
-	(*Deployment)(nil),            // 65: weir.v1.Deployment
-	(*HeldModels)(nil),            // 66: weir.v1.HeldModels
-	(*Yield)(nil),                 // 67: weir.v1.Yield
-	(*Stream)(nil),                // 68: weir.v1.Stream
-	(*SourceFiles)(nil),           // 69: weir.v1.SourceFiles
+	(*GetScopeRequest)(nil),       // 11: weir.v1.GetScopeRequest
+	(*TaskReport)(nil),            // 12: weir.v1.TaskReport
+	(*CopyReport)(nil),            // 13: weir.v1.CopyReport
+	(*TaskHello)(nil),             // 14: weir.v1.TaskHello
+	(*CheckpointPart)(nil),        // 15: weir.v1.CheckpointPart
+	(*CheckpointDamage)(nil),      // 16: weir.v1.CheckpointDamage
+	(*CheckpointDigest)(nil),      // 17: weir.v1.CheckpointDigest
+	(*TaskOutputs)(nil),           // 18: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),           // 19: weir.v1.TaskFailure
+	(*Obstacle)(nil),              // 20: weir.v1.Obstacle
+	(*Accusation)(nil),            // 21: weir.v1.Accusation
+	(*ServingStatus)(nil),         // 22: weir.v1.ServingStatus
+	(*TaskOrder)(nil),             // 23: weir.v1.TaskOrder
+	(*StopTask)(nil),              // 24: weir.v1.StopTask
+	nil,                           // 25: weir.v1.TaskStatus.OutputsEntry
+	nil,                           // 26: weir.v1.TaskSpec.EnvironmentEntry
+	nil,                           // 27: weir.v1.TaskOutputs.OutputsEntry
+	(*ServingLoad)(nil),           // 28: weir.v1.ServingLoad
+	(*ExaminationAnswer)(nil),     // 29: weir.v1.ExaminationAnswer
+	(*TaskWaits)(nil),             // 30: weir.v1.TaskWaits
+	(*NodeHealth)(nil),            // 31: weir.v1.NodeHealth
+	(*RoutesApplied)(nil),         // 32: weir.v1.RoutesApplied
+	(*GaugeSeries)(nil),           // 33: weir.v1.GaugeSeries
+	(*InputFile)(nil),             // 34: weir.v1.InputFile
+	(*Node)(nil),                  // 35: weir.v1.Node
+	(*NodeFault)(nil),             // 36: weir.v1.NodeFault
+	(TaskState)(0),                // 37: weir.v1.TaskState
+	(*Exit)(nil),                  // 38: weir.v1.Exit
+	(*Checkpoint)(nil),            // 39: weir.v1.Checkpoint
+	(*JobReport)(nil),             // 40: weir.v1.JobReport
+	(*Software)(nil),              // 41: weir.v1.Software
+	(*Idle)(nil),                  // 42: weir.v1.Idle
+	(*Routes)(nil),                // 43: weir.v1.Routes
+	(*Examination)(nil),           // 44: weir.v1.Examination
+	(*JobOrder)(nil),              // 45: weir.v1.JobOrder
+	(*StackRequest)(nil),          // 46: weir.v1.StackRequest
+	(*CommandFault)(nil),          // 47: weir.v1.CommandFault
+	(*Resources)(nil),             // 48: weir.v1.Resources
+	(Role)(0),                     // 49: weir.v1.Role
+	(*timestamppb.Timestamp)(nil), // 50: google.protobuf.Timestamp
+	(*Content)(nil),               // 51: weir.v1.Content
+	(*TaskSecret)(nil),            // 52: weir.v1.TaskSecret
+	(*TaskScope)(nil),             // 53: weir.v1.TaskScope
+	(*Doors)(nil),                 // 54: weir.v1.Doors
+	(*GangPlace)(nil),             // 55: weir.v1.GangPlace
+	(*JobPlace)(nil),              // 56: weir.v1.JobPlace
+	(*SoftwareCheck)(nil),         // 57: weir.v1.SoftwareCheck
+	(*StallCheck)(nil),            // 58: weir.v1.StallCheck
+	(*Progress)(nil),              // 59: weir.v1.Progress
+	(*StreamAppend)(nil),          // 60: weir.v1.StreamAppend
+	(*TimingReport)(nil),          // 61: weir.v1.TimingReport
+	(*Fence)(nil),                 // 62: weir.v1.Fence
+	(*SegmentLosses)(nil),         // 63: weir.v1.SegmentLosses
+	(*HeldStatus)(nil),            // 64: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 65: weir.v1.Assignment
+	(*Deployment)(nil),            // 66: weir.v1.Deployment
+	(*HeldModels)(nil),            // 67: weir.v1.HeldModels
+	(*Yield)(nil),                 // 68: weir.v1.Yield
+	(*Stream)(nil),                // 69: weir.v1.Stream
+	(*SourceFiles)(nil),           // 70: weir.v1.SourceFiles
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3095,83 +3134,85 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	4,  // 2: weir.v1.NodeReport.heartbeat:type_name -> weir.v1.NodeHeartbeat
 	5,  // 3: weir.v1.NodeReport.goodbye:type_name -> weir.v1.NodeGoodbye
 	2,  // 4: weir.v1.NodeReport.files_seen:type_name -> weir.v1.FilesSeen
-	27, // 5: weir.v1.NodeReport.serving_load:type_name -> weir.v1.ServingLoad
-	28, // 6: weir.v1.NodeReport.examined:type_name -> weir.v1.ExaminationAnswer
-	29, // 7: weir.v1.NodeReport.waits:type_name -> weir.v1.TaskWaits
-	30, // 8: weir.v1.NodeReport.health:type_name -> weir.v1.NodeHealth
-	31, // 9: weir.v1.NodeReport.routes_applied:type_name -> weir.v1.RoutesApplied
-	32, // 10: weir.v1.NodeReport.usage:type_name -> weir.v1.GaugeSeries
-	33, // 11: weir.v1.FilesSought.files:type_name -> weir.v1.InputFile
-	34, // 12: weir.v1.NodeHello.node:type_name -> weir.v1.Node
+	28, // 5: weir.v1.NodeReport.serving_load:type_name -> weir.v1.ServingLoad
+	29, // 6: weir.v1.NodeReport.examined:type_name -> weir.v1.ExaminationAnswer
+	30, // 7: weir.v1.NodeReport.waits:type_name -> weir.v1.TaskWaits
+	31, // 8: weir.v1.NodeReport.health:type_name -> weir.v1.NodeHealth
+	32, // 9: weir.v1.NodeReport.routes_applied:type_name -> weir.v1.RoutesApplied
+	33, // 10: weir.v1.NodeReport.usage:type_name -> weir.v1.GaugeSeries
+	34, // 11: weir.v1.FilesSought.files:type_name -> weir.v1.InputFile
+	35, // 12: weir.v1.NodeHello.node:type_name -> weir.v1.Node
 	6,  // 13: weir.v1.NodeHello.tasks:type_name -> weir.v1.TaskStatus
-	35, // 14: weir.v1.NodeHello.fault:type_name -> weir.v1.NodeFault
-	36, // 15: weir.v1.TaskStatus.state:type_name -> weir.v1.TaskState
-	37, // 16: weir.v1.TaskStatus.exit:type_name -> weir.v1.Exit
-	24, // 17: weir.v1.TaskStatus.outputs:type_name -> weir.v1.TaskStatus.OutputsEntry
-	38, // 18: weir.v1.TaskStatus.saved:type_name -> weir.v1.Checkpoint
-	39, // 19: weir.v1.TaskStatus.job:type_name -> weir.v1.JobReport
-	40, // 20: weir.v1.TaskStatus.software:type_name -> weir.v1.Software
-	41, // 21: weir.v1.TaskStatus.idle:type_name -> weir.v1.Idle
+	36, // 14: weir.v1.NodeHello.fault:type_name -> weir.v1.NodeFault
+	37, // 15: weir.v1.TaskStatus.state:type_name -> weir.v1.TaskState
+	38, // 16: weir.v1.TaskStatus.exit:type_name -> weir.v1.Exit
+	25, // 17: weir.v1.TaskStatus.outputs:type_name -> weir.v1.TaskStatus.OutputsEntry
+	39, // 18: weir.v1.TaskStatus.saved:type_name -> weir.v1.Checkpoint
+	40, // 19: weir.v1.TaskStatus.job:type_name -> weir.v1.JobReport
+	41, // 20: weir.v1.TaskStatus.software:type_name -> weir.v1.Software
+	42, // 21: weir.v1.TaskStatus.idle:type_name -> weir.v1.Idle
 	9,  // 22: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
 	1,  // 23: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
-	42, // 24: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
-	43, // 25: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
+	43, // 24: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
+	44, // 25: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
 	8,  // 26: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
-	44, // 27: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
-	45, // 28: weir.v1.NodeOrder.stack_requests:type_name -> weir.v1.StackRequest
-	46, // 29: weir.v1.NodeOrder.fault:type_name -> weir.v1.CommandFault
-	47, // 30: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
-	48, // 31: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
-	25, // 32: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
-	47, // 33: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
-	33, // 34: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
-	49, // 35: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
-	50, // 36: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
+	45, // 27: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
+	46, // 28: weir.v1.NodeOrder.stack_requests:type_name -> weir.v1.StackRequest
+	47, // 29: weir.v1.NodeOrder.fault:type_name -> weir.v1.CommandFault
+	48, // 30: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
+	49, // 31: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
+	26, // 32: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
+	48, // 33: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
+	34, // 34: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
+	50, // 35: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
+	51, // 36: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
 	10, // 37: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
-	38, // 38: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
-	51, // 39: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
-	52, // 40: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
-	53, // 41: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
-	54, // 42: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
-	55, // 43: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
-	56, // 44: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
-	50, // 45: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
-	57, // 46: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
-	50, // 47: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
-	13, // 48: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
-	58, // 49: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
-	14, // 50: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
-	16, // 51: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
-	17, // 52: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
-	18, // 53: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
-	20, // 54: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
-	21, // 55: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
-	15, // 56: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
-	19, // 57: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
-	12, // 58: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	59, // 59: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
-	60, // 60: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
-	61, // 61: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	62, // 62: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
-	26, // 63: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	61, // 64: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	61, // 65: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	63, // 66: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	39, // 38: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
+	52, // 39: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
+	53, // 40: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
+	54, // 41: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
+	55, // 42: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
+	56, // 43: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
+	57, // 44: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
+	51, // 45: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
+	58, // 46: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
+	51, // 47: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
+	14, // 48: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
+	59, // 49: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
+	15, // 50: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
+	17, // 51: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
+	18, // 52: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
+	19, // 53: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
+	21, // 54: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
+	22, // 55: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
+	16, // 56: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
+	20, // 57: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
+	13, // 58: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
+	60, // 59: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
+	61, // 60: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
+	62, // 61: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	63, // 62: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	27, // 63: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	62, // 64: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	62, // 65: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	64, // 66: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
 	9,  // 67: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	64, // 68: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	38, // 69: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	65, // 70: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	23, // 71: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	66, // 72: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	67, // 73: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	68, // 74: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	69, // 75: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	65, // 68: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	39, // 69: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	66, // 70: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	24, // 71: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	67, // 72: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	68, // 73: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	69, // 74: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	70, // 75: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
 	0,  // 76: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	11, // 77: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	7,  // 78: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	22, // 79: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	78, // [78:80] is the sub-list for method output_type
-	76, // [76:78] is the sub-list for method input_type
+	12, // 77: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	11, // 78: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
+	7,  // 79: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	23, // 80: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	53, // 81: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
+	79, // [79:82] is the sub-list for method output_type
+	76, // [76:79] is the sub-list for method input_type
 	76, // [76:76] is the sub-list for extension type_name
 	76, // [76:76] is the sub-list for extension extendee
 	0,  // [0:76] is the sub-list for field type_name
@@ -3210,7 +3251,7 @@ func file_weir_v1_task_proto_init() {
 		(*NodeReport_RoutesApplied)(nil),
 		(*NodeReport_Usage)(nil),
 	}
-	file_weir_v1_task_proto_msgTypes[11].OneofWrappers = []any{
+	file_weir_v1_task_proto_msgTypes[12].OneofWrappers = []any{
 		(*TaskReport_Hello)(nil),
 		(*TaskReport_Progress)(nil),
 		(*TaskReport_Part)(nil),
@@ -3228,8 +3269,8 @@ func file_weir_v1_task_proto_init() {
 		(*TaskReport_ListSource)(nil),
 		(*TaskReport_Timing)(nil),
 	}
-	file_weir_v1_task_proto_msgTypes[18].OneofWrappers = []any{}
-	file_weir_v1_task_proto_msgTypes[22].OneofWrappers = []any{
+	file_weir_v1_task_proto_msgTypes[19].OneofWrappers = []any{}
+	file_weir_v1_task_proto_msgTypes[23].OneofWrappers = []any{
 		(*TaskOrder_Spec)(nil),
 		(*TaskOrder_Assignment)(nil),
 		(*TaskOrder_Checkpoint)(nil),
@@ -3249,7 +3290,7 @@ func file_weir_v1_task_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_task_proto_rawDesc), len(file_weir_v1_task_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -125,7 +125,8 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	TaskService_Join_FullMethodName = "/weir.v1.TaskService/Join"
+	TaskService_Join_FullMethodName     = "/weir.v1.TaskService/Join"
+	TaskService_GetScope_FullMethodName = "/weir.v1.TaskService/GetScope"
 )
 
 // TaskServiceClient is the client API for TaskService service.
@@ -136,6 +137,8 @@ const (
 type TaskServiceClient interface {
 	// A task that loses its stream continues with its last orders and reconnects.
 	Join(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TaskReport, TaskOrder], error)
+	// Returns the scope that Join sends with the task's spec. The store proxy of a pod enforces it.
+	GetScope(ctx context.Context, in *GetScopeRequest, opts ...grpc.CallOption) (*TaskScope, error)
 }
 
 type taskServiceClient struct {
@@ -159,6 +162,16 @@ func (c *taskServiceClient) Join(ctx context.Context, opts ...grpc.CallOption) (
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type TaskService_JoinClient = grpc.BidiStreamingClient[TaskReport, TaskOrder]
 
+func (c *taskServiceClient) GetScope(ctx context.Context, in *GetScopeRequest, opts ...grpc.CallOption) (*TaskScope, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TaskScope)
+	err := c.cc.Invoke(ctx, TaskService_GetScope_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TaskServiceServer is the server API for TaskService service.
 // All implementations must embed UnimplementedTaskServiceServer
 // for forward compatibility.
@@ -167,6 +180,8 @@ type TaskService_JoinClient = grpc.BidiStreamingClient[TaskReport, TaskOrder]
 type TaskServiceServer interface {
 	// A task that loses its stream continues with its last orders and reconnects.
 	Join(grpc.BidiStreamingServer[TaskReport, TaskOrder]) error
+	// Returns the scope that Join sends with the task's spec. The store proxy of a pod enforces it.
+	GetScope(context.Context, *GetScopeRequest) (*TaskScope, error)
 	mustEmbedUnimplementedTaskServiceServer()
 }
 
@@ -179,6 +194,9 @@ type UnimplementedTaskServiceServer struct{}
 
 func (UnimplementedTaskServiceServer) Join(grpc.BidiStreamingServer[TaskReport, TaskOrder]) error {
 	return status.Error(codes.Unimplemented, "method Join not implemented")
+}
+func (UnimplementedTaskServiceServer) GetScope(context.Context, *GetScopeRequest) (*TaskScope, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetScope not implemented")
 }
 func (UnimplementedTaskServiceServer) mustEmbedUnimplementedTaskServiceServer() {}
 func (UnimplementedTaskServiceServer) testEmbeddedByValue()                     {}
@@ -208,13 +226,36 @@ func _TaskService_Join_Handler(srv interface{}, stream grpc.ServerStream) error 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type TaskService_JoinServer = grpc.BidiStreamingServer[TaskReport, TaskOrder]
 
+func _TaskService_GetScope_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetScopeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TaskServiceServer).GetScope(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TaskService_GetScope_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TaskServiceServer).GetScope(ctx, req.(*GetScopeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // TaskService_ServiceDesc is the grpc.ServiceDesc for TaskService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
 var TaskService_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "weir.v1.TaskService",
 	HandlerType: (*TaskServiceServer)(nil),
-	Methods:     []grpc.MethodDesc{},
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "GetScope",
+			Handler:    _TaskService_GetScope_Handler,
+		},
+	},
 	Streams: []grpc.StreamDesc{
 		{
 			StreamName:    "Join",

@@ -217,6 +217,7 @@ var ruleByMethod = map[string]Rule{
 	weirv1.MachineService_Enter_FullMethodName:       leaderRule(RoleJoining, RoleNode, RoleCoordinator),
 	weirv1.MachineService_Examine_FullMethodName:     anyCoordinatorRule(RoleCoordinator),
 	weirv1.TaskService_Join_FullMethodName:           leaderRule(RoleTask),
+	weirv1.TaskService_GetScope_FullMethodName:       leaderRule(RoleTask),
 
 	healthv1.Health_Check_FullMethodName:                             anyCoordinatorRule(RoleUser, RoleNode, RoleTask, RoleCoordinator),
 	healthv1.Health_Watch_FullMethodName:                             anyCoordinatorRule(RoleUser, RoleNode, RoleTask, RoleCoordinator),
