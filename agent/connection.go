@@ -237,8 +237,13 @@ func (a *Agent) diagnose(ctx context.Context, request *weirv1.Examination) {
 		response.Knocks = enroll.ProbeAll(ctx, dial, request.Knock)
 	} else {
 		machine := enroll.Machine{Store: a.store, Dirs: []string{a.cfg.Directory, a.cfg.Cache}, Certificate: a.certificate()}
-		response.Findings = append(machine.Diagnose(ctx, request.GetClock().AsTime(), time.Now()), a.checkIsolation())
-		response.Findings = append(append(response.Findings, a.checkRuns()...), a.diagnoseHealth())
+		response.Findings = machine.Diagnose(ctx, request.GetClock().AsTime(), time.Now())
+		if a.cfg.Engine != nil { // Its tasks run elsewhere.
+			response.Findings = append(response.Findings, a.checkEngine())
+		} else {
+			response.Findings = append(append(response.Findings, a.checkIsolation()), a.checkRuns()...)
+		}
+		response.Findings = append(response.Findings, a.diagnoseHealth())
 		if listener, err := a.cfg.TaskPorts.Listen(a.cfg.Host, portrange.ListenTCP); err != nil {
 			response.Findings = append(response.Findings,
 				&weirv1.Examined{Check: "ports", State: enroll.Error, Text: "no port is available for tasks: " + err.Error()})

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/dispatch"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -22,8 +23,10 @@ func (a *Agent) newDispatcher(e engine.Engine) *dispatch.Dispatcher {
 	root := dispatch.StatusRoot(a.cfg.Node)
 	return dispatch.New(dispatch.Config{
 		Engine: e, Store: a.store, Logger: a.logger, StatusRoot: root,
-		EncodeOrder: func(spec *weirv1.TaskSpec) ([]byte, error) { return a.encodeOrder(spec, root) },
-		OnStatus:    a.setEngineStatus, OnWait: a.setWaitReason, HasLeader: a.connected.Load,
+		NewTask: func(spec *weirv1.TaskSpec) (engine.Task, error) {
+			return a.newEngineTask(spec, root, e.Isolation().Proxy)
+		},
+		OnStatus: a.setEngineStatus, OnWait: a.setWaitReason, HasLeader: a.connected.Load,
 	})
 }
 
@@ -138,6 +141,26 @@ func (a *Agent) addEngineInfo(hello *weirv1.NodeHello) {
 	for id := range a.waitReasons {
 		a.unreportedWaits[id] = true
 	}
+}
+
+// checkEngine is the finding of 'weir doctor --cluster' about what user code on the engine can reach.
+func (a *Agent) checkEngine() *weirv1.Examined {
+	finding := &weirv1.Examined{Check: "sandbox", State: enroll.Warning}
+	if gap := a.cfg.Engine.Isolation().Gap; gap != "" {
+		finding.Text = "runs are not isolated: " + gap
+		return finding
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, t := range a.tasks {
+		if t.spec.GetRole() == weirv1.Role_ROLE_SERVE {
+			finding.Text = "runs are isolated, but deployments are not: the code of a model that is served here can read the models and checkpoints " +
+				"of all teams; give the role operator only to users whom all teams trust"
+			return finding
+		}
+	}
+	finding.State, finding.Text = enroll.OK, "a step's container has no credentials, and reaches only the data of its run"
+	return finding
 }
 
 // errCapacityChanged ends a stream whose hello has an outdated capacity.

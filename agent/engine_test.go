@@ -59,6 +59,8 @@ func newFakeEngine(t *testing.T, store blob.Store) *fakeEngine {
 
 func (e *fakeEngine) Name() string { return "lender" }
 
+func (e *fakeEngine) Isolation() engine.Isolation { return engine.Isolation{} }
+
 func (e *fakeEngine) Capacity(context.Context) (engine.Capacity, error) {
 	return engine.Capacity{Total: &weirv1.Resources{CpuMillis: 64000, MemoryBytes: 1 << 36}, Largest: &weirv1.Resources{CpuMillis: 8000, MemoryBytes: 1 << 33}}, nil
 }

@@ -11,7 +11,9 @@ import (
 
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/weir-ml/weir/agent/engine"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/serve/discovery"
 )
 
@@ -36,37 +38,56 @@ type Settings struct {
 	LogFormat string    `json:"log_format"`
 	// LogLimitBytes is as in Config.
 	LogLimitBytes int64 `json:"log_limit_bytes,omitempty"`
-	// Environment has the blob store credentials and the agent's nodeVariables. It overrides the machine's environment.
+	// Environment has the agent's nodeVariables and, unless Storage is a proxy, the blob store credentials. It overrides
+	// the machine's environment.
 	Environment []string `json:"environment,omitempty"`
 	// Reports is the blob key prefix under which tasks store their statuses.
 	Reports string `json:"reports"`
 }
 
-// credentialPrefixes are the name prefixes of the variables that hold blob store credentials.
-var credentialPrefixes = []string{"AWS_", "AZURE_", "GOOGLE_"}
-
-// encodeOrder returns the JSON Order for a task.
-func (r *runner) encodeOrder(spec *weirv1.TaskSpec, statusPrefix string) ([]byte, error) {
+// newEngineTask returns a task with its JSON Order. If proxy is the URL of the task's store proxy, only that process gets
+// the store's URL and credentials.
+func (r *runner) newEngineTask(spec *weirv1.TaskSpec, statusRoot, proxy string) (engine.Task, error) {
+	task := engine.Task{Spec: spec}
 	text, err := protojson.Marshal(spec)
 	if err != nil {
-		return nil, err
+		return task, err
 	}
 	settings := Settings{
 		Node: r.cfg.Node, Coordinators: r.addresses(), Authority: r.authority(), Storage: r.cfg.Storage,
-		LogLevel: r.cfg.TaskLogLevel, LogFormat: r.cfg.TaskLogFormat, Reports: statusPrefix, TaskPorts: r.cfg.TaskPorts,
+		LogLevel: r.cfg.TaskLogLevel, LogFormat: r.cfg.TaskLogFormat, Reports: statusRoot, TaskPorts: r.cfg.TaskPorts,
 		LogLimitBytes: r.cfg.LogLimitBytes,
 	}
+	store := ProxySettings{Storage: r.cfg.Storage}
 	for _, variable := range r.cfg.Environment {
-		name, _, _ := strings.Cut(variable, "=")
-		isCredential := slices.ContainsFunc(credentialPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
-		if isCredential || slices.Contains(nodeVariables, name) {
+		if name, _, _ := strings.Cut(variable, "="); bucket.IsVariable(name) {
+			store.Environment = append(store.Environment, variable)
+		} else if slices.Contains(nodeVariables, name) {
 			settings.Environment = append(settings.Environment, variable)
 		}
 	}
 	if spec.GetRole() == weirv1.Role_ROLE_SERVE {
 		settings.Environment = append(settings.Environment, discovery.TracingVariables(r.cfg.Environment)...)
 	}
-	return json.Marshal(Order{settings, text})
+	if proxy == "" {
+		settings.Environment = append(settings.Environment, store.Environment...)
+	} else {
+		settings.Storage = proxy
+		if task.ProxySettings, err = json.Marshal(store); err != nil {
+			return task, err
+		}
+	}
+	task.Order, err = json.Marshal(Order{settings, text})
+	return task, err
+}
+
+// TaskSpec decodes the order's spec.
+func (o Order) TaskSpec() (*weirv1.TaskSpec, error) {
+	spec := new(weirv1.TaskSpec)
+	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(o.Spec, spec); err != nil {
+		return nil, fmt.Errorf("read the task spec: %w", err)
+	}
+	return spec, nil
 }
 
 // ReadOrders reads a sequence of JSON values, each of which is an order or a list of orders.

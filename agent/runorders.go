@@ -11,8 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protojson"
-
 	"github.com/weir-ml/weir/agent/engine"
 	"github.com/weir-ml/weir/agent/internal/device"
 	"github.com/weir-ml/weir/agent/internal/dispatch"
@@ -123,8 +121,8 @@ func RunOrders(ctx context.Context, orders []Order, store blob.Store, allocation
 func RejectOrders(orders []Order, store blob.Store, reason error, logger *slog.Logger) {
 	r := &runner{logger: logger}
 	for _, order := range orders {
-		spec := new(weirv1.TaskSpec)
-		if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(order.Spec, spec); err != nil {
+		spec, err := order.TaskSpec()
+		if err != nil {
 			continue // its task id is unknown
 		}
 		status := r.startFailure(spec, reason)
@@ -146,9 +144,9 @@ const (
 // runSlot runs one task in a slot. It returns the order of the task that replaces it, if there is one. Otherwise it
 // returns the task's exit if the task ended in TASK_STATE_LOST, which covers every abnormal termination.
 func (r *runner) runSlot(ctx context.Context, order Order, messages *engine.Messages) (lostExit *weirv1.Exit, next *Order, err error) {
-	spec := new(weirv1.TaskSpec)
-	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(order.Spec, spec); err != nil {
-		return nil, nil, fmt.Errorf("read the task spec: %w", err)
+	spec, err := order.TaskSpec()
+	if err != nil {
+		return nil, nil, err
 	}
 	statusWriter := dispatch.NewStatusWriter(r.store, order.Settings.Reports, spec.GetTaskId(), r.logger)
 	onStatus := func(status *weirv1.TaskStatus) {

@@ -38,7 +38,7 @@ func (r *runner) checkSandbox() *weirv1.Examined {
 	finding := &weirv1.Examined{Check: "sandbox", State: enroll.Warning}
 	switch {
 	case r.users == nil:
-		finding.Text = "runs are not isolated: they share the agent's user and namespaces, and can read the files of the agent and of other runs; " +
+		finding.Text = "runs are not isolated: they share the agent's user and namespaces, and can read the store's credentials and the data of all teams; " +
 			"to isolate them, run the agent as root on Linux with --user-ids"
 	case r.users.noSandbox == errSandboxOff:
 		finding.Text = "runs share the host's /tmp, /dev/shm and process list: " + errSandboxOff.Error()

@@ -23,6 +23,8 @@ var ErrRefused = errors.New("refused")
 type Engine interface {
 	// Name returns the kind of engine: "slurm" or "kubernetes".
 	Name() string
+	// Isolation describes how the engine separates user code from the cluster's credentials. It does not change.
+	Isolation() Isolation
 	// Capacity returns the resources that the engine could allocate to this node's tasks, whether or not they are free,
 	// since gangs can wait in its queue. It is polled periodically.
 	Capacity(ctx context.Context) (Capacity, error)
@@ -37,6 +39,15 @@ type Engine interface {
 	// few seconds. It may report less often while no task is waiting or running. It returns when ctx is canceled or the
 	// engine does not respond. A task that is not listed well after its submission is gone.
 	Watch(ctx context.Context, update func([]TaskInfo)) error
+}
+
+// Isolation describes what user code on an engine can reach.
+type Isolation struct {
+	// Proxy is the store URL at which a task finds `weir task proxy`, which the engine runs beside it and out of its
+	// reach (EN5). If it is empty, each task holds the store's credentials.
+	Proxy string
+	// Gap explains why user code can reach the data of other teams, and what to do about it. It is empty if it cannot.
+	Gap string
 }
 
 // Capacity describes the resources that an engine can allocate.
@@ -66,6 +77,9 @@ type Task struct {
 	// Order is the input of `weir task run`, as one JSON value. It contains secrets. The command reads it from the
 	// --order file or from standard input, and runs several tasks if it gets several values.
 	Order []byte
+	// ProxySettings is the content of the --settings file of `weir task proxy`, if the engine runs one. It then has the
+	// store's credentials, and Order has none.
+	ProxySettings []byte
 }
 
 // State is the state of a task in the engine.

@@ -3,10 +3,11 @@ package kubernetes
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
+	"math"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/weir-ml/weir/agent/engine"
@@ -47,7 +48,10 @@ func (e *Engine) Capacity(ctx context.Context) (engine.Capacity, error) {
 	if err != nil {
 		return engine.Capacity{}, err
 	}
-	capacity, devices := capacityOf(machines.Items, e.template.spec)
+	capacity, devices, err := capacityOf(machines.Items, e.template.spec)
+	if err != nil {
+		return engine.Capacity{}, err
+	}
 	capacity.RunsImages = true
 	e.mu.Lock()
 	e.devices = devices
@@ -64,14 +68,17 @@ func (e *Engine) Capacity(ctx context.Context) (engine.Capacity, error) {
 
 // capacityOf sums the resources of the nodes that accept pods with this spec. It keeps only the labels that all of them
 // share.
-func capacityOf(machines []machine, spec object) (engine.Capacity, deviceNames) {
+func capacityOf(machines []machine, spec object) (engine.Capacity, deviceNames, error) {
 	capacity := engine.Capacity{Total: new(weirv1.Resources), Largest: new(weirv1.Resources)}
 	devices := make(deviceNames)
 	for _, m := range machines {
 		if !m.accepts(spec) {
 			continue
 		}
-		allocatable := m.resources(devices)
+		allocatable, err := m.resources(devices)
+		if err != nil {
+			return engine.Capacity{}, nil, fmt.Errorf("the Kubernetes node %s: %w", m.Metadata.Name, err)
+		}
 		for dst, combine := range map[*weirv1.Resources]func(a, b uint64) uint64{capacity.Total: sum, capacity.Largest: maxUint64} {
 			dst.CpuMillis = uint32(combine(uint64(dst.CpuMillis), uint64(allocatable.CpuMillis)))
 			dst.MemoryBytes = combine(dst.MemoryBytes, allocatable.MemoryBytes)
@@ -88,7 +95,7 @@ func capacityOf(machines []machine, spec object) (engine.Capacity, deviceNames) 
 		}
 		maps.DeleteFunc(capacity.Labels, func(name, value string) bool { return m.Metadata.Labels[name] != value })
 	}
-	return capacity, devices
+	return capacity, devices, nil
 }
 
 func sum(a, b uint64) uint64       { return a + b }
@@ -113,41 +120,29 @@ func (n deviceNames) name(kind string) string {
 }
 
 // resources returns what a node can allocate to tasks, and adds its device names to devices.
-func (m machine) resources(devices deviceNames) *weirv1.Resources {
-	cpu, memory := parseQuantity(m.Status.Allocatable["cpu"]), parseQuantity(m.Status.Allocatable["memory"])
-	allocatable := &weirv1.Resources{CpuMillis: uint32(cpu * 1000), MemoryBytes: uint64(max(memory-runnerMemory, 0))}
-	for _, name := range slices.Sorted(maps.Keys(m.Status.Allocatable)) {
-		n := uint32(parseQuantity(m.Status.Allocatable[name]))
-		_, kind, ok := strings.Cut(name, "/")
-		if !ok || n == 0 {
-			continue
+func (m machine) resources(devices deviceNames) (*weirv1.Resources, error) {
+	allocatable := new(weirv1.Resources)
+	for _, name := range append([]string{"cpu", "memory"}, slices.Sorted(maps.Keys(m.Status.Allocatable))...) {
+		_, kind, isDevice := strings.Cut(name, "/")
+		amount, err := parseQuantity(m.Status.Allocatable[name])
+		switch {
+		case err != nil:
+			return nil, fmt.Errorf("allocatable %s: %w", name, err)
+		case name == "cpu":
+			allocatable.CpuMillis = uint32(math.Round(amount * 1000))
+		case name == "memory":
+			allocatable.MemoryBytes = uint64(max(amount-runnerMemory-proxyMemory, 0))
+		case !isDevice || amount < 1:
+		case kind == gpu:
+			devices[kind] = name
+			allocatable.Gpus += uint32(amount)
+		default:
+			devices[kind] = name
+			if allocatable.Devices == nil {
+				allocatable.Devices = make(map[string]uint32)
+			}
+			allocatable.Devices[kind] = uint32(amount)
 		}
-		devices[kind] = name
-		if kind == gpu {
-			allocatable.Gpus += n
-			continue
-		}
-		if allocatable.Devices == nil {
-			allocatable.Devices = make(map[string]uint32)
-		}
-		allocatable.Devices[kind] = n
 	}
-	return allocatable
-}
-
-// quantitySuffixes are the suffixes of Kubernetes quantities.
-var quantitySuffixes = map[string]float64{
-	"n": 1e-9, "u": 1e-6, "m": 1e-3, "": 1, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "P": 1e15, "E": 1e18,
-	"Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40, "Pi": 1 << 50, "Ei": 1 << 60,
-}
-
-// parseQuantity parses a Kubernetes quantity, such as 7910m, 16Gi or 2e3. It returns 0 for invalid input.
-func parseQuantity(text string) float64 {
-	number := strings.TrimRight(text, "numkMGTPEi")
-	unit, ok := quantitySuffixes[text[len(number):]]
-	value, err := strconv.ParseFloat(number, 64)
-	if !ok || err != nil {
-		return 0
-	}
-	return value * unit
+	return allocatable, nil
 }

@@ -2,6 +2,9 @@ package kubernetes
 
 import (
 	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/goccy/go-yaml"
@@ -41,7 +44,10 @@ func TestCapacityOfNodes(t *testing.T) {
 		if err := yaml.Unmarshal([]byte(test.spec), &spec); err != nil {
 			t.Fatal(err)
 		}
-		capacity, devices := capacityOf(machines, spec)
+		capacity, devices, err := capacityOf(machines, spec)
+		if err != nil {
+			t.Fatal(err)
+		}
 		if gpus := capacity.Total.Gpus; gpus != 0 && (gpus != 8 || capacity.Largest.Devices["fpga"] != 1 || devices.name("fpga") != "xilinx.com/fpga") {
 			t.Errorf("%s: wrong devices in %v", name, capacity.Total)
 		}
@@ -51,10 +57,47 @@ func TestCapacityOfNodes(t *testing.T) {
 	}
 }
 
+// recorded decodes objects that Kubernetes 1.34 returned, without the fields that are irrelevant here.
+func recorded[T any](t *testing.T, name string) (value T) {
+	t.Helper()
+	content, err := os.ReadFile(filepath.Join("testdata", name))
+	if err == nil {
+		err = json.Unmarshal(content, &value)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return value
+}
+
+func TestCapacityOfARealNode(t *testing.T) {
+	node := recorded[machine](t, "node.json")
+	capacity, _, err := capacityOf([]machine{node}, nil)
+	if want := uint64(24578784<<10 - runnerMemory - proxyMemory); err != nil || capacity.Total.GetMemoryBytes() != want || capacity.Total.GetCpuMillis() != 2000 {
+		t.Errorf("got %v, %v; want 2 CPUs and %d bytes", capacity.Total, err, want)
+	}
+	for name, value := range map[string]string{"memory": "24 GB", "cpu": "", "nvidia.com/gpu": "two"} {
+		node := recorded[machine](t, "node.json")
+		node.Status.Allocatable[name] = value
+		if _, _, err := capacityOf([]machine{node}, nil); err == nil || !strings.Contains(err.Error(), "node node1: allocatable "+name+": invalid quantity") {
+			t.Errorf("%s=%q: got %v", name, value, err)
+		}
+	}
+}
+
 func TestQuantities(t *testing.T) {
-	for text, want := range map[string]float64{"8": 8, "7910m": 7.91, "16Gi": 16 << 30, "2e3": 2000, "1.5k": 1500, "100n": 1e-7, "x": 0, "": 0, "5Q": 0, "5mm": 0} {
-		if got := parseQuantity(text); got < want*(1-1e-12) || got > want*(1+1e-12) {
-			t.Errorf("%q is %v, want %v", text, got, want)
+	valid := map[string]float64{"0": 0, "8": 8, "+.5": 0.5, "3.": 3, "2e3": 2000, "2E3": 2000, "5e-1": 0.5, "1.5k": 1500}
+	for suffix, unit := range quantitySuffixes {
+		valid["7"+suffix] = 7 * unit
+	}
+	for text, want := range valid {
+		if got, err := parseQuantity(text); err != nil || got != want {
+			t.Errorf("%q is %v, %v; want %v", text, got, err, want)
+		}
+	}
+	for _, text := range []string{"", "x", "Ki", "5Q", "5mm", "5K", "5ki", "-1", "NaN", "Inf", "0x10", "1_000", " 1", "1e999"} {
+		if got, err := parseQuantity(text); err == nil {
+			t.Errorf("%q is %v, want an error", text, got)
 		}
 	}
 }

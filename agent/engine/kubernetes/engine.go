@@ -1,8 +1,9 @@
 // Package kubernetes runs tasks as Kubernetes pods. It creates, deletes and watches the pods, and reports why they are
 // pending or gone. Everything else is done inside the pod by `weir task run`.
 //
-// Start with New. The decisions are pure functions: pod.go builds a pod's manifest, podstatus.go interprets its status,
-// capacity.go sums the nodes, and gang.go implements gang scheduling, whose actions reconcile.go performs.
+// Start with New. The decisions are pure functions: pod.go builds a pod's manifest, isolation.go keeps credentials out
+// of the task's container, podstatus.go interprets a pod's status, capacity.go sums the nodes, and gang.go implements
+// gang scheduling, whose actions reconcile.go performs.
 package kubernetes
 
 import (
@@ -22,6 +23,7 @@ import (
 	"github.com/weir-ml/weir/agent/engine"
 	"github.com/weir-ml/weir/agent/engine/kubernetes/apiserver"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob/proxy"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -37,6 +39,10 @@ type Config struct {
 	// volumes, variables and the service account. Its container "task", or else its first one, runs the task. Default:
 	// none.
 	Template []byte
+	// Storage is the URL of the blob store, and Environment is the agent's. The volumes that hold the store, or a file
+	// of credentials that a variable names, are hidden from tasks.
+	Storage     string
+	Environment []string
 	// Limit is the total capacity for tasks, regardless of the current nodes. Default: the capacity of the nodes.
 	Limit *weirv1.Resources
 	// Logger receives the engine's log. Default: none.
@@ -53,6 +59,8 @@ type Engine struct {
 	mu sync.Mutex // guards the fields below
 	// pods are this agent's pods by uid; nil until the first list.
 	pods map[string]pod
+	// events has the latest event that explains a wait, by pod uid.
+	events map[string]event
 	// gangs are the gangs that have not started, by id. Only Watch modifies a gang once it is here.
 	gangs map[string]*gang
 	// dropped are removed tasks that their gangs must stop waiting for.
@@ -107,6 +115,11 @@ func OwnImage(ctx context.Context, client *apiserver.Client) (string, error) {
 // Name returns "kubernetes".
 func (e *Engine) Name() string { return "kubernetes" }
 
+// Isolation implements engine.Engine.
+func (e *Engine) Isolation() engine.Isolation {
+	return engine.Isolation{Proxy: proxy.URL(proxySocket), Gap: e.cfg.isolationGap(e.template)}
+}
+
 func (e *Engine) path(kind string) string {
 	return "/api/v1/namespaces/" + e.cfg.Namespace + "/" + kind
 }
@@ -121,7 +134,8 @@ func (e *Engine) Submit(ctx context.Context, request engine.Gang) error {
 	for _, task := range request.Tasks {
 		manifest := e.cfg.manifest(e.template, request, id, task, devices)
 		g.members = append(g.members, member{
-			taskID: task.Spec.GetTaskId(), name: podName(request.Name, task.Spec.GetTaskId()), manifest: manifest, order: task.Order,
+			taskID: task.Spec.GetTaskId(), name: podName(request.Name, task.Spec.GetTaskId()), manifest: manifest,
+			secret: map[string][]byte{orderFile: task.Order, settingsFile: task.ProxySettings},
 		})
 	}
 	if err := e.createPods(ctx, g); err != nil {
@@ -186,6 +200,14 @@ func (e *Engine) Watch(ctx context.Context, update func([]engine.TaskInfo)) erro
 			wait.Notify(e.changed)
 		})
 	})
+	wg.Go(func() {
+		apiserver.ListAndWatch(ctx, e.client, e.path("events"), url.Values{"fieldSelector": {eventSelector}}, e.cfg.Logger, func(events map[string]event) {
+			e.mu.Lock()
+			defer e.mu.Unlock()
+			e.events = latestEvents(events)
+			wait.Notify(e.changed)
+		})
+	})
 	ticks := time.Tick(reconcileInterval)
 	for first := true; ; {
 		select {
@@ -230,7 +252,7 @@ func (e *Engine) taskInfos() []engine.TaskInfo {
 	known := maps.Clone(e.vanished)
 	for uid, p := range e.pods {
 		if _, ok := known[p.task()]; !ok || !e.removed[uid] {
-			known[p.task()] = p.taskInfo()
+			known[p.task()] = p.taskInfo(e.events[uid])
 		}
 	}
 	for _, g := range e.gangs {

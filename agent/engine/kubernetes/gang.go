@@ -29,8 +29,8 @@ type member struct {
 	taskID   string
 	name     string
 	manifest object
-	order    []byte
-	uid      string // empty while the pod does not exist
+	secret   map[string][]byte // the data of its Secret
+	uid      string            // empty while the pod does not exist
 }
 
 // partialTimeout is how long a partially scheduled gang keeps its nodes without progress.
@@ -78,7 +78,7 @@ func (g *gang) nextAction(pods map[string]pod, now time.Time) action {
 		if p.isScheduled() {
 			numScheduled++
 		} else {
-			reason = cmp.Or(reason, p.waitReason())
+			reason = cmp.Or(reason, p.waitReason(event{}))
 		}
 	}
 	if numScheduled != g.numScheduled || g.changedAt.IsZero() {

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/weir-ml/weir/agent/engine"
@@ -29,6 +30,9 @@ const (
 	programDir = "/run/weir/program" // the Weir binary, for images that lack it
 	orderFile  = "order.json"
 )
+
+// orderVolume is the name of the volume at orderDir.
+const orderVolume = "weir-order"
 
 const (
 	// nonRootID is the user and group id of tasks, unless the template sets others.
@@ -74,15 +78,15 @@ func podName(gang, taskID string) string {
 func (c Config) manifest(t template, gang engine.Gang, gangID string, task engine.Task, devices deviceNames) object {
 	name := podName(gang.Name, task.Spec.GetTaskId())
 	labels := object{"app.kubernetes.io/managed-by": "weir", nodeLabel: labelValue(c.Node), gangLabel: gangID}
-	annotations := object{taskAnnotation: task.Spec.GetTaskId(), sizeAnnotation: fmt.Sprint(len(gang.Tasks))}
+	annotations := merge(object{taskAnnotation: task.Spec.GetTaskId(), sizeAnnotation: fmt.Sprint(len(gang.Tasks))}, withoutIdentity(t))
 	if t.labels[queueLabel] != nil && len(gang.Tasks) > 1 {
 		labels[groupLabel], annotations[groupSizeAnnotation] = gangID, fmt.Sprint(len(gang.Tasks))
 	}
-	volumes := []any{
-		object{"name": "weir-order", "secret": object{"secretName": name}},
+	volumes := append([]any{
+		secretVolume(orderVolume, name, orderFile),
 		object{"name": "weir-work", "emptyDir": object{}},
 		object{"name": "weir-shared-memory", "emptyDir": object{"medium": "Memory"}}, // the default of 64 MB is too small for PyTorch
-	}
+	}, proxyVolumes(name)...)
 	container, initContainers := c.container(t, task.Spec, devices)
 	if initContainers != nil {
 		volumes = append(volumes, object{"name": "weir-program", "emptyDir": object{}})
@@ -91,7 +95,7 @@ func (c Config) manifest(t template, gang engine.Gang, gangID string, task engin
 		"restartPolicy":                 "Never", // the leader decides about restarts
 		"terminationGracePeriodSeconds": int(task.Spec.GetGraceMs()/1000) + runnerGrace,
 		"containers":                    concat(t.sidecars, container),
-		"initContainers":                concat(initContainers, t.init...),
+		"initContainers":                slices.Concat([]any{c.proxy(t)}, initContainers, t.init),
 		"volumes":                       concat(list(t.spec, "volumes"), volumes...),
 	}, merge(t.spec, object{
 		"automountServiceAccountToken": false, "enableServiceLinks": false,
@@ -105,6 +109,11 @@ func (c Config) manifest(t template, gang engine.Gang, gangID string, task engin
 	}
 }
 
+// secretVolume returns a volume with one file of a Secret.
+func secretVolume(name, secret, file string) object {
+	return object{"name": name, "secret": object{"secretName": secret, "items": []any{object{"key": file, "path": file}}}}
+}
+
 // restrictedContext returns the default security context of containers.
 func restrictedContext() object {
 	return object{"allowPrivilegeEscalation": false, "capabilities": object{"drop": []any{"ALL"}}}
@@ -115,7 +124,8 @@ func (c Config) container(t template, spec *weirv1.TaskSpec, devices deviceNames
 	image, _ := t.container["image"].(string)
 	image = cmp.Or(spec.GetImage(), image, c.Image)
 	mounts := []any{
-		object{"name": "weir-order", "mountPath": orderDir, "readOnly": true},
+		object{"name": orderVolume, "mountPath": orderDir, "readOnly": true},
+		object{"name": socketVolume, "mountPath": socketDir, "readOnly": true},
 		object{"name": "weir-work", "mountPath": workDir},
 		object{"name": "weir-shared-memory", "mountPath": "/dev/shm"},
 	}
@@ -127,8 +137,8 @@ func (c Config) container(t template, spec *weirv1.TaskSpec, devices deviceNames
 	}
 	task["name"], task["image"] = taskContainer, image
 	task["resources"] = resources(spec.GetResources(), devices)
-	task["volumeMounts"] = concat(list(t.container, "volumeMounts"), mounts...)
-	task["env"] = concat(list(t.container, "env"),
+	task["volumeMounts"] = concat(c.taskMounts(t), mounts...)
+	task["env"] = concat(taskVariables(t),
 		object{"name": "WEIR_HOST", "valueFrom": object{"fieldRef": object{"fieldPath": "status.podIP"}}},
 		object{"name": "TMPDIR", "value": workDir}, object{"name": "HOME", "value": workDir},
 	)

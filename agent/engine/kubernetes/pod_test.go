@@ -10,13 +10,18 @@ import (
 )
 
 // buildPod returns the manifest of a task's pod after a JSON round trip.
-func buildPod(t *testing.T, yaml string, spec *weirv1.TaskSpec) (pod map[string]any) {
+func buildPod(t *testing.T, yaml string, spec *weirv1.TaskSpec) map[string]any {
+	t.Helper()
+	return buildPodWith(t, Config{}, yaml, spec)
+}
+
+func buildPodWith(t *testing.T, cfg Config, yaml string, spec *weirv1.TaskSpec) (pod map[string]any) {
 	t.Helper()
 	template, err := parseTemplate([]byte(yaml))
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg := Config{Node: "kubernetes", Image: "weir:1"}
+	cfg.Node, cfg.Image = "kubernetes", "weir:1"
 	task := engine.Task{Spec: spec}
 	content, err := json.Marshal(cfg.manifest(template, engine.Gang{Name: "digits-7-train", Tasks: []engine.Task{task, task}}, "a1", task, deviceNames{gpu: "amd.com/gpu"}))
 	if err == nil {

@@ -40,18 +40,22 @@ type condition struct {
 }
 
 type containerStatus struct {
-	Name  string `json:"name"`
-	State struct {
-		Waiting *struct {
-			Reason  string `json:"reason"`
-			Message string `json:"message"`
-		} `json:"waiting"`
-		Terminated *struct {
-			ExitCode int32  `json:"exitCode"`
-			Reason   string `json:"reason"`
-			Message  string `json:"message"`
-		} `json:"terminated"`
-	} `json:"state"`
+	Name      string         `json:"name"`
+	State     containerState `json:"state"`
+	LastState containerState `json:"lastState"`
+}
+
+type containerState struct {
+	Waiting *struct {
+		Reason  string `json:"reason"`
+		Message string `json:"message"`
+	} `json:"waiting"`
+	Running    *struct{} `json:"running"`
+	Terminated *struct {
+		ExitCode int32  `json:"exitCode"`
+		Reason   string `json:"reason"`
+		Message  string `json:"message"`
+	} `json:"terminated"`
 }
 
 func (p pod) task() string { return p.Metadata.Annotations[taskAnnotation] }
@@ -86,13 +90,50 @@ func joinReason(reason, message string) string {
 // startingReasons are the waiting reasons of a container that is starting normally.
 var startingReasons = []string{"ContainerCreating", "PodInitializing"}
 
-// waitReason returns why a pod is not running yet, or "" if it is starting normally.
-func (p pod) waitReason() string {
+// waitReason returns why a pod is not running yet, or "" if Kubernetes has reported nothing. The kubelet reports some
+// causes, such as a failed mount, only in latest, the pod's latest event.
+func (p pod) waitReason(latest event) string {
 	if c := p.condition("PodScheduled", "False"); c != nil {
 		return joinReason(c.Reason, c.Message)
 	}
+	if reason := p.proxyFailure(); reason != "" {
+		return reason
+	}
+	var starting string
 	for _, c := range slices.Concat(p.Status.InitContainers, p.Status.Containers) {
-		if waiting := c.State.Waiting; waiting != nil && !slices.Contains(startingReasons, waiting.Reason) {
+		switch waiting := c.State.Waiting; {
+		case waiting != nil && !slices.Contains(startingReasons, waiting.Reason):
+			return joinReason(waiting.Reason, waiting.Message)
+		case waiting != nil:
+			starting = cmp.Or(starting, waiting.Reason)
+		case c.State.Running != nil && c.Name != proxyContainer && c.Name != programContainer && p.Status.Phase == "Pending":
+			starting = "PodInitializing: container " + c.Name + " is running"
+			latest = event{} // It is about an earlier stage.
+		}
+	}
+	return cmp.Or(joinReason(latest.Reason, latest.Message), starting)
+}
+
+// proxyFailure returns the error of a store proxy that has exited and not been restarted yet, or "". The task waits for it.
+func (p pod) proxyFailure() string {
+	for _, c := range p.Status.InitContainers {
+		if exit := cmp.Or(c.State.Terminated, c.LastState.Terminated); c.Name == proxyContainer && c.State.Running == nil && exit != nil && exit.ExitCode != 0 {
+			return "container " + c.Name + " is restarting: " + cmp.Or(lastLine(exit.Message), exit.Reason)
+		}
+	}
+	return ""
+}
+
+// startError returns why a pod can never start, or "". The kubelet retries these errors forever, although their cause is
+// in the pod's spec. A missing image, Secret or volume may still be created, so a pod waits for those.
+func (p pod) startError() string {
+	for _, c := range slices.Concat(p.Status.InitContainers, p.Status.Containers) {
+		waiting := c.State.Waiting
+		if waiting == nil {
+			continue
+		}
+		breaksPolicy := waiting.Reason == "CreateContainerConfigError" && (strings.Contains(waiting.Message, "runAsNonRoot") || strings.Contains(waiting.Message, "non-root"))
+		if waiting.Reason == "InvalidImageName" || breaksPolicy {
 			return joinReason(waiting.Reason, waiting.Message)
 		}
 	}
@@ -116,20 +157,26 @@ func (p pod) disruptionReason() string {
 // deletedReason is the reason for a pod that was deleted without a disruption condition.
 const deletedReason = "its pod was deleted"
 
-// taskInfo returns the state of the pod's task.
-func (p pod) taskInfo() engine.TaskInfo {
+// taskInfo returns the state of the pod's task, given the pod's latest event.
+func (p pod) taskInfo(latest event) engine.TaskInfo {
 	s := engine.TaskInfo{TaskID: p.task(), State: engine.Waiting, Machine: p.Spec.NodeName}
 	switch {
 	case p.hasEnded():
 		s.State, s.Exit = engine.Gone, p.exit()
 		s.Reason = s.Exit.GetMessage()
-	case p.Status.Phase == "Running":
+	case p.startError() != "":
+		s.State, s.Reason = engine.Gone, "its pod cannot start: "+p.startError()
+		s.Exit = &weirv1.Exit{Code: cannotStart, Message: s.Reason, Permanent: true}
+	case p.Status.Phase == "Running" && p.proxyFailure() == "":
 		s.State = engine.Running
 	default:
-		s.Reason = p.waitReason()
+		s.Reason = p.waitReason(latest)
 	}
 	return s
 }
+
+// cannotStart is a shell's exit code for a program that it cannot run.
+const cannotStart = 127
 
 // exit returns the exit of a pod that has ended.
 func (p pod) exit() *weirv1.Exit {
@@ -138,7 +185,7 @@ func (p pod) exit() *weirv1.Exit {
 	}
 	for _, c := range slices.Concat(p.Status.Containers, p.Status.InitContainers) {
 		terminated := c.State.Terminated
-		if terminated == nil || terminated.ExitCode == 0 && terminated.Reason != outOfMemory {
+		if terminated == nil || c.Name == proxyContainer || terminated.ExitCode == 0 && terminated.Reason != outOfMemory {
 			continue
 		}
 		exit := &weirv1.Exit{Code: terminated.ExitCode, Message: lastLine(terminated.Message)}
@@ -164,7 +211,7 @@ func lastLine(text string) string {
 
 // deletedInfo returns the state of a task whose pod no longer exists.
 func (p pod) deletedInfo() engine.TaskInfo {
-	s := p.taskInfo()
+	s := p.taskInfo(event{})
 	if s.State == engine.Gone {
 		return s
 	}

@@ -1,6 +1,8 @@
 package kubernetes
 
 import (
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/goccy/go-yaml"
@@ -34,11 +36,19 @@ func TestPodStatus(t *testing.T) {
 			engine.Waiting, "Unschedulable: 0/3 nodes are available: 3 Insufficient cpu.", nil,
 		},
 		"container is being created": {
-			"status: {phase: Pending, containerStatuses: [{name: task, state: {waiting: {reason: ContainerCreating}}}]}", engine.Waiting, "", nil,
+			"status: {phase: Pending, containerStatuses: [{name: task, state: {waiting: {reason: ContainerCreating}}}]}", engine.Waiting, "ContainerCreating", nil,
 		},
 		"image pull fails": {
 			"status: {phase: Pending, containerStatuses: [{name: task, state: {waiting: {reason: ImagePullBackOff, message: 'Back-off pulling image \"x\"'}}}]}",
 			engine.Waiting, `ImagePullBackOff: Back-off pulling image "x"`, nil,
+		},
+		"an init container of the template runs": {
+			"status: {phase: Pending, initContainerStatuses: [{name: weir-proxy, state: {running: {}}}, {name: fetch, state: {running: {}}}], containerStatuses: [{name: task, state: {waiting: {reason: PodInitializing}}}]}",
+			engine.Waiting, "PodInitializing: container fetch is running", nil,
+		},
+		"the proxy is killed after the task": {
+			"status: {phase: Succeeded, initContainerStatuses: [{name: weir-proxy, state: {terminated: {exitCode: 137}}}], containerStatuses: [{name: task, state: {terminated: {exitCode: 0}}}]}",
+			engine.Gone, "", &weirv1.Exit{},
 		},
 		"running": {"status: {phase: Running}", engine.Running, "", nil},
 		"succeeded": {
@@ -67,7 +77,7 @@ func TestPodStatus(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			seen := podOf(t, test.pod).taskInfo()
+			seen := podOf(t, test.pod).taskInfo(event{})
 			if seen.State != test.state || seen.Reason != test.reason || !proto.Equal(seen.Exit, test.exit) {
 				t.Errorf("got %+v", seen)
 			}
@@ -75,5 +85,32 @@ func TestPodStatus(t *testing.T) {
 	}
 	if info := podOf(t, "status: {phase: Running}").deletedInfo(); info.State != engine.Gone || !info.Exit.GetWithNode() {
 		t.Errorf("a deleted pod is reported as %+v", info)
+	}
+}
+
+// The files hold a pod and its events, as a real kubelet reported them.
+func TestWaitsOfRealPods(t *testing.T) {
+	for file, want := range map[string]struct {
+		permanent bool
+		reason    string
+	}{
+		"invalid-image.json":  {true, "its pod cannot start: InvalidImageName: "},
+		"root-image.json":     {true, "its pod cannot start: CreateContainerConfigError: "},
+		"missing-image.json":  {false, "ImagePull"},
+		"missing-volume.json": {false, `FailedMount: MountVolume.SetUp failed for volume "ca" : secret "company-ca" not found`},
+		"denied-store.json":   {false, "container weir-proxy is restarting: "},
+	} {
+		seen := recorded[struct {
+			Pod    pod
+			Events []event
+		}](t, file)
+		events := make(map[string]event)
+		for i, e := range seen.Events {
+			events[strconv.Itoa(i)] = e
+		}
+		info := seen.Pod.taskInfo(latestEvents(events)[seen.Pod.Metadata.UID])
+		if !strings.Contains(info.Reason, want.reason) || info.Exit.GetPermanent() != want.permanent || (info.State == engine.Waiting) == want.permanent {
+			t.Errorf("%s: got %+v, want %+v", file, info, want)
+		}
 	}
 }

@@ -2,7 +2,6 @@ package kubernetes
 
 import (
 	"context"
-	"encoding/base64"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -51,7 +50,7 @@ func isPermanent(err error) bool {
 func (e *Engine) startPods(ctx context.Context, g *gang) error {
 	for _, m := range g.members {
 		err := e.client.Create(ctx, e.path("secrets"), object{
-			"apiVersion": "v1", "kind": "Secret", "immutable": true, "data": object{orderFile: base64.StdEncoding.EncodeToString(m.order)},
+			"apiVersion": "v1", "kind": "Secret", "immutable": true, "data": m.secret,
 			"metadata": object{
 				"name": m.name, "labels": object{"app.kubernetes.io/managed-by": "weir", nodeLabel: labelValue(e.cfg.Node)},
 				"ownerReferences": []any{object{"apiVersion": "v1", "kind": "Pod", "name": m.name, "uid": m.uid}},
@@ -161,11 +160,14 @@ func waitsForQuota(message string) bool {
 	return true
 }
 
+// parseQuantities parses a list such as "cpu=2,memory=1Gi". It omits invalid amounts, which thus never fail a step.
 func parseQuantities(pairs string) map[string]float64 {
 	parsed := make(map[string]float64)
 	for pair := range strings.SplitSeq(pairs, ",") {
 		name, value, _ := strings.Cut(pair, "=")
-		parsed[name] = parseQuantity(value)
+		if amount, err := parseQuantity(value); err == nil {
+			parsed[name] = amount
+		}
 	}
 	return parsed
 }

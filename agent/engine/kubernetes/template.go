@@ -17,13 +17,16 @@ const taskContainer = "task"
 // programContainer is the name of the init container that copies Weir's binary into pods with another image.
 const programContainer = "weir-program"
 
+// proxyContainer is the name of the sidecar that holds the store's credentials (EN5).
+const proxyContainer = "weir-proxy"
+
 // template is the user's pod template, split into the parts that are merged separately.
 type template struct {
 	labels, annotations object
 	spec                object
 	container           object
 	sidecars            []any  // sidecar containers
-	program             object // overrides for programContainer
+	program, proxy      object // overrides for programContainer and proxyContainer
 	init                []any  // all other init containers
 }
 
@@ -55,9 +58,12 @@ func parseTemplate(text []byte) (template, error) {
 		}
 	}
 	for _, c := range list(spec, "initContainers") {
-		if container, _ := c.(object); container["name"] == programContainer {
+		switch container, _ := c.(object); container["name"] {
+		case programContainer:
 			t.program = container
-		} else {
+		case proxyContainer:
+			t.proxy = container
+		default:
 			t.init = append(t.init, c)
 		}
 	}
@@ -76,6 +82,13 @@ func section(in object, name string) object {
 func list(in object, name string) []any {
 	values, _ := in[name].([]any)
 	return values
+}
+
+// field returns the string in the named field of an item of a list, or "".
+func field(item any, name string) string {
+	values, _ := item.(object)
+	text, _ := values[name].(string)
+	return text
 }
 
 // merge merges two objects recursively. The values of override take precedence.

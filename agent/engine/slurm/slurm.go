@@ -20,6 +20,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-ml/weir/agent/engine"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 )
@@ -87,6 +88,12 @@ func New(cfg Config) (*Engine, error) {
 
 // Name returns "slurm".
 func (*Engine) Name() string { return "slurm" }
+
+// Isolation implements engine.Engine. All jobs belong to one Unix user, so nothing can be kept from them.
+func (*Engine) Isolation() engine.Isolation {
+	return engine.Isolation{Gap: "all jobs run as the agent's user, so their code can read the store's credentials and the data of all teams; " +
+		"let only teams that trust each other submit runs"}
+}
 
 // commandTimeout bounds a Slurm command. A busy controller responds slowly.
 const commandTimeout = time.Minute

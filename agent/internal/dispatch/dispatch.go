@@ -48,8 +48,8 @@ type Config struct {
 	Logger *slog.Logger
 	// StatusRoot is the blob key prefix of the tasks' statuses; see the function StatusRoot.
 	StatusRoot string
-	// EncodeOrder returns the input of `weir task run` for a task.
-	EncodeOrder func(spec *weirv1.TaskSpec) ([]byte, error)
+	// NewTask returns a task with the inputs of its processes on the engine.
+	NewTask func(spec *weirv1.TaskSpec) (engine.Task, error)
 	// OnStatus receives the statuses for the leader, and OnWait the reason why a task has not started.
 	OnStatus func(*weirv1.TaskStatus)
 	OnWait   func(taskID, reason string)

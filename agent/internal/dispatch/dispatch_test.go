@@ -69,7 +69,7 @@ func TestUnknownTasksAreRemovedOnlyWithLeader(t *testing.T) {
 		d.cfg.HasLeader = func() bool { return hasLeader }
 		d.Adopt(t.Context(), &weirv1.TaskSpec{TaskId: known})
 		e.tasks[unknown] = true
-		if err := d.cfg.Store.Put(t.Context(), statusPrefix(d.cfg.StatusRoot, unknown)+"1", []byte("{}")); err != nil {
+		if err := d.cfg.Store.Put(t.Context(), StatusPrefix(d.cfg.StatusRoot, unknown)+"1", []byte("{}")); err != nil {
 			t.Fatal(err)
 		}
 		now := time.Now()
@@ -98,6 +98,27 @@ func TestEngineOutageLosesNoTask(t *testing.T) {
 		}
 		if lost != c.lost {
 			t.Errorf("task missing from the list %v after submission: lost = %v", c.listedAt, lost)
+		}
+	}
+}
+
+func TestStoredStatusSpeaksOnlyForItsTask(t *testing.T) {
+	const id = "r/work/1/command/0/1"
+	for manifest, kept := range map[string]bool{
+		"checkpoints/r/work/saved/1/manifest.json":        true,
+		"checkpoints/other/work/saved/1/manifest.json":    false,
+		"checkpoints/r/../other/work/saved/manifest.json": false,
+	} {
+		var got *weirv1.TaskStatus
+		d, _ := newDispatcher(t)
+		d.cfg.OnStatus = func(status *weirv1.TaskStatus) { got = status }
+		d.Adopt(t.Context(), &weirv1.TaskSpec{TaskId: id})
+		writer := NewStatusWriter(d.cfg.Store, d.cfg.StatusRoot, id, d.cfg.Logger)
+		writer.SetCheckpoint(&weirv1.Checkpoint{Manifest: manifest})
+		writer.SetStatus(&weirv1.TaskStatus{TaskId: "other/work/1/command/0/1", State: weirv1.TaskState_TASK_STATE_RUNNING})
+		d.pollStatuses(t.Context())
+		if got.GetTaskId() != id || (got.GetSaved() != nil) != kept {
+			t.Errorf("%s: reported %v", manifest, got)
 		}
 	}
 }

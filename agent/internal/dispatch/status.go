@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -55,11 +56,20 @@ func (d *Dispatcher) pollStatuses(ctx context.Context) {
 			}
 			continue
 		}
+		restrictToTask(status, t.spec.GetTaskId())
 		t.statusKey, t.status, t.readAt = key, status, time.Now()
 		if !isFinal(status) && !t.exitReported {
 			d.setWaitReason(t, "")
 			d.cfg.OnStatus(proto.CloneOf(status))
 		}
+	}
+}
+
+// restrictToTask removes what a stored status claims about other tasks and runs. User code may have written it (EN5).
+func restrictToTask(status *weirv1.TaskStatus, taskID string) {
+	status.TaskId = taskID
+	if manifest := status.GetSaved().GetManifest(); blob.CheckKey(manifest) != nil || !strings.HasPrefix(manifest, taskspec.CheckpointsPrefix(taskID)) {
+		status.Saved = nil
 	}
 }
 

@@ -29,7 +29,8 @@ const maxStatusBytes = 4 << 20
 // StatusRoot returns the blob key prefix for the statuses of a node's tasks.
 func StatusRoot(node string) string { return "engine/" + safeName(node) + "/" }
 
-func statusPrefix(root, taskID string) string { return root + taskID + "/" }
+// StatusPrefix returns the blob key prefix for the statuses of one task.
+func StatusPrefix(root, taskID string) string { return root + taskID + "/" }
 
 // taskOfKey returns the id of the task that stored the status at key, or "".
 func taskOfKey(root, key string) string {
@@ -64,7 +65,7 @@ type StatusWriter struct {
 
 // NewStatusWriter returns a writer for a task's statuses below the key prefix root.
 func NewStatusWriter(store blob.Store, root, taskID string, logger *slog.Logger) *StatusWriter {
-	return &StatusWriter{store: store, prefix: statusPrefix(root, taskID), logger: logger}
+	return &StatusWriter{store: store, prefix: StatusPrefix(root, taskID), logger: logger}
 }
 
 // SetStatus stores a status. It blocks until that succeeds or retryTimeout has passed.

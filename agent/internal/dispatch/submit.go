@@ -40,9 +40,9 @@ func (d *Dispatcher) submit(ctx context.Context, now time.Time, wakeAt func(time
 		var err error
 		for _, t := range tasks {
 			t.submitting = true
-			order, orderErr := d.cfg.EncodeOrder(t.spec)
-			err = errors.Join(err, orderErr)
-			gang.Tasks = append(gang.Tasks, engine.Task{Spec: t.spec, Order: order})
+			member, memberErr := d.cfg.NewTask(t.spec)
+			err = errors.Join(err, memberErr)
+			gang.Tasks = append(gang.Tasks, member)
 		}
 		d.calls.Go(func() {
 			if err == nil {
@@ -121,7 +121,7 @@ func (d *Dispatcher) cleanUp(ctx context.Context, ids []string) {
 		d.cfg.Logger.Warn("cannot remove finished tasks from the engine", "tasks", len(ids), "error", err)
 	}
 	for _, id := range ids {
-		objects, err := d.cfg.Store.List(ctx, statusPrefix(d.cfg.StatusRoot, id))
+		objects, err := d.cfg.Store.List(ctx, StatusPrefix(d.cfg.StatusRoot, id))
 		for _, object := range objects {
 			err = errors.Join(err, d.cfg.Store.Delete(ctx, object.Key))
 		}

@@ -19,6 +19,9 @@ func RunID(taskID string) string {
 	return run
 }
 
+// CheckpointsPrefix returns the blob key prefix of the checkpoints of a task's run.
+func CheckpointsPrefix(taskID string) string { return "checkpoints/" + RunID(taskID) + "/" }
+
 // Skipped returns the final status of a task that was canceled before its process started.
 func Skipped(spec *weirv1.TaskSpec, cause error) *weirv1.TaskStatus {
 	return &weirv1.TaskStatus{

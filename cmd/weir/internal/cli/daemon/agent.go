@@ -186,7 +186,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	defer store.Close()
-	if cfg.Engine, err = opts.engines.open(ctx, cfg.Node, store, cfg.Logger); err != nil {
+	if cfg.Engine, err = opts.engines.open(ctx, cfg.Node, cfg.Storage, store, cfg.Logger); err != nil {
 		return err
 	}
 	cfg.Keys = controlConfig.Keys

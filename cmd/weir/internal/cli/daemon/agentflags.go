@@ -167,7 +167,7 @@ func (f *engineFlags) register(flags *pflag.FlagSet) {
 }
 
 // open returns the node's engine, or nil if its tasks run on this machine.
-func (f *engineFlags) open(ctx context.Context, node string, store blob.Store, logger *slog.Logger) (engine.Engine, error) {
+func (f *engineFlags) open(ctx context.Context, node, storage string, store blob.Store, logger *slog.Logger) (engine.Engine, error) {
 	limit, err := parseLimit(f.limit)
 	if err != nil {
 		return nil, err
@@ -205,6 +205,7 @@ func (f *engineFlags) open(ctx context.Context, node string, store blob.Store, l
 			}
 		}
 		cfg.Node, cfg.Limit, cfg.Logger = node, limit, logger
+		cfg.Storage, cfg.Environment = storage, os.Environ()
 		return kubernetes.New(cfg, client)
 	}
 	return nil, exitcode.Usagef("--engine: unknown engine %q; use slurm or kubernetes", f.name)

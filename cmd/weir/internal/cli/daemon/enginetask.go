@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,7 +17,6 @@ import (
 	"github.com/weir-ml/weir/agent/engine"
 	"github.com/weir-ml/weir/cmd/weir/internal/bootstrap"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
-	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 )
 
@@ -36,7 +36,7 @@ func NewEngineTaskCommand() *cobra.Command {
 	flags.StringVar(&opts.cfg.Host, "host", "", "address at which other machines reach the tasks (default: the local address used to reach the coordinators)")
 	flags.StringVar(&opts.cfg.Directory, "dir", "", "empty work directory for the tasks (default: a temporary directory)")
 	flags.StringVar(&opts.cfg.Cache, "cache", "", "cache directory shared by the tasks on this machine (default: a per-user temporary directory)")
-	task := cmdline.NewGroup("task", "Run tasks that Kubernetes or Slurm has scheduled on this machine", run, newInstallCommand())
+	task := cmdline.NewGroup("task", "Run tasks that Kubernetes or Slurm has scheduled on this machine", run, newInstallCommand(), newProxyCommand())
 	task.Hidden = true
 	return task
 }
@@ -53,18 +53,13 @@ func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	settings := orders[0].Settings
-	_ = cmd.Flags().Set("log-level", settings.LogLevel) // Both flags are inherited from the root, and the agent has validated the values.
-	_ = cmd.Flags().Set("log-format", settings.LogFormat)
-	if opts.cfg.Logger, err = cmdline.NewLogger(cmd); err != nil {
+	if opts.cfg.Logger, err = newTaskLogger(cmd, settings); err != nil {
 		return err
 	}
-	for _, variable := range settings.Environment {
-		name, value, _ := strings.Cut(variable, "=")
-		if err := os.Setenv(name, value); err != nil {
-			return err
-		}
+	if err := setEnvironment(settings.Environment); err != nil {
+		return err
 	}
-	store, err := bucket.Open(cmd.Context(), settings.Storage)
+	store, err := openTaskStore(cmd.Context(), settings.Storage)
 	if err != nil {
 		return err
 	}
@@ -92,6 +87,24 @@ func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
 	}
 	if lostExit != nil && parts == 1 { // The cluster already has the reason. With several parts, a nonzero exit could make the engine kill the others.
 		return exitcode.Silent(max(int(lostExit.GetCode()), exitcode.Failed))
+	}
+	return nil
+}
+
+// newTaskLogger returns a logger with the level and format of the agent's settings.
+func newTaskLogger(cmd *cobra.Command, settings agent.Settings) (*slog.Logger, error) {
+	_ = cmd.Flags().Set("log-level", settings.LogLevel) // Both flags are inherited from the root, and the agent has validated the values.
+	_ = cmd.Flags().Set("log-format", settings.LogFormat)
+	return cmdline.NewLogger(cmd)
+}
+
+// setEnvironment sets variables, given as NAME=VALUE, in this process.
+func setEnvironment(variables []string) error {
+	for _, variable := range variables {
+		name, value, _ := strings.Cut(variable, "=")
+		if err := os.Setenv(name, value); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -21,7 +21,6 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/dataloader/cache"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/fault/inject"
@@ -103,7 +102,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 	} else if role == "worker" {
 		faults.At(fault.WorkerStarted, fault.LatestVersion)
 	}
-	bucketStore, err := bucket.Open(ctx, os.Getenv("WEIR_STORAGE"))
+	bucketStore, err := openTaskStore(ctx, os.Getenv("WEIR_STORAGE"))
 	if err != nil {
 		return fmt.Errorf("WEIR_STORAGE: %w", err)
 	}
@@ -126,7 +125,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 			hello.Certificate, gatewayTLS = digest, &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*certificate}}
 		}
 	}
-	client, err := newTaskClient()
+	client, err := newTaskClient(strings.Split(os.Getenv("WEIR_COORDINATORS"), ","), os.Getenv("WEIR_AUTHORITY"), os.Getenv("WEIR_TASK_TOKEN"))
 	if err != nil {
 		return err
 	}
@@ -178,10 +177,10 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 	})
 }
 
-// newTaskClient returns a client for the coordinators, with the addresses and credentials in the environment.
-func newTaskClient() (*control.Client, error) {
-	cfg := control.Config{Addresses: strings.Split(os.Getenv("WEIR_COORDINATORS"), ","), Token: os.Getenv("WEIR_TASK_TOKEN")}
-	if authority := os.Getenv("WEIR_AUTHORITY"); authority != "" {
+// newTaskClient returns a client for the coordinators that authenticates as a task.
+func newTaskClient(coordinators []string, authority, token string) (*control.Client, error) {
+	cfg := control.Config{Addresses: coordinators, Token: token}
+	if authority != "" {
 		pins, err := pki.ParsePins(authority)
 		if err != nil {
 			return nil, exitcode.Usagef("WEIR_AUTHORITY: %w", err)

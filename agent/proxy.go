@@ -1,0 +1,67 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/weir-ml/weir/agent/internal/dispatch"
+	"github.com/weir-ml/weir/agent/internal/taskspec"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/blob/proxy"
+	"github.com/weir-ml/weir/internal/security/scope"
+	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/series/usage"
+)
+
+// ProxySettings are what `weir task proxy` needs in addition to the task's order. They contain the store's credentials.
+type ProxySettings struct {
+	Storage string `json:"storage"`
+	// Environment has the agent's variables for the cloud SDKs. The proxy's own variables take precedence.
+	Environment []string `json:"environment,omitempty"`
+}
+
+// ScopeFunc requests the scope of a task from the leader.
+type ScopeFunc func(ctx context.Context, spec *weirv1.TaskSpec) (*weirv1.TaskScope, error)
+
+// NewProxy returns the store proxy of a task (EN5). It serves what the task and its runner need of the store at the URL
+// storage, and nothing else.
+func NewProxy(ctx context.Context, order Order, store blob.Store, storage string, getScope ScopeFunc) (http.Handler, error) {
+	spec, err := order.TaskSpec()
+	if err != nil {
+		return nil, err
+	}
+	id := spec.GetTaskId()
+	statuses := dispatch.StatusPrefix(order.Settings.Reports, id)
+	if _, err := store.List(ctx, statuses); err != nil { // Without the store, the runner could not report this error.
+		return nil, err
+	}
+	var writeOnly []string
+	switch spec.GetRole() {
+	case weirv1.Role_ROLE_SERVE: // The process loads the models of all teams, and logs their requests.
+		spec.Scope = &weirv1.TaskScope{OnlyTeam: true, Readable: []string{"models/", "trainings/", "checkpoints/"}}
+		writeOnly = []string{"requests/", "trials/"}
+	case weirv1.Role_ROLE_COMMAND:
+		if spec.Scope == nil {
+			return nil, errors.New("the leader sent no scope for the task; upgrade the coordinators")
+		}
+		spec.Scope.Writable = []string{taskspec.CheckpointsPrefix(id), series.Prefix(taskspec.RunID(id))}
+	default:
+		if spec.Scope, err = getScope(ctx, spec); err != nil {
+			return nil, fmt.Errorf("get the task's scope from the leader: %w", err)
+		}
+	}
+	spec.Scope.Writable = append(spec.Scope.Writable, statuses, "logs/"+id+"/", usage.TaskPrefix+id)
+
+	scoped := scope.ForTask(store, spec)
+	scoped.Allow(spec.GetJob().GetSpec().GetScriptDigest())
+	scoped.Allow(spec.GetJob().GetSpec().GetEnvironmentDigest())
+	// This makes the files of a stored list readable. The task reports a missing or damaged object itself.
+	if err := scoped.ResolveTask(ctx, spec); err != nil && !cas.IsPermanent(err) {
+		return nil, err
+	}
+	return proxy.Handler(scope.Confined{Store: scoped, WriteOnly: writeOnly}, scope.Buckets(spec.Scope, storage)), nil
+}
