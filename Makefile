@@ -11,7 +11,7 @@ UNCACHED := $(if $(filter true,$(CI)),-count 1)
 # The limit of a whole test binary. A test that hangs fails earlier, with the logs of its processes.
 TIMEOUT := -timeout 30m
 
-.PHONY: help build package quickstart test test-e2e test-race test-arm64 test-simulator test-faults test-python test-kubernetes test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
+.PHONY: help build package quickstart test test-e2e test-race test-arm64 test-simulator test-faults test-python test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
 
 help: ## show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -65,11 +65,13 @@ test-python: ## run the tests that need PyTorch and other Python packages; insta
 		$$(grep -rl --exclude-dir='.tools' --exclude-dir=node_modules --include='*_test.go' '^func TestPython' . | xargs -n 1 dirname | sort -u) | $(REPORT)
 
 TEST_KUBERNETES := $(CURDIR)/.tools/kubernetes
-test-kubernetes: ## test against a real Kubernetes API server; installs it once
-	@command -v micromamba >/dev/null || $(call missing,micromamba); \
-	[ "$$(id -u)" = 0 ] && command -v ip >/dev/null || { echo "make test-kubernetes: SKIPPED: only root, with iproute2, can give pods addresses"; exit 0; }; \
+test-kubernetes: build ## test on a real Kubernetes node; needs root, and installs its programs once
+	@command -v micromamba >/dev/null && command -v dpkg >/dev/null || $(call missing,micromamba and a Debian system); \
 	test/kubernetes/install $(TEST_KUBERNETES) && \
-	WEIR_TEST_KUBERNETES=$(TEST_KUBERNETES) go test -v -count 1 $(TIMEOUT) ./test/kubernetes
+	WEIR_TEST_KUBERNETES=$(TEST_KUBERNETES) WEIR_TEST_BINARY=$(CURDIR)/bin/weir go test -v -vet=off -count 1 $(TIMEOUT) ./test/kubernetes
+
+manifests: ## regenerate deploy/kubernetes from the Helm chart; needs helm
+	PATH="$(TEST_KUBERNETES)/bin:$$PATH" deploy/helm/render deploy/kubernetes
 
 test-slurm: build ## run the same batch scripts on Weir and on Slurm, if it is installed
 	@command -v sbatch >/dev/null || [ "$(CI)" != true ] || $(call missing,slurm-wlm)

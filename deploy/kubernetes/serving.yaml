@@ -1,16 +1,4 @@
-# Serves predictions for all deployments with two agents, each with a gateway. The label only=serving reserves their
-# nodes for models. Models that do not fit there run as pods of the engine, behind the same gateways.
-apiVersion: v1
-kind: Service
-metadata:
-  name: predictions
-  namespace: weir
-  labels: {app.kubernetes.io/name: weir, app.kubernetes.io/component: serving}
-spec:
-  selector: {app.kubernetes.io/name: weir, app.kubernetes.io/component: serving}
-  ports:
-  - {name: predictions, port: 8000, targetPort: predictions}
----
+# Generated from deploy/helm/weir by 'make manifests'. See docs/operations/kubernetes.md for the Secret that it needs.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -21,6 +9,20 @@ spec:
   selector:
     matchLabels: {app.kubernetes.io/name: weir, app.kubernetes.io/component: serving}
 ---
+apiVersion: v1
+kind: Service
+metadata:
+  name: predictions
+  namespace: weir
+  labels: {app.kubernetes.io/name: weir, app.kubernetes.io/component: serving}
+spec:
+  type: ClusterIP
+  selector: {app.kubernetes.io/name: weir, app.kubernetes.io/component: serving}
+  ports:
+  - {name: predictions, port: 8000, targetPort: predictions, appProtocol: https}
+---
+# Agents that serve predictions for all deployments, each with a gateway. The label only=serving reserves their nodes
+# for models. Models that do not fit there run as pods of the engine, behind the same gateways.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -51,34 +53,39 @@ spec:
       containers:
       - name: agent
         image: weir
+        envFrom:
+        - secretRef: {name: weir}
+        livenessProbe:
+          httpGet: {path: /livez, port: metrics}
+          periodSeconds: 10
+          failureThreshold: 6
+        securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
         args:
         - agent
         - --label=only=serving
         - --name=$(NAME)
         - --host=$(ADDRESS)
+        - --serve-url=https://predictions.weir.svc:8000
+        - --hostnames=predictions.weir.svc,predictions.weir,predictions,predictions.weir.svc.cluster.local
         - --coordinators=weir.weir.svc:7070
-        - --storage=$(WEIR_STORAGE)
         - --metrics-listen=:7079
+        - --storage=$(WEIR_STORAGE)
         env:
         - {name: NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - {name: ADDRESS, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
         - {name: HOME, value: /data}
-        envFrom:
-        - secretRef: {name: weir}
         ports:
         - {name: predictions, containerPort: 8000}
         - {name: metrics, containerPort: 7079}
-        livenessProbe:
-          httpGet: {path: /livez, port: metrics}
-          periodSeconds: 10
-          failureThreshold: 6
         readinessProbe:
           httpGet: {path: /v2/health/ready, port: predictions, scheme: HTTPS}
           periodSeconds: 2
         resources:
-          requests: {cpu: "1", memory: 2Gi}
-          limits: {memory: 2Gi}
-        securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          limits:
+            memory: 2Gi
+          requests:
+            cpu: "1"
+            memory: 2Gi
         volumeMounts:
         - {name: data, mountPath: /data}
         - {name: temporary, mountPath: /tmp}

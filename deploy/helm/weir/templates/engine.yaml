@@ -1,0 +1,131 @@
+{{- $namespace := .Release.Namespace }}
+{{- $own := .Values.engine }}
+{{- $labels := include "weir.labels" "engine" }}
+{{- /* The name of the cluster-wide objects, which must differ between releases. */}}
+{{- $global := print $namespace "-engine" }}
+{{- $template := include "weir.podTemplate" . }}
+{{- if eq $own.namespace $namespace }}
+{{- fail "engine.namespace: tasks would run in the namespace of the cluster secret; choose another" }}
+{{- end }}
+# Task pods have a separate namespace, so permission to create pods there gives no access to the cluster secret.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: {{ $own.namespace }}
+  labels:
+    pod-security.kubernetes.io/enforce: restricted
+---
+{{ include "weir.serviceAccount" (list . "weir-engine" $namespace) }}
+---
+{{- if .Values.serviceAccounts.annotations }}
+{{ include "weir.serviceAccount" (list . "weir-task" $own.namespace) }}
+---
+{{- end }}
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: weir-engine, namespace: {{ $own.namespace }}}
+rules:
+- apiGroups: [""]
+  resources: [pods]
+  verbs: [create, delete, get, list, watch]
+- apiGroups: [""]
+  resources: [secrets] # task specs; each is deleted with its pod
+  verbs: [create, get]
+- apiGroups: [""]
+  resources: [events] # why a pod does not start
+  verbs: [list, watch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: weir-engine, namespace: {{ $own.namespace }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weir-engine}
+subjects:
+- {kind: ServiceAccount, name: weir-engine, namespace: {{ $namespace }}}
+---
+# The agent reads its own pod, because task pods use the same image by default.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: weir-engine, namespace: {{ $namespace }}}
+rules:
+- apiGroups: [""]
+  resources: [pods]
+  verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: weir-engine, namespace: {{ $namespace }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: weir-engine}
+subjects:
+- {kind: ServiceAccount, name: weir-engine, namespace: {{ $namespace }}}
+---
+# Lets the agent find the cluster's capacity. Without this permission, set the capacity with --engine-limit.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata: {name: {{ $global }}}
+rules:
+- apiGroups: [""]
+  resources: [nodes]
+  verbs: [list]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: {name: {{ $global }}}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ $global }}}
+subjects:
+- {kind: ServiceAccount, name: weir-engine, namespace: {{ $namespace }}}
+---
+# Template for task pods: node selection, tolerations, volumes, environment variables and the image for commands.
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: weir-engine, namespace: {{ $namespace }}}
+data:
+  pod.yaml: | {{- $template | nindent 4 }}
+---
+# The agent that runs Weir's tasks as pods.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: weir-engine
+  namespace: {{ $namespace }}
+  labels: {{ $labels }}
+spec:
+  replicas: 1
+  strategy: {type: Recreate} # only one agent may run per Weir node
+  selector:
+    matchLabels: {{ $labels }}
+  template:
+    metadata:
+      labels: {{ $labels }}
+      annotations: {weir-ml.github.io/pod-template: {{ sha256sum $template | trunc 16 | quote }}} # restarts the agent when Helm changes it
+    spec:
+      serviceAccountName: weir-engine
+      {{- include "weir.pod" . | nindent 6 }}
+      containers:
+      - name: agent
+        {{- include "weir.container" . | nindent 8 }}
+        args:
+        - agent
+        - --engine=kubernetes
+        - --name=kubernetes
+        - --namespace={{ $own.namespace }}
+        - --pod-template=/etc/weir/pod.yaml
+        - --host=$(ADDRESS)
+        - --coordinators=weir.{{ $namespace }}.svc:7070
+        - --metrics-listen=:7079
+        {{- include "weir.args" (list . $own) | nindent 8 }}
+        env:
+        - {name: ADDRESS, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+        - {name: HOME, value: /tmp}
+        - {name: WEIR_ADDR, value: "weir.{{ $namespace }}.svc:7070"} # for 'kubectl exec … weir'
+        ports:
+        - {name: metrics, containerPort: 7079}
+        readinessProbe:
+          httpGet: {path: /readyz, port: metrics}
+          periodSeconds: 2
+        resources: {{- toYaml $own.resources | nindent 10 }}
+        volumeMounts:
+        - {name: template, mountPath: /etc/weir}
+        {{- include "weir.mounts" (list . $own) | nindent 8 }}
+      volumes:
+      - {name: template, configMap: {name: weir-engine}}
+      {{- include "weir.volumes" (list . $own) | nindent 6 }}
