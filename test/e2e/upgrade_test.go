@@ -3,7 +3,6 @@ package e2e
 import (
 	"bytes"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -13,46 +12,19 @@ import (
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/test/internal/release"
 	"google.golang.org/protobuf/proto"
 )
 
 // firstRelease is the commit that introduced log format 1; see docs/internals/compatibility.md.
 const firstRelease = "fb8299c"
 
-// buildRelease builds the binary of an earlier commit and keeps it in the user's cache directory. It skips the test if
-// the clone is too shallow to have the commit. -trimpath lets the build reuse cached packages, although the source is in
-// a new directory.
+// buildRelease returns the binary of an earlier release.
 func buildRelease(t *testing.T, commit string) string {
 	t.Helper()
 	buildMu.Lock()
 	defer buildMu.Unlock()
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		t.Fatal(err)
-	}
-	source, binary := t.TempDir(), filepath.Join(cache, "weir", "releases", "weir-"+commit)
-	if _, err := os.Stat(binary); err == nil {
-		return binary
-	}
-	if err := os.MkdirAll(filepath.Dir(binary), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	archive := exec.CommandContext(t.Context(), "git", "archive", "--output", filepath.Join(source, "source.tar"), commit)
-	archive.Dir = filepath.Join("..", "..")
-	if output, err := archive.CombinedOutput(); err != nil {
-		t.Skipf("SKIPPED: the history does not reach back to %s: %s", commit, output)
-	}
-	for _, command := range [][]string{{"tar", "-xf", "source.tar"}, {"go", "build", "-trimpath", "-ldflags", "-s -w", "-o", binary + ".new", "./cmd/weir"}} {
-		c := exec.CommandContext(t.Context(), command[0], command[1:]...)
-		c.Dir, c.Env = source, append(os.Environ(), "CGO_ENABLED=0")
-		if output, err := c.CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", command, err, output)
-		}
-	}
-	if err := os.Rename(binary+".new", binary); err != nil {
-		t.Fatal(err)
-	}
-	return binary
+	return release.Build(t, commit)
 }
 
 // The soak runs this test first, because the first builds take longer than the upgrade tests.

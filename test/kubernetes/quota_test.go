@@ -3,39 +3,30 @@ package kubernetes_test
 import (
 	"errors"
 	"strings"
-	"testing"
 
 	"github.com/weir-ml/weir/agent/engine"
 	podengine "github.com/weir-ml/weir/agent/engine/kubernetes"
+	"github.com/weir-ml/weir/agent/engine/kubernetes/apiserver"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/test/kubernetes"
 )
 
-// quota submits tasks with a custom image to a namespace that has a ResourceQuota and no LimitRange.
-func quota(t *testing.T, c *kubernetes.Cluster) {
-	c.Apply(kubernetes.Read(t, []byte(`
-apiVersion: v1
-kind: Namespace
-metadata: {name: limited}
----
-apiVersion: v1
-kind: ResourceQuota
-metadata: {name: compute, namespace: limited}
-spec: {hard: {requests.cpu: "2", requests.memory: 4Gi, limits.memory: 4Gi}}
-`))...)
-	c.Await("the namespace is set up", func() bool {
-		var q struct {
-			Status struct{ Used map[string]string }
-		}
-		const namespace = "/api/v1/namespaces/limited/"
-		return c.Client.Get(t.Context(), namespace+"serviceaccounts/default", nil, nil) == nil &&
-			c.Client.Get(t.Context(), namespace+"resourcequotas/compute", nil, &q) == nil && len(q.Status.Used) == 3
-	})
+// testQuota submits tasks with a custom image to a namespace that has a ResourceQuota and no LimitRange.
+func testQuota(w weir) {
+	t := w.t
+	w.Sh(`kubectl create namespace limited
+		kubectl -n limited create quota compute --hard requests.cpu=2,requests.memory=4Gi,limits.memory=4Gi`)
+	defer w.Sh("kubectl delete namespace limited --wait=false")
+	w.Await("kubectl -n limited get serviceaccount default; kubectl -n limited get quota compute -o jsonpath='{.status.used}' | grep limits")
+	client, err := apiserver.Open("", "")
+	if err != nil {
+		t.Fatal(err)
+	}
 	// No node matches the selector, so the pods stay pending and keep their share of the quota.
 	e, err := podengine.New(podengine.Config{
-		Node: "limited", Namespace: "limited", Image: image,
+		Node: "limited", Namespace: "limited", Image: kubernetes.WeirImage,
 		Template: []byte("spec: {nodeSelector: {pool: none}, containers: [{name: task, image: system}]}"),
-	}, c.Client)
+	}, client)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +36,7 @@ spec: {hard: {requests.cpu: "2", requests.memory: 4Gi, limits.memory: 4Gi}}
 		}
 		return e.Submit(t.Context(), engine.Gang{Name: step, Tasks: []engine.Task{{Spec: spec, Order: []byte("{}")}}})
 	}
-	// Two fit only if the init container is not charged in addition.
+	// Two fit only if the init container and the proxy are not charged any CPU in addition.
 	if err := errors.Join(submit("first", 1000), submit("second", 1000)); err != nil {
 		t.Fatal(err)
 	}
@@ -54,8 +45,5 @@ spec: {hard: {requests.cpu: "2", requests.memory: 4Gi, limits.memory: 4Gi}}
 	}
 	if err := submit("large", 2500); !errors.Is(err, engine.ErrRefused) {
 		t.Errorf("a task that is larger than the quota: got %v", err)
-	}
-	for _, pod := range c.Pods("weir-ml.github.io/node=limited") {
-		c.Delete(pod)
 	}
 }

@@ -1,0 +1,147 @@
+package kubernetes_test
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/internal/test/hang"
+	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/test/internal/release"
+	"github.com/weir-ml/weir/test/kubernetes"
+)
+
+// underLoad calls work while clients send predictions through the Service, and fails if any request does. They verify
+// the certificate and never retry. One keeps its connection, and one opens a new one for each request.
+func (w weir) underLoad(withAPI bool, work func()) {
+	w.t.Helper()
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM([]byte(w.Sh("weir api --certificate")))
+	token := w.Sh("weir api --token")
+	type call struct{ method, url, body string }
+	calls := []call{{"POST", predictionsURL + "/v1/models/digits:predict", `{"instances": [[` + zero + `]]}`}}
+	if withAPI {
+		calls = append(calls, call{"GET", "https://weir.weir.svc:7070/api/v1/runs", ""})
+	}
+	ctx, stop := context.WithCancel(w.t.Context())
+	var clients sync.WaitGroup
+	var sent, failed atomic.Int64
+	for _, c := range calls {
+		for _, keepAlive := range []bool{true, false} {
+			client := &http.Client{Timeout: hang.Timeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: !keepAlive}}
+			clients.Go(func() {
+				defer client.CloseIdleConnections()
+				for wait.Sleep(ctx, 50*time.Millisecond) {
+					sent.Add(1)
+					if err := send(client, c.method, c.url, c.body, token); err != nil && failed.Add(1) <= 10 {
+						w.t.Errorf("%s, keep-alive %v: %v", time.Now().Format(time.TimeOnly), keepAlive, err)
+					}
+				}
+			})
+		}
+	}
+	defer func() {
+		stop()
+		clients.Wait()
+		w.t.Logf("%d of %d requests failed", failed.Load(), sent.Load())
+	}()
+	work()
+}
+
+func send(client *http.Client, method, url, body, token string) error {
+	request, err := http.NewRequest(method, url, strings.NewReader(body))
+	if err != nil {
+		return err
+	}
+	request.Header.Set("Authorization", "Bearer "+token)
+	response, err := client.Do(request)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	content, err := io.ReadAll(response.Body)
+	if err == nil && response.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s: %s", url, response.Status, content)
+	}
+	return err
+}
+
+const awaitRollouts = "for name in sts/weir sts/weir-serving deploy/weir-engine; do kubectl -n weir rollout status $name; done"
+
+// inventory returns what the cluster must not lose.
+func (w weir) inventory() string {
+	return w.Sh(`weir run ls -o name; weir model ls -o name; weir deployment ls -o name; weir run logs 1 | head -n 3; weir predict digits ` + zero)
+}
+
+func TestRestartAndRestore(t *testing.T) {
+	soak.Only(t)
+	w := install(t)
+	w.Sh(w.commands(installPage, "Call a model")[0])
+	before := w.inventory()
+	w.run("a rolling restart fails no request", func(w weir) {
+		w.underLoad(true, func() {
+			w.Sh("kubectl -n weir rollout restart sts/weir sts/weir-serving deploy/weir-engine\n" + awaitRollouts)
+		})
+		w.requireNoCrashes()
+	})
+	w.run("coordinators with empty volumes restore the cluster", func(w weir) {
+		w.AddVolumes()
+		w.underLoad(false, func() { t.Log(w.Sh(w.commands("backup.md", "Restore into a StatefulSet")[0])) })
+		if after := w.inventory(); after != before {
+			w.t.Errorf("before:\n%s\nafter:\n%s", before, after)
+		}
+		w.Sh("weir run watch " + w.submitCommand(kubernetes.ShellImage, "true", ""))
+		w.requireNoCrashes()
+	})
+}
+
+const previousRelease = "7c7b6b32"
+
+// The soak runs this test first, because the first build takes longer than the upgrade.
+func TestPreviousReleaseBuilds(t *testing.T) {
+	soak.Only(t)
+	t.Log(release.Build(t, previousRelease))
+}
+
+func TestUpgradeFromManifests(t *testing.T) {
+	soak.Only(t)
+	w := weir{kubernetes.Start(t), t}
+	w.AddWeirImage("local.test/weir:old", release.Build(t, previousRelease))
+	w.Sh(edit.First(w.commands(installPage, "Install")[0], "\nhelm install", ` --from-literal=WEIR_STORAGE="$STORAGE"`+"\n# helm install"))
+	// Both sets of manifests get the requests that fit on two CPUs. The release needs a limit, because it misreads a node's memory.
+	const shrink = `s/cpu: 500m/cpu: 50m/; s/cpu: "1"/cpu: 50m/; s/cpu: 100m/cpu: 50m/`
+	w.Sh(fmt.Sprintf(`for name in coordinators engine serving; do git -C deploy/ show %s:deploy/kubernetes/$name.yaml; echo ---; done |
+		sed 's#image: weir$#image: local.test/weir:old#; %s; s/- --engine=kubernetes/&\n        - --engine-limit=cpu=2,memory=16GiB/' |
+		kubectl apply --server-side -f -`, previousRelease, shrink) + "\n" + awaitRollouts)
+	w.logIn(w.Sh(`WEIR_ADDR=weir.weir.svc:7070 WEIR_TOKEN=$(kubectl -n weir get secret weir -o jsonpath='{.data.WEIR_TOKEN}' | base64 -d) \
+		weir token create --user ada --team everywhere --role admin`))
+	digest := w.output(w.submit("examples/digits/digits.yaml"), "train.digest")
+	running := w.submitCommand(kubernetes.ShellImage, "until [ -e /tmp/finish ]; do sleep 1; done", "")
+	pod := w.Await("kubectl -n weir-tasks get pods --field-selector status.phase=Running -o name | grep command")
+	before := w.inventory()
+
+	w.Sh("IMAGE=" + kubernetes.WeirImage + "\n" + edit.First(w.commands(installPage, "Install without Helm")[0], "| kubectl", "| sed '"+shrink+"' | kubectl") + awaitRollouts)
+	if after := w.inventory(); after != before {
+		t.Errorf("before:\n%s\nafter:\n%s", before, after)
+	}
+	w.Sh(fmt.Sprintf("kubectl -n weir-tasks exec %s -c task -- sh -c 'echo > /tmp/finish'; weir run watch %s", pod, running))
+	w.underLoad(true, func() {
+		if got := w.output(w.submit("examples/digits/digits.yaml --no-cache"), "train.digest"); got != digest {
+			t.Errorf("the digest is %s, and was %s before the upgrade", got, digest)
+		}
+		w.writeValues("")
+		w.Write("values.yaml", edit.First(w.Sh("cat values.yaml"), "storageClass: local, ", ""))
+		w.Sh(w.commands(installPage, "Upgrade and restart")[1] + awaitRollouts)
+	})
+	w.requireNoCrashes()
+}

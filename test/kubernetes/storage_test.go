@@ -1,0 +1,82 @@
+package kubernetes_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/test/kubernetes"
+)
+
+func TestProxyReachesBuckets(t *testing.T) {
+	soak.Only(t)
+	admin := install(t)
+	w := admin.member("vision")
+	w.run("a step reads a bucket only if it is allowed", func(w weir) {
+		bucket := w.NewBucket()
+		name, options, _ := strings.Cut(strings.TrimPrefix(bucket, "s3://"), "?")
+		w.Sh(fmt.Sprintf("%s -T examples/digits/digits.csv.gz %s/%s/days/1.csv.gz", kubernetes.CurlS3, kubernetes.S3Endpoint, name))
+		w.Write("split.yaml", `
+apiVersion: weir/v1
+kind: Workflow
+name: split
+inputs: {data: {type: file}}
+steps: {split: {operator: split, with: {data: "${inputs.data}", label: label}}}`)
+		submit := fmt.Sprintf("weir submit split.yaml --watch -p data='s3://%s/days/*.csv.gz?%s'", name, options)
+		if _, err := w.Try(submit); err == nil || !strings.Contains(err.Error(), "not on the cluster's allow-list") {
+			w.t.Errorf("without a grant: got %v", err)
+		}
+		admin.Sh("weir admin buckets allow '" + bucket + "'")
+		w.Sh(submit)
+	})
+	w.run("files larger than the proxy's memory pass between steps", func(w weir) {
+		w.Write("large/workflow.yaml", `
+apiVersion: weir/v1
+kind: Workflow
+name: large
+steps:
+  write:
+    operator: command
+    image: `+kubernetes.ShellImage+`
+    with: {command: [sh, -c, "head -c 400000000 /dev/urandom > data; sha256sum < data > sum"], files: {data: data, sum: sum}}
+  check:
+    operator: command
+    image: `+kubernetes.ShellImage+`
+    with: {command: [sh, -c, '[ "$(sha256sum < $0)" = "$(cat $1)" ]', "${steps.write.data}", "${steps.write.sum}"]}`)
+		w.Sh("weir submit large/workflow.yaml --watch")
+	})
+	w.run("the template's key replaces the engine's", func(w weir) {
+		const template = "{containers: [{name: task, env: [{name: AWS_ACCESS_KEY_ID, value: TASKTESTKEY}, {name: AWS_SECRET_ACCESS_KEY, value: wrong}]}]}"
+		admin.setTemplate(template)
+		run := w.submitCommand(kubernetes.ShellImage, "true", "")
+		w.awaitShown(run, "SignatureDoesNotMatch")
+		w.Sh("weir run cancel " + run)
+		admin.setTemplate(edit.First(template, "wrong", "the-templates-secret-key"))
+		w.Sh("weir run watch " + w.submitCommand(kubernetes.ShellImage, "! cat /proc/[0-9]*/environ | grep -e 'templates-[s]ecret'", ""))
+	})
+}
+
+func TestStoreOnASharedVolume(t *testing.T) {
+	soak.Only(t)
+	w := weir{kubernetes.Start(t), t}
+	w.writeValues("")
+	w.Write("values.yaml", edit.First(w.Sh("cat values.yaml"), w.Sh("echo $STORAGE"), "file:///srv/weir\nstorageClaim: shared"))
+	w.Sh("mkdir -m 777 shared\n" + edit.First(w.commands(installPage, "Install")[0], " --wait", ""))
+	for _, namespace := range []string{"weir", "weir-tasks"} {
+		w.Apply(fmt.Sprintf(`
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: shared-%[1]s}
+spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteMany], hostPath: {path: %[2]s/shared}}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: shared, namespace: %[1]s}
+spec: {volumeName: shared-%[1]s, storageClassName: "", accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}`, namespace, w.Dir))
+	}
+	w.logIn(w.Sh(awaitRollouts + "\n" + w.commands(installPage, "Log in")[0]))
+	w.Sh(w.commands(installPage, "Call a model")[0])
+	w.Sh("weir run watch " + w.submitCommand(kubernetes.ShellImage, "[ ! -e /srv/weir ]", ""))
+}
