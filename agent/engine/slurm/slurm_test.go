@@ -142,7 +142,10 @@ n4|long|64|1|idle~|(null)
 		{"", &weirv1.Resources{CpuMillis: 6000}, 6000, 6000, 12000 - 2*runnerMebibytes, 8000 - runnerMebibytes},
 		{"long", &weirv1.Resources{MemoryBytes: 1 << 40}, 68000, 64000, 1 << 20, 1 << 20},
 	} {
-		capacity := capacityOf(inPartition(machines, test.partition), test.limit)
+		capacity, err := capacityOf(inPartition(machines, test.partition), test.limit)
+		if err != nil {
+			t.Fatal(err)
+		}
 		if capacity.Total.CpuMillis != test.cpu || capacity.Largest.CpuMillis != test.largestCPU ||
 			capacity.Total.MemoryBytes != test.mebibytes<<20 || capacity.Largest.MemoryBytes != test.largestMemory<<20 {
 			t.Errorf("partition %q with %v: %+v", test.partition, test.limit, capacity)
