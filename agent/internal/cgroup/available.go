@@ -19,5 +19,9 @@ func Available() (*weirv1.Resources, error) {
 	if err != nil {
 		return nil, fmt.Errorf("agent: read the available memory: %w", err)
 	}
-	return &weirv1.Resources{CpuMillis: cpuMillis(os.DirFS("/"), runtime.NumCPU()), MemoryBytes: memory}, nil
+	millis, err := cpuMillis(os.DirFS("/"), runtime.NumCPU())
+	if err != nil {
+		return nil, fmt.Errorf("agent: read the CPU quota: %w", err)
+	}
+	return &weirv1.Resources{CpuMillis: millis, MemoryBytes: memory}, nil
 }

@@ -1,9 +1,11 @@
 package cgroup
 
 import (
+	"cmp"
+	"errors"
 	"io/fs"
+	"math"
 	"path"
-	"strconv"
 	"strings"
 
 	"github.com/weir-ml/weir/agent/internal/procfs"
@@ -13,30 +15,43 @@ import (
 const cgroupRoot = "sys/fs/cgroup"
 
 // cpuMillis returns the usable CPU capacity in thousandths of a CPU: cpus, or less if a cgroup has a quota.
-func cpuMillis(root fs.FS, cpus int) uint32 {
-	millis := uint64(cpus) * 1000
+func cpuMillis(root fs.FS, cpus int) (uint32, error) {
+	millis := float64(cpus) * 1000
 	for _, directory := range Ancestry(root, "") {
-		fields := strings.Fields(procfs.Read(root, path.Join(directory, "cpu.max"))) // quota and period
-		if len(fields) == 2 {
-			millis = min(millis, quotaMillis(fields[0], fields[1]))
+		file := path.Join(directory, "cpu.max")
+		quota, period, _ := strings.Cut(procfs.Read(root, file), " ")
+		limit, err := quotaMillis(file, quota, file, period)
+		if err != nil {
+			return 0, err
 		}
+		millis = min(millis, limit)
 	}
 	for _, directory := range Ancestry(root, "cpu") {
-		quota, period := procfs.Read(root, path.Join(directory, "cpu.cfs_quota_us")), procfs.Read(root, path.Join(directory, "cpu.cfs_period_us"))
-		millis = min(millis, quotaMillis(quota, period))
+		quotaFile, periodFile := path.Join(directory, "cpu.cfs_quota_us"), path.Join(directory, "cpu.cfs_period_us")
+		limit, err := quotaMillis(quotaFile, procfs.Read(root, quotaFile), periodFile, procfs.Read(root, periodFile))
+		if err != nil {
+			return 0, err
+		}
+		millis = min(millis, limit)
 	}
-	return uint32(max(millis, 1))
+	return uint32(max(millis, 1)), nil
 }
 
-// quotaMillis returns quota/period in thousandths, or the maximum value if there is no quota, which cgroup v2 writes as
-// "max" and v1 as -1.
-func quotaMillis(quota, period string) uint64 {
-	q, errQ := strconv.ParseUint(quota, 10, 53)
-	p, errP := strconv.ParseUint(period, 10, 53)
-	if errQ != nil || errP != nil || p == 0 {
-		return 1<<64 - 1
+// isUnlimited reports whether the text of a limit stands for none. Cgroup v2 writes "max". V1 writes -1 for a quota, and
+// a huge number for memory, which needs no special case. The file is missing where the controller is not enabled.
+func isUnlimited(text string) bool { return text == "" || text == "max" || text == "-1" }
+
+// quotaMillis returns quota/period in thousandths, or infinity if there is no quota. The files are named in errors.
+func quotaMillis(quotaFile, quota, periodFile, period string) (float64, error) {
+	if isUnlimited(quota) {
+		return math.Inf(1), nil
 	}
-	return q * 1000 / p
+	q, errQ := procfs.Number(quotaFile, quota)
+	p, errP := procfs.Number(periodFile, period)
+	if err := cmp.Or(errQ, errP); err != nil || p == 0 {
+		return math.Inf(1), err
+	}
+	return float64(q) * 1000 / float64(p), nil
 }
 
 // freeMemory returns the bytes that can be used without swapping, within the limits of the process's cgroup and its
@@ -53,12 +68,18 @@ func freeMemory(root fs.FS) (uint64, error) {
 	}
 	for _, l := range limits {
 		for _, directory := range Ancestry(root, l.controller) {
-			limit, err := strconv.ParseUint(procfs.Read(root, path.Join(directory, l.limit)), 10, 64)
-			if err != nil {
-				continue // No limit. Cgroup v2 writes "max"; v1 writes a huge number, which needs no special case.
+			limitFile, usageFile := path.Join(directory, l.limit), path.Join(directory, l.usage)
+			text := procfs.Read(root, limitFile)
+			if isUnlimited(text) {
+				continue
 			}
-			usage, _ := strconv.ParseUint(procfs.Read(root, path.Join(directory, l.usage)), 10, 64)
-			cache, _ := procfs.Field(root, path.Join(directory, "memory.stat"), l.cache) // reclaimable
+			// A missing usage or cache counts as 0, which keeps the result within the limit.
+			limit, limitErr := procfs.Number(limitFile, text)
+			usage, usageErr := procfs.Number(usageFile, cmp.Or(procfs.Read(root, usageFile), "0"))
+			cache, cacheErr := procfs.Field(root, path.Join(directory, "memory.stat"), l.cache) // reclaimable
+			if err := cmp.Or(limitErr, usageErr, cacheErr); errors.Is(err, procfs.ErrInvalid) {
+				return 0, err
+			}
 			usage -= min(cache, usage)
 			free = min(free, limit-min(usage, limit))
 		}

@@ -1,6 +1,8 @@
 package cgroup
 
 import (
+	"errors"
+	"fmt"
 	"testing"
 	"testing/fstest"
 )
@@ -44,13 +46,40 @@ func TestCgroupsLimitAvailableResources(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			if got := cpuMillis(fakeRoot(test.files), 4); got != test.cores {
-				t.Errorf("cores = %d, want %d", got, test.cores)
+			if got, err := cpuMillis(fakeRoot(test.files), 4); got != test.cores || err != nil {
+				t.Errorf("cores = %d, %v, want %d", got, err, test.cores)
 			}
 			if got, err := freeMemory(fakeRoot(test.files)); got != test.memory || err != nil {
 				t.Errorf("freeMemory = %d, %v, want %d", got, err, test.memory)
 			}
 		})
+	}
+}
+
+func TestInvalidCgroupFileIsAnError(t *testing.T) {
+	for _, test := range []struct{ file, content, invalid string }{
+		{"a/cpu.max", "1.5 100000", "1.5"},
+		{"a/cpu.max", "150000", ""},
+		{"a/memory.max", "1G", "1G"},
+		{"a/memory.current", "-4096", "-4096"},
+		{"a/memory.stat", "anon 5\ninactive_file 4k", "4k"},
+		{"cpu/c/cpu.cfs_quota_us", "50ms", "50ms"},
+		{"cpu/c/cpu.cfs_period_us", "100ms", "100ms"},
+		{"memory/m/memory.limit_in_bytes", "1G", "1G"},
+	} {
+		files := map[string]string{
+			"proc/self/cgroup":                      "5:memory:/m\n2:cpu,cpuacct:/c\n0::/a",
+			"sys/fs/cgroup/a/memory.max":            "1073741824",
+			"sys/fs/cgroup/cpu/c/cpu.cfs_quota_us":  "50000",
+			"sys/fs/cgroup/cpu/c/cpu.cfs_period_us": "100000",
+		}
+		files["sys/fs/cgroup/"+test.file] = test.content
+		_, cpuErr := cpuMillis(fakeRoot(files), 4)
+		_, memoryErr := freeMemory(fakeRoot(files))
+		want := fmt.Sprintf("sys/fs/cgroup/%s: invalid number %q", test.file, test.invalid)
+		if err := errors.Join(cpuErr, memoryErr); err == nil || err.Error() != want {
+			t.Errorf("got %v, want %s", err, want)
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ package procfs
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -18,6 +19,18 @@ func Read(root fs.FS, name string) string {
 	return string(bytes.TrimSpace(content))
 }
 
+// ErrInvalid is wrapped by the errors for a value that is present, but is not a number.
+var ErrInvalid = errors.New("invalid number")
+
+// Number parses text, which was read from file, as an unsigned decimal number.
+func Number(file, text string) (uint64, error) {
+	n, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		return 0, fmt.Errorf("%s: %w %q", file, ErrInvalid, text)
+	}
+	return n, nil
+}
+
 // Field returns the number that follows name in a file of "name number" lines.
 func Field(root fs.FS, file, name string) (uint64, error) {
 	content, err := fs.ReadFile(root, file)
@@ -26,7 +39,7 @@ func Field(root fs.FS, file, name string) (uint64, error) {
 	}
 	for scanner := bufio.NewScanner(bytes.NewReader(content)); scanner.Scan(); {
 		if fields := strings.Fields(scanner.Text()); len(fields) >= 2 && fields[0] == name {
-			return strconv.ParseUint(fields[1], 10, 64)
+			return Number(file, fields[1])
 		}
 	}
 	return 0, fmt.Errorf("%s has no line %s", file, name)
