@@ -216,3 +216,16 @@ func TestGPULabel(t *testing.T) {
 		}
 	}
 }
+
+func TestInvalidAMDPropertiesGetAWarning(t *testing.T) {
+	const nodes = "sys/class/kfd/kfd/topology/nodes/"
+	found, warnings := FindGPUs(fstest.MapFS{
+		nodes + "0/properties": {Data: []byte("cpu_cores_count 64\nsimd_count 0\n")},
+		nodes + "1/properties": {Data: []byte("cpu_cores_count 0\nsimd_count 440\n")},
+		nodes + "2/properties": {Data: []byte("cpu_cores_count 0\nsimd_count 0x1b8\n")},
+		nodes + "3/name":       {}, // Its properties cannot be read.
+	}, nil, "", false)
+	if len(found) != 1 || len(warnings) != 1 || !strings.Contains(warnings[0], nodes+`2/properties: invalid number "0x1b8"`) {
+		t.Errorf("found %v with the warnings %q", found, warnings)
+	}
+}

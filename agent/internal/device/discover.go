@@ -2,6 +2,7 @@ package device
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io/fs"
 	"path"
@@ -20,7 +21,8 @@ var deviceKind = lazyregexp.New(`^[a-z][a-z0-9-]{0,31}$`)
 // called only if the files are insufficient. The warnings name GPUs that are omitted or may not work.
 func FindGPUs(root fs.FS, list func() (string, error), visible string, visibleSet bool) (found []Device, warnings []string) {
 	found, warnings = findNVIDIA(root, list)
-	found = append(found, findAMD(root)...)
+	amd, amdWarnings := findAMD(root)
+	found, warnings = append(found, amd...), append(warnings, amdWarnings...)
 	if !visibleSet {
 		return found, warnings
 	}
@@ -45,7 +47,7 @@ func FindGPUs(root fs.FS, list func() (string, error), visible string, visibleSe
 }
 
 // findAMD returns the GPUs in /sys/class/kfd/kfd/topology, which are the nodes with SIMD units.
-func findAMD(root fs.FS) (found []Device) {
+func findAMD(root fs.FS) (found []Device, warnings []string) {
 	const topology = "sys/class/kfd/kfd/topology/nodes"
 	entries, _ := fs.ReadDir(root, topology)
 	slices.SortFunc(entries, func(a, b fs.DirEntry) int {
@@ -53,7 +55,11 @@ func findAMD(root fs.FS) (found []Device) {
 	})
 	for _, entry := range entries {
 		properties := path.Join(topology, entry.Name(), "properties")
-		if simdCount, err := procfs.Field(root, properties, "simd_count"); err != nil || simdCount == 0 {
+		simdCount, err := procfs.Field(root, properties, "simd_count")
+		if errors.Is(err, procfs.ErrInvalid) {
+			warnings = append(warnings, fmt.Sprintf("an AMD device will not be used, because its simd_count does not parse (%v)", err))
+		}
+		if err != nil || simdCount == 0 {
 			continue
 		}
 		id := strconv.Itoa(len(found))
@@ -62,7 +68,7 @@ func findAMD(root fs.FS) (found []Device) {
 		}
 		found = append(found, Device{Kind: KindGPU, ID: id, Model: procfs.Read(root, path.Join(topology, entry.Name(), "name")), AMD: true})
 	}
-	return found
+	return found, warnings
 }
 
 // brandWords are the vendor and brand names that are dropped from a GPU's label.
