@@ -211,6 +211,7 @@ func (f *engineFlags) open(ctx context.Context, node string, store blob.Store, l
 }
 
 // parseLimit parses a resource limit such as cpu=64,memory=256GiB. It also accepts Slurm's size suffixes, as in 256G.
+// In the result, 0 means no limit, so a value that would round to 0 is invalid.
 func parseLimit(text string) (*weirv1.Resources, error) {
 	limit := new(weirv1.Resources)
 	for part := range strings.SplitSeq(text, ",") {
@@ -218,9 +219,10 @@ func parseLimit(text string) (*weirv1.Resources, error) {
 		ok := true
 		switch name {
 		case "":
+			ok = value == ""
 		case "cpu":
 			cpu, err := strconv.ParseFloat(value, 64)
-			ok = err == nil && cpu > 0 && cpu < 1<<20
+			ok = err == nil && cpu >= 0.001 && cpu < 1<<20
 			limit.CpuMillis = uint32(cpu * 1000)
 		case "memory":
 			if value != "" && strings.Contains("KMGT", value[len(value)-1:]) {
@@ -228,6 +230,7 @@ func parseLimit(text string) (*weirv1.Resources, error) {
 			}
 			var bytes float64
 			bytes, ok = workflow.ParseSize(value)
+			ok = ok && (bytes == 0 || bytes >= 1)
 			limit.MemoryBytes = uint64(bytes)
 		default:
 			ok = false
