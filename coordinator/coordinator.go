@@ -239,7 +239,7 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 	if c.ring, err = keyring.Open(cfg.Directory, cfg.Token); err != nil {
 		return nil, err
 	}
-	if c.certs, err = keyring.NewCertificates(cfg.ID, cfg.Certificate, cfg.Key, c.ring, c.hosts()); err != nil {
+	if c.certs, err = keyring.NewCertificates(cfg.ID, cfg.Certificate, cfg.Key, c.ring, c.hosts(), c.logger); err != nil {
 		return nil, err
 	}
 	c.store = fsm.New(c.feed, cfg.Faults)

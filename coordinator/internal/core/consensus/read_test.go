@@ -69,7 +69,7 @@ func (g *raftGroup) must(err error) {
 
 func (g *raftGroup) start(id string, storage *Storage) {
 	m, ring := new(raftMember), keyring.New("secret")
-	certs, err := keyring.NewCertificates(id, "", "", ring, []string{id})
+	certs, err := keyring.NewCertificates(id, "", "", ring, []string{id}, slog.New(slog.DiscardHandler))
 	g.must(err)
 	cfg := Config{Self: Peer{ID: id, RaftAddress: id + ":2"}, Profile: "local", Dial: func(ctx context.Context, address string) (net.Conn, error) {
 		m.dials.Add(1)

@@ -21,7 +21,7 @@ import (
 func TestRaftPortAcceptsOnlyCoordinators(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := memnet.New()
-		certs, err := keyring.NewCertificates("a", "", "", keyring.New("ours"), []string{"a"})
+		certs, err := keyring.NewCertificates("a", "", "", keyring.New("ours"), []string{"a"}, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,8 +4,8 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
+	"log/slog"
 	"net"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -21,7 +21,7 @@ type Certificates struct {
 	// Keys authenticate the coordinator's own calls. AnonymousKeys are for forwarded calls: they verify the server but
 	// present no client certificate.
 	Keys, AnonymousKeys *pki.Keyring
-	public              *publicCertificate // may be nil
+	public              *pki.KeyPair // an externally issued certificate for browsers; may be nil
 
 	mu     sync.Mutex                  // guards the fields below
 	hosts  []string                    // DNS names and IP addresses of this coordinator
@@ -35,16 +35,16 @@ type certificate struct {
 }
 
 // NewCertificates issues the first certificate of the coordinator with this id. certFile and keyFile name an optional
-// public certificate.
-func NewCertificates(id, certFile, keyFile string, ring *Ring, hosts []string) (*Certificates, error) {
+// public certificate, and logger gets a warning if it cannot be reloaded.
+func NewCertificates(id, certFile, keyFile string, ring *Ring, hosts []string, logger *slog.Logger) (*Certificates, error) {
 	p := &Certificates{
 		id: id, ring: ring, hosts: append(hosts, "localhost", "127.0.0.1", "::1"), issued: make(map[pki.Digest]*certificate),
 		Keys: pki.NewKeyring(nil, nil), AnonymousKeys: pki.NewKeyring(nil, nil),
 	}
 	if certFile != "" {
 		var err error
-		if p.public, err = openPublic(certFile, keyFile); err != nil {
-			return nil, err
+		if p.public, err = pki.OpenKeyPair(certFile, keyFile, logger); err != nil {
+			return nil, fmt.Errorf("coordinator: certificate: %w", err)
 		}
 	}
 	return p, p.Renew()
@@ -96,7 +96,7 @@ func (p *Certificates) issue(authority *pki.Authority, host string) (*tls.Certif
 func (p *Certificates) GetCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	trusted, isWeirClient := pki.ClientPins(hello)
 	if !isWeirClient && p.public != nil {
-		if certificate := p.public.forHost(hello.ServerName); certificate != nil {
+		if certificate := p.public.ForHost(hello.ServerName); certificate != nil {
 			return certificate, nil
 		}
 	}
@@ -155,61 +155,10 @@ func (p *Certificates) Run(ctx context.Context) error {
 	return nil
 }
 
-// publicCertificate is an externally issued certificate for browsers. It is reloaded when its files are replaced.
-type publicCertificate struct {
-	files [2]string // certificate and key
-
-	mu      sync.Mutex // guards the fields below
-	changed [2]time.Time
-	loaded  *tls.Certificate
-}
-
-func openPublic(certificate, key string) (*publicCertificate, error) {
-	p := &publicCertificate{files: [2]string{certificate, key}}
-	if _, err := p.load(); err != nil {
-		return nil, fmt.Errorf("coordinator: certificate: %w", err)
-	}
-	return p, nil
-}
-
-// load rereads the files if they have changed. On an error, such as a key that has not been replaced yet, it returns
-// the previous certificate.
-func (p *publicCertificate) load() (*tls.Certificate, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var changed [2]time.Time
-	for i, path := range p.files {
-		info, err := os.Stat(path)
-		if err != nil {
-			return p.loaded, err
-		}
-		changed[i] = info.ModTime()
-	}
-	if p.loaded != nil && changed == p.changed {
-		return p.loaded, nil
-	}
-	loaded, err := tls.LoadX509KeyPair(p.files[0], p.files[1])
-	if err != nil {
-		return p.loaded, err
-	}
-	p.loaded, p.changed = &loaded, changed
-	return p.loaded, nil
-}
-
-// forHost returns the certificate if it is valid for host, and nil otherwise.
-func (p *publicCertificate) forHost(host string) *tls.Certificate {
-	certificate, _ := p.load() // On an error, load returns the previous certificate.
-	if host == "" || certificate.Leaf.VerifyHostname(host) != nil {
-		return nil
-	}
-	return certificate
-}
-
 // PublicNames returns the DNS names of the public certificate, if there is one.
 func (p *Certificates) PublicNames() []string {
 	if p.public == nil {
 		return nil
 	}
-	certificate, _ := p.public.load() // After an error, the previous certificate stays in use.
-	return certificate.Leaf.DNSNames
+	return p.public.Certificate().Leaf.DNSNames
 }
