@@ -115,6 +115,7 @@ type Client struct {
 
 	mu           sync.Mutex                  // guards the fields below
 	conns        map[string]*grpc.ClientConn // by address; opened lazily
+	sockets      map[string]net.Conn         // by address; the latest that each of conns has dialed
 	leader       string                      // the address to try first
 	foundLeader  bool                        // whether a leader has ever responded
 	known        []string                    // all coordinator addresses, advertised ones first
@@ -141,7 +142,7 @@ func New(cfg Config) (*Client, error) {
 		cfg.Keys = pki.KeyringOf(cfg.Token)
 	}
 	c := &Client{
-		cfg: cfg, conns: make(map[string]*grpc.ClientConn), leader: cfg.Addresses[0], known: cfg.Addresses,
+		cfg: cfg, conns: make(map[string]*grpc.ClientConn), sockets: make(map[string]net.Conn), leader: cfg.Addresses[0], known: cfg.Addresses,
 		suspects: make(map[string]time.Duration), untrusted: make(map[string]bool), closing: make(chan struct{}),
 	}
 	c.token.Store(&cfg.Token)
@@ -254,7 +255,21 @@ func (c *Client) dial(ctx context.Context, address string) (net.Conn, error) {
 	} else {
 		delete(c.untrusted, address)
 	}
+	if err == nil {
+		c.sockets[address] = conn
+	}
 	return conn, err
+}
+
+// balancedSocket returns the current connection to an address that may be a load balancer's, or else nil. Closing it
+// makes the next call dial again, and so perhaps reach another coordinator.
+func (c *Client) balancedSocket(address string) net.Conn {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if slices.Contains(c.advertised, address) {
+		return nil
+	}
+	return c.sockets[address]
 }
 
 // checkCluster returns an error if every known address leads to a server outside the cluster. Retrying cannot fix that.

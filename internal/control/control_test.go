@@ -3,8 +3,10 @@ package control_test
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -185,6 +187,34 @@ func TestCallsFollowTheLeader(t *testing.T) {
 		stop("a:1")
 		c.setLeader("b:1", false)
 		expectLeader("b:1")
+	})
+}
+
+func TestCallsReachTheLeaderThroughALoadBalancer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _, _ := start(t)
+		var dials atomic.Int32
+		client, err := control.New(control.Config{
+			Addresses: []string{"balancer:1"}, Token: "secret",
+			Dial: func(ctx context.Context, address string) (net.Conn, error) {
+				if address != "balancer:1" {
+					return nil, errors.New("no such host")
+				}
+				return c.network.Dial(ctx, []string{"a:1", "a:1", "b:1"}[dials.Add(1)%3])
+			},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		for _, leader := range []string{"b:1", "a:1"} {
+			c.setLeader(leader, false)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			defer cancel()
+			if response, err := client.Control().GetCluster(ctx, &weirv1.GetClusterRequest{}); err != nil || response.GetVersion() != leader {
+				t.Fatalf("got %q, %v; want a response from %s", response.GetVersion(), err, leader)
+			}
+		}
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"time"
 
@@ -139,10 +140,14 @@ func timeoutToUnavailable(ctx, attempt context.Context, err error) error {
 
 // callLeader calls f with a connection to each coordinator in turn, until f returns anything other than UNAVAILABLE. It
 // follows leader hints immediately, and backs off after each unsuccessful round.
+//
+// A client behind a load balancer may be unable to reach or resolve the leader's own address. If a hint leads nowhere,
+// it therefore reconnects to the address that gave it, until the load balancer picks the leader.
 func (c *Client) callLeader(ctx context.Context, f func(conn *grpc.ClientConn, address string) error) error {
 	address := c.firstAddress(ctx)
 	var failed string // the last address that failed
 	var failure error
+	var hinter net.Conn // the connection on which address was hinted, if it may lead to a load balancer
 	for round := 1; ; round++ {
 		electing := false
 		for range len(c.Addresses()) + 1 { // one extra attempt to follow the last coordinator's hint
@@ -169,9 +174,14 @@ func (c *Client) callLeader(ctx context.Context, f func(conn *grpc.ClientConn, a
 			}
 			c.recordFailure(address, err, responded)
 			electing = electing || responded
-			if hint != "" && hint != address {
+			if hinter != nil && !responded {
+				_ = hinter.Close() // Calls on it fail with UNAVAILABLE, and are retried.
+			}
+			if hint != "" {
+				hinter = c.balancedSocket(address)
 				address = hint
 			} else {
+				hinter = nil
 				address = c.next(address)
 			}
 		}
