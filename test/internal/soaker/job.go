@@ -23,7 +23,8 @@ const (
 	// setupTimeout bounds the compiling and installing before a job, which is slow only the first time.
 	setupTimeout = 20 * time.Minute
 
-	pythonDir = ".tools/test-python"
+	pythonDir     = ".tools/test-python"
+	kubernetesDir = ".tools/kubernetes"
 )
 
 // job is a part of the soak. It has exactly one of tests, race and command.
@@ -74,6 +75,10 @@ func (j job) scripts() (setup, run string) {
 	if slices.ContainsFunc(j.testNames(), func(name string) bool { return strings.HasPrefix(name, "TestPython") }) {
 		setup += ` && test/python/install "$PWD/` + pythonDir + `"`
 		environment += `WEIR_TEST_PYTHON=1 WEIR_PYTHON="$PWD/` + pythonDir + `/bin/python" `
+	}
+	if j.tests["test/kubernetes"] != "" {
+		setup += ` && test/kubernetes/install "$PWD/` + kubernetesDir + `"`
+		environment += `WEIR_TEST_KUBERNETES="$PWD/` + kubernetesDir + `" `
 	}
 	if j.setupTest != "" {
 		setup += " && " + environment + "go test -vet=off -count 1 -timeout 0 -run '^" + j.setupTest + "$' " + packages

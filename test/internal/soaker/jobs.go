@@ -3,7 +3,7 @@ package main
 // e2e returns the tests of a job that has only end-to-end tests.
 func e2e(names string) map[string]string { return map[string]string{"test/e2e": names} }
 
-// jobs is the soak. A job takes at most eight minutes, and all together at most 110. If one outgrows its time, split it
+// jobs is the soak. A job takes at most eight minutes, and all together at most 120. If one outgrows its time, split it
 // or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 1, contents: "the training protocol with fresh seeds", tests: map[string]string{
@@ -62,6 +62,13 @@ var jobs = []job{
 	{name: "upgrade", minutes: 5, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
 		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestTrainingContinuesDuringUpgrade
 		TestLegacyPortsServeAfterAnUpgrade`)},
+	{
+		name: "kubernetes-upgrade", minutes: 5, contents: "a restart, a restore and an upgrade on a real node", setupTest: "TestPreviousReleaseBuilds",
+		tests: map[string]string{"test/kubernetes": "TestPreviousReleaseBuilds TestRestartAndRestore TestUpgradeFromManifests"},
+	},
+	{name: "kubernetes-tasks", minutes: 5, contents: "PyTorch with deleted pods, buckets and a shared volume on a real node", tests: map[string]string{
+		"test/kubernetes": "TestPythonJobsSurviveDeletedPods TestProxyReachesBuckets TestStoreOnASharedVolume",
+	}},
 	{name: "network", minutes: 3, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",

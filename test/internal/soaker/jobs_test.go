@@ -29,8 +29,8 @@ func TestJobsFitTheirLimits(t *testing.T) {
 		}
 		total, names[j.name] = total+j.usualTime(), true
 	}
-	if total > 110*time.Minute {
-		t.Errorf("the jobs take %v, want at most 110 minutes; reduce the sizes of some tests", total)
+	if total > 120*time.Minute {
+		t.Errorf("the jobs take %v, want at most 120 minutes; reduce the sizes of some tests", total)
 	}
 }
 
@@ -90,7 +90,7 @@ var otherVariables = []string{
 	// Set by a target that CI runs.
 	"WEIR_TEST_BINARY", "WEIR_TEST_KUBERNETES", "WEIR_TEST_PYTHON", "WEIR_TEST_SKIP_SMOKE", "WEIR_TEST_SLURM",
 	// Set by a test for its child process.
-	"WEIR_TEST_CACHE", "WEIR_TEST_CONTAINER", "WEIR_TEST_FAULT", "WEIR_TEST_INSIDE", "WEIR_TEST_JOIN_CHILD", "WEIR_TEST_PROBE",
+	"WEIR_TEST_CACHE", "WEIR_TEST_FAULT", "WEIR_TEST_INSIDE", "WEIR_TEST_JOIN_CHILD", "WEIR_TEST_PROBE",
 	// Set by a developer, to debug a test or to run it against a service of their own.
 	"WEIR_TEST_DIR", "WEIR_TEST_KEEP", "WEIR_TEST_LOG", "WEIR_TEST_S3", "WEIR_TEST_SCREENSHOTS", "WEIR_TEST_SLURM_CONF", "WEIR_TEST_URL",
 }
