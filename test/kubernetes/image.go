@@ -45,7 +45,9 @@ func importImage(ctx context.Context, name string, entrypoint []string, files ..
 	defer layer.Close()
 	digest := sha256.New()
 	archive := tar.NewWriter(io.MultiWriter(layer, digest))
-	err = archive.WriteHeader(&tar.Header{Name: "tmp/", Typeflag: tar.TypeDir, Mode: 0o1777})
+	for _, dir := range []string{"tmp/", "var/tmp/"} {
+		err = errors.Join(err, archive.WriteHeader(&tar.Header{Name: dir, Typeflag: tar.TypeDir, Mode: 0o1777}))
+	}
 	for _, f := range files {
 		err = errors.Join(err, f.addTo(archive))
 	}
