@@ -45,7 +45,7 @@ func skipReason() string {
 	if os.Getuid() != 0 {
 		return "a kubelet needs root"
 	}
-	for _, program := range []string{"ip", "nft", "curl", "openssl"} {
+	for _, program := range []string{"ip", "nft", "curl", "openssl", "unshare"} {
 		if _, err := exec.LookPath(program); err != nil {
 			return err.Error()
 		}

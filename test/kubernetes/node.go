@@ -59,7 +59,7 @@ func startNode(ctx context.Context, dir string) error {
 		--tls-cert-file server.crt --tls-private-key-file server.key --token-auth-file tokens.csv --authorization-mode RBAC
 		--service-account-issuer https://kubernetes.default.svc --service-account-key-file accounts.key
 		--service-account-signing-key-file accounts.key --kubelet-preferred-address-types InternalIP`)
-	n.start("weed server -ip " + nodeIP + " -dir s3 -s3 -s3.config s3.json -master.volumeSizeLimitMB 256 -volume.max 200 -master.telemetry=false")
+	n.start("unshare --mount sh s3.sh")
 	n.await(ctx, "ctr version")
 	if n.err == nil {
 		n.err = importImage(ctx, "local.test/pause:1", []string{"/bin/sleep", "100d"}, busybox()...)

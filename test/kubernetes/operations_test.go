@@ -80,7 +80,7 @@ const awaitRollouts = "for name in sts/weir sts/weir-serving deploy/weir-engine;
 
 // inventory returns what the cluster must not lose.
 func (w weir) inventory() string {
-	return w.Sh(`weir run ls -o name; weir model ls -o name; weir deployment ls -o name; weir run logs 1 | head -n 3; weir predict digits ` + zero)
+	return w.Sh(`weir run ls -o name; weir model ls -o name; weir deployment ls -o name; weir run logs 1 | sha256sum; weir predict digits ` + zero)
 }
 
 func TestRestartAndRestore(t *testing.T) {

@@ -29,6 +29,8 @@ func (w weir) addTorchImage(interpreter string) {
 	w.AddImage(torchImage, files...)
 }
 
+const moduleArguments = "module/workflow.yaml -p data=examples/digits/digits.csv.gz"
+
 const moduleWorkflow = `
 apiVersion: weir/v1
 kind: Workflow
@@ -71,16 +73,26 @@ func TestPythonJobsSurviveDeletedPods(t *testing.T) {
 	w.run("a module in its own image", func(w weir) {
 		w.Write("module/workflow.yaml", moduleWorkflow)
 		w.Write("module/net.py", module)
-		const arguments = "module/workflow.yaml -p data=examples/digits/digits.csv.gz"
-		clean := w.submit(arguments)
+		clean := w.submit(moduleArguments)
 		want := w.output(clean, "train.digest")
-		run := w.submit(arguments)
+		run := w.submit(moduleArguments)
 		w.deletePodAfterCheckpoint(run, "-train-worker-1-", "--force --grace-period=0")
 		w.deletePodAfterCheckpoint(run, "-train-ps-0-", "")
 		if got := w.output(run, "train.digest"); got != want || w.output(run, "evaluate.accuracy") != w.output(clean, "evaluate.accuracy") {
 			w.t.Errorf("the digest is %s with deleted pods, and %s without", got, want)
 		}
 		w.requireDeletedPods(run, 2)
+	})
+	w.run("the module is served in a task pod", func(w weir) {
+		admin.setTemplate("{containers: [{name: task, image: " + torchImage + "}]}")
+		w.Write("module/workflow.yaml", edit.First(moduleWorkflow, "epochs: 60", "epochs: 5")+`
+  export: {operator: export, with: {model: "${steps.train.model}", name: module}}
+  deploy: {operator: deploy, where: {name: kubernetes}, with: {model: "${steps.export.model}", name: module}}`)
+		w.Sh("weir submit --watch " + moduleArguments)
+		if response := w.Sh("kubectl -n weir-tasks get pods | grep -e -serve-; weir predict module " + zero); !strings.Contains(response, "\n0 ") {
+			w.t.Errorf("prediction for an image of a zero:\n%s", response)
+		}
+		w.Sh("weir deployment rm module")
 	})
 	w.run("a distributed script with two ranks", func(w weir) {
 		w.Sh("cp -rL examples/ddp ddp")

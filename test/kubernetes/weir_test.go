@@ -83,9 +83,9 @@ func (w weir) logIn(output string) {
 	w.Sh(command)
 }
 
-// member returns the cluster as a new submitter of a team sees it.
+// member returns the cluster as a new operator of a team sees it.
 func (w weir) member(team string) weir {
-	created := w.Sh(fmt.Sprintf("weir team add %[1]s >&2; weir token create --user %[1]s-user --team %[1]s", team))
+	created := w.Sh(fmt.Sprintf("weir team add %[1]s >&2; weir token create --user %[1]s-user --team %[1]s --role operator", team))
 	c := *w.Cluster
 	c.Environment = append(c.Environment[:len(c.Environment):len(c.Environment)], "WEIR_CONTEXT="+w.Dir+"/context-"+team)
 	member := weir{&c, w.t}
