@@ -147,11 +147,12 @@ def main(random: np.random.Generator, directory: Path) -> None:
     served = Pipeline(fitted.save(model, directory / "array", [table], ["x"]), {})
     assert predict(served, [[NAN], [2]]) == [*model.predict(np.array([[NAN]])), *model.predict(np.array([[2]]))], "array"
 
-    try:
-        predict(Pipeline(directory / str(list(CASES).index("seconds")), {}), [["noon"]])
-    except Refusal:
-        return
-    raise AssertionError("an invalid time was accepted")
+    for name, value in (("seconds", "noon"), ("int64", 2**53 + 1)):
+        try:
+            predict(Pipeline(directory / str(list(CASES).index(name)), {}), [[value]])
+        except Refusal:
+            continue
+        raise AssertionError(f"{value} was accepted as {name}")
 
 
 if __name__ == "__main__":

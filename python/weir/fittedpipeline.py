@@ -55,6 +55,15 @@ class Column:
         fits = self._fits(sent)
         return np.where(np.isnan(sent), -1, fits) if self.strict and self.datatype == "FP64" else fits
 
+    def check(self, sent: Any) -> None:
+        """Refuse integers that the request's float64 may have rounded. They are usually ids, whose last digits matter."""
+        is_integer = all(type(value) is int for value in self.categories) if self.categories else self.dtype.lower().endswith("int64")
+        if is_integer and self.datatype == "FP64" and ((abs(sent) >= 2**53) & (abs(sent) < 2**63)).any():
+            raise ValueError(
+                f"column {self.name}: an integer of 2**53 or more is not exact as float64; "
+                "push the model with such a value, and no missing one, in this column of 'reference', or use strings"
+            )
+
     def values(self, sent: Any) -> Any:
         """Return the column as a NumPy array. It keeps the type of the request if a value does not fit the dtype."""
         if self.datatype == "BYTES":
@@ -121,6 +130,8 @@ class Predictor:
 
     def predict(self, sent: Sequence[Any]) -> list[Any]:
         """Return the outputs for one array per column. Each record has the types that it would have alone."""
+        for column, values in zip(self.columns, sent, strict=True):
+            column.check(values)
         variants = np.column_stack([column.variants(values) for column, values in zip(self.columns, sent, strict=True)])
         if self.coupled or (variants == variants[:1]).all():
             return self._predict_together(sent)
