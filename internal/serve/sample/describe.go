@@ -140,6 +140,9 @@ func AddCommands(d *weirv1.DescribeModelResponse, name, base, path string, needs
 		d.Command = "weir predict " + name + " " + Argument(fields)
 	}
 	curl := "curl -s"
+	if strings.HasPrefix(base, "https://") {
+		curl += "S --cacert <(weir api --certificate)" // Without -S, a certificate error would print nothing.
+	}
 	if needsToken {
 		curl += ` -H "Authorization: Bearer $(weir api --token)"`
 	}
