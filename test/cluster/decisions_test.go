@@ -67,7 +67,7 @@ func TestScheduledRunReportsTheStepsBehindASkippedNestedApproval(t *testing.T) {
 		const start = `start: [{cron: "0 3 * * *"}], `
 		n := newNightly(t, 1, start+quickStep)
 		for _, test := range []struct{ name, steps, want string }{
-			{"later steps", gate + later, "Run 1" + warning + "; then update the schedule with 'weir schedule add FILE'"},
+			{"later steps", gate + later, "Run 1" + warning + "; then update the schedule with 'weir schedule add FILE', and repeat its intervals with a backfill and --rerun"},
 			{"later steps in a child run", `outer: {steps: {` + gate + later + `}}`, "In step outer, run 4" + warning},
 			{"no later steps", gate, ""},
 			{"the approval is moved out", review + `, gate: {steps: {log: ` + work + `}}}` + later, ""},

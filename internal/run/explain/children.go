@@ -174,7 +174,7 @@ func (f Facts) skippedStepsWarning() string {
 		return ""
 	}
 	if f.Run.Schedule != "" {
-		warning += "; then update the schedule with 'weir schedule add FILE'"
+		warning += "; then update the schedule with 'weir schedule add FILE', and repeat its intervals with a backfill and --rerun"
 	}
 	return ". " + capitalize(warning)
 }
