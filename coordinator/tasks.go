@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/routing"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/coordinator/internal/stepcache"
+	"github.com/weir-ml/weir/coordinator/internal/taskscope"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/state/rules"
@@ -256,7 +257,7 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	if report.Number != 0 {
 		c.last = report.Number
 	}
-	if err := checkTraining(c.taskID, report); err != nil {
+	if err := taskscope.CheckTraining(c.taskID, report); err != nil {
 		return err
 	}
 	delivery := &weirv1.TaskDelivery{TaskId: c.taskID}
@@ -299,7 +300,7 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	case *weirv1.TaskReport_Damage:
 		return checkpointer.ReportDamage(ctx, c.Term, r.Damage)
 	case *weirv1.TaskReport_Outputs:
-		if err := checkExport(c.sent.Spec, r.Outputs.GetOutputs()); err != nil {
+		if err := taskscope.CheckExport(c.sent.Spec, r.Outputs.GetOutputs()); err != nil {
 			delivery.Delivery = &weirv1.TaskDelivery_Failure{Failure: &weirv1.TaskFailure{Message: err.Error(), Permanent: true}}
 			break
 		}

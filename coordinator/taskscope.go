@@ -1,12 +1,7 @@
 package coordinator
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
-	"fmt"
-	"path"
-	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -17,14 +12,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/internal/taskscope"
 	"github.com/weir-ml/weir/coordinator/state"
-	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/state/stateview"
-	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/workflow"
 )
-
-// This file limits a task to its run: in the blob store, and in what it reports. The token of a task in a pod is within
-// reach of user code, so its reports may be forged (EN5).
 
 // GetScope returns the scope of the calling worker or parameter server.
 func (s *taskService) GetScope(ctx context.Context, _ *weirv1.GetScopeRequest) (*weirv1.TaskScope, error) {
@@ -62,26 +51,4 @@ func (c *taskSession) isConfined() (confined bool) {
 		confined = c.sent.Spec == nil || m.Node(c.sent.Node).GetEngine() == "kubernetes"
 	})
 	return confined
-}
-
-// checkTraining rejects a report about the training job of another run.
-func checkTraining(taskID string, report *weirv1.TaskReport) error {
-	training := cmp.Or(report.GetPart().GetTraining(), report.GetDigest().GetTraining(), report.GetDamage().GetTraining(), report.GetCopy().GetTraining())
-	if run, _, _ := strings.Cut(taskID, "/"); training != "" && !strings.HasPrefix(training, run+"/") {
-		return status.Errorf(codes.PermissionDenied, "task %s does not belong to training job %q", taskID, training)
-	}
-	return nil
-}
-
-// checkExport rejects the outputs of an export step if they would register files that the task may not read.
-func checkExport(spec *weirv1.TaskSpec, outputs map[string]string) error {
-	if !workflow.TraitsOf(spec.GetOperator()).Exports {
-		return nil
-	}
-	var exported model.Exported
-	_ = json.Unmarshal([]byte(outputs["model"]), &exported) // The state machine rejects an invalid value.
-	if exported.Prefix != "" && !scope.MayRead(spec.GetScope(), path.Join(exported.Prefix, model.DescriptionFile)) {
-		return fmt.Errorf("model %s: not found", exported.Prefix)
-	}
-	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/test/kubernetes"
 )
 
@@ -41,7 +42,7 @@ func testIsolation(w weir) {
 	w.AddImage("local.test/curl:1", w.withLibraries("/usr/bin/curl")...)
 	storage := w.Sh("echo $STORAGE")
 	wanted := fmt.Sprintf("objects/%x objects/ holders/ logs/ checkpoints/ models/ raft/ runs/ audit/ engine/ %s",
-		sha256.Sum256([]byte(confidential)), strings.Replace(storage, "?", "/logs/*?", 1))
+		sha256.Sum256([]byte(confidential)), edit.First(storage, "?", "/logs/*?"))
 	ads := w.member("ads")
 	run := ads.submitCommand("local.test/curl:1", "{ "+snoop+" } > found.txt", fmt.Sprintf("files: {found: found.txt}\n      environment: {WANTED: %q}", wanted))
 	found := ads.Sh(fmt.Sprintf("weir run watch %[1]s >&2; weir run fetch %[1]s main.found found.txt >&2; cat found.txt", run))

@@ -132,8 +132,8 @@ func (p pod) startError() string {
 		if waiting == nil {
 			continue
 		}
-		breaksPolicy := waiting.Reason == "CreateContainerConfigError" && (strings.Contains(waiting.Message, "runAsNonRoot") || strings.Contains(waiting.Message, "non-root"))
-		if waiting.Reason == "InvalidImageName" || breaksPolicy {
+		needsRoot := strings.Contains(waiting.Message, "runAsNonRoot") || strings.Contains(waiting.Message, "non-root")
+		if waiting.Reason == "InvalidImageName" || waiting.Reason == "CreateContainerConfigError" && needsRoot {
 			return joinReason(waiting.Reason, waiting.Message)
 		}
 	}

@@ -1,4 +1,4 @@
-package coordinator
+package taskscope
 
 import (
 	"testing"
@@ -14,7 +14,7 @@ func TestTaskReportsOnlyOnItsOwnRun(t *testing.T) {
 			{Report: &weirv1.TaskReport_Damage{Damage: &weirv1.CheckpointDamage{Training: training}}},
 			{Report: &weirv1.TaskReport_Copy{Copy: &weirv1.CopyReport{Training: training}}},
 		} {
-			if err := checkTraining("r/train/1/worker/0/1", report); (err == nil) != allowed {
+			if err := CheckTraining("r/train/1/worker/0/1", report); (err == nil) != allowed {
 				t.Errorf("%v: got %v", report, err)
 			}
 		}
@@ -26,7 +26,7 @@ func TestExportRegistersOnlyFilesInItsScope(t *testing.T) {
 	for prefix, allowed := range map[string]bool{
 		"models/own/1": true, "models/shared/1": true, "models/shared/2": false, "models/other/1": false, "models/own/../other/1": false,
 	} {
-		if err := checkExport(spec, map[string]string{"model": `{"name": "own", "prefix": "` + prefix + `"}`}); (err == nil) != allowed {
+		if err := CheckExport(spec, map[string]string{"model": `{"name": "own", "prefix": "` + prefix + `"}`}); (err == nil) != allowed {
 			t.Errorf("%s: got %v", prefix, err)
 		}
 	}
