@@ -3215,7 +3215,9 @@ func (x *JoinClusterRequest) GetFormat() uint32 {
 type JoinClusterResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// All coordinators have certificates, so the new coordinator needs no plaintext connections.
-	Sealed        bool `protobuf:"varint,100,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	Sealed bool `protobuf:"varint,100,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	// The coordinator was already a member, with these addresses and this role.
+	Unchanged     bool `protobuf:"varint,101,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3253,6 +3255,13 @@ func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
 func (x *JoinClusterResponse) GetSealed() bool {
 	if x != nil {
 		return x.Sealed
+	}
+	return false
+}
+
+func (x *JoinClusterResponse) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
 	}
 	return false
 }
@@ -5611,9 +5620,10 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\vcoordinator\x18\x01 \x01(\v2\x14.weir.v1.CoordinatorR\vcoordinator\x12\x1a\n" +
 	"\bnewcomer\x18\x02 \x01(\bR\bnewcomer\x12#\n" +
 	"\rapplied_index\x18\x03 \x01(\x04R\fappliedIndex\x12\x16\n" +
-	"\x06format\x18\x04 \x01(\rR\x06format\"-\n" +
+	"\x06format\x18\x04 \x01(\rR\x06format\"K\n" +
 	"\x13JoinClusterResponse\x12\x16\n" +
-	"\x06sealed\x18d \x01(\bR\x06sealed\"I\n" +
+	"\x06sealed\x18d \x01(\bR\x06sealed\x12\x1c\n" +
+	"\tunchanged\x18e \x01(\bR\tunchanged\"I\n" +
 	"\x18RemoveCoordinatorRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x0e\n" +

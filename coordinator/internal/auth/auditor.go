@@ -100,6 +100,9 @@ func (a *Auditor) RecordCall(ctx context.Context, method string, request, respon
 	if admit, ok := request.(*weirv1.AdmitTerminalRequest); ok && admit.GetAsk() {
 		return // This is only a lookup.
 	}
+	if joined, ok := response.(*weirv1.JoinClusterResponse); ok && joined.GetUnchanged() {
+		return // A restarted coordinator repeats this call until the leader reaches it.
+	}
 	record := a.recordOf(ctx, id.Identity, id.User, method, err)
 	record.Subject = subjectOf(request, response)
 	a.Add(record)

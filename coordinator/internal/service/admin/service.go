@@ -263,8 +263,8 @@ func (h Handler) JoinCluster(ctx context.Context, request *weirv1.JoinClusterReq
 	caughtUp := !request.GetNewcomer() && request.GetAppliedIndex()+consensus.MaxJoinLag >= c.node.Raft().CommitIndex()
 	next.Voter = known.GetVoter() || caughtUp
 	next.Leader, next.Silent = false, false
-	response := &weirv1.JoinClusterResponse{Sealed: !c.node.MayHaveOlderPeers()}
-	if proto.Equal(known, next) {
+	response := &weirv1.JoinClusterResponse{Sealed: !c.node.MayHaveOlderPeers(), Unchanged: proto.Equal(known, next)}
+	if response.Unchanged {
 		return response, nil
 	}
 	entry := &weirv1.Entry{Command: &weirv1.Entry_Coordinators{Coordinators: &weirv1.Coordinators{Coordinators: []*weirv1.Coordinator{next}}}}
