@@ -67,11 +67,18 @@ func (c *Client) recordFailure(address string, err error, responded bool) {
 
 // members returns one address per coordinator: those that the leader advertised, or else those in Config. The caller
 // holds mu.
+//
+// If only other addresses respond, such as a load balancer's, the coordinators' own may just be unreachable from here.
+// Nothing is then known about the quorum, and those other addresses stand for the cluster.
 func (c *Client) members() []string {
-	if len(c.advertised) > 0 {
-		return c.advertised
+	if len(c.advertised) == 0 {
+		return c.known
 	}
-	return c.known
+	direct, _, _ := c.leaderSearch.count(c.advertised)
+	if indirect, _, _ := c.leaderSearch.count(c.known); len(direct) == 0 && len(indirect) > 0 {
+		return indirect
+	}
+	return c.advertised
 }
 
 // count splits the coordinators tried so far into reachable and unreachable ones, and returns the quorum size.

@@ -36,3 +36,12 @@ func TestSearchDescribesMissingLeader(t *testing.T) {
 		})
 	}
 }
+
+func TestNoQuorumIsNotReportedBehindALoadBalancer(t *testing.T) {
+	advertised := []string{"a:1", "b:1", "c:1"}
+	c := &Client{advertised: advertised, known: append(advertised, "balancer:1")}
+	c.leaderSearch.outcomes = map[string]outcome{"a:1": {}, "b:1": {}, "c:1": {}, "balancer:1": {responded: true}}
+	if got, want := c.leaderSearch.describe(c.members()), "1 of 1 coordinators are reachable, but none is the leader"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -31,7 +31,7 @@ func UnreachableError(c Cluster) error {
 	}
 	next := "start a local cluster:  weir dev"
 	if c.Directory == "" { // a remote cluster
-		next = "restart a coordinator, or log in to one that is running:  weir login TOKEN@HOST"
+		next = "check that a coordinator is running and that its name resolves here, or use another address:  weir login TOKEN@HOST"
 	}
 	return exitcode.Wrap(exitcode.Unreachable, fmt.Errorf("cannot reach a coordinator at %s\n%s", strings.Join(c.Addresses, ", "), next))
 }
