@@ -6,6 +6,8 @@ metadata:
   name: weir-tasks
   labels:
     pod-security.kubernetes.io/enforce: restricted
+  annotations:
+    helm.sh/resource-policy: keep # It may hold the claim of the store.
 ---
 apiVersion: v1
 kind: ServiceAccount

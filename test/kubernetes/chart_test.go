@@ -22,9 +22,9 @@ storage: file:///srv/weir
 storageClaim: shared
 secret: keys
 serviceAccounts: {annotations: {eks.amazonaws.com/role-arn: role}}
-coordinators: {storageClass: fast, volumeSize: 1Gi, serviceType: NodePort, hostnames: [api.internal], tlsSecret: api, extraArgs: [--keep-files=48h]}
+coordinators: {storageClass: fast, volumeSize: 1Gi, service: {type: NodePort, nodePort: 30070}, hostnames: [api.internal], tlsSecret: api, extraArgs: [--keep-files=48h]}
 engine: {namespace: kube-public, podTemplate: {spec: {initContainers: [{name: weir-proxy, resources: {requests: {cpu: 10m}}}]}}}
-serving: {replicas: 3, serviceType: LoadBalancer, hostnames: [predict.internal], tlsSecret: predictions}
+serving: {replicas: 3, service: {type: LoadBalancer, annotations: {scheme: https}}, hostnames: [predict.internal], tlsSecret: predictions}
 ingress: {apiHost: weir.example.com, predictionsHost: predict.example.com, className: traefik, tlsSecret: public, annotations: {a: b}}`)
 		rendered := w.Sh(`helm template weir deploy/helm/weir --namespace default --values all.yaml > all.out.yaml
 			kubectl apply --server-side --force-conflicts --dry-run=server --validate=strict -f all.out.yaml >&2
@@ -32,7 +32,7 @@ ingress: {apiHost: weir.example.com, predictionsHost: predict.example.com, class
 		for text, want := range map[string]int{
 			"--serve-url=https://predict.example.com\n": 1, "weir.example.com,api.internal\n": 1, "storageClassName: fast": 1,
 			"role-arn: role": 4, "serviceAccountName: weir": 4, "claimName: shared": 4, "- name: registry": 4, "name: weir-proxy": 1,
-			"--certificate=": 2, "--storage=file:///srv/weir": 3,
+			"nodePort: 30070": 1, "scheme: https": 1, "--certificate=": 2, "--storage=file:///srv/weir": 3,
 		} {
 			if got := strings.Count(rendered, text); got != want {
 				w.t.Errorf("%q occurs %d times, want %d", text, got, want)

@@ -93,6 +93,9 @@ func TestRestartAndRestore(t *testing.T) {
 			w.Sh("kubectl -n weir rollout restart sts/weir sts/weir-serving deploy/weir-engine\n" + awaitRollouts)
 		})
 		w.requireNoCrashes()
+		if audit := w.Sh("weir admin audit"); strings.Contains(audit, "JoinCluster") {
+			w.t.Errorf("the restart changed no member, but is in the audit log:\n%s", audit)
+		}
 	})
 	w.run("coordinators with empty volumes restore the cluster", func(w weir) {
 		w.AddVolumes()

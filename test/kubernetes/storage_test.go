@@ -63,7 +63,8 @@ func TestStoreOnASharedVolume(t *testing.T) {
 	w := weir{kubernetes.Start(t), t}
 	w.writeValues("")
 	w.Write("values.yaml", edit.First(w.Sh("cat values.yaml"), w.Sh("echo $STORAGE"), "file:///srv/weir\nstorageClaim: shared"))
-	w.Sh("mkdir -m 777 shared\n" + edit.First(w.commands(installPage, "Install")[0], " --wait", ""))
+	create, installChart, _ := strings.Cut(w.commands(installPage, "Install")[0], "\nhelm")
+	w.Sh("mkdir -m 777 shared; kubectl create namespace weir-tasks\n" + create)
 	for _, namespace := range []string{"weir", "weir-tasks"} {
 		w.Apply(fmt.Sprintf(`
 apiVersion: v1
@@ -76,7 +77,8 @@ kind: PersistentVolumeClaim
 metadata: {name: shared, namespace: %[1]s}
 spec: {volumeName: shared-%[1]s, storageClassName: "", accessModes: [ReadWriteMany], resources: {requests: {storage: 1Gi}}}`, namespace, w.Dir))
 	}
-	w.logIn(w.Sh(awaitRollouts + "\n" + w.commands(installPage, "Log in")[0]))
+	w.logIn(w.Sh("helm" + installChart + w.commands(installPage, "Log in")[0]))
 	w.Sh(w.commands(installPage, "Call a model")[0])
 	w.Sh("weir run watch " + w.submitCommand(kubernetes.ShellImage, "[ ! -e /srv/weir ]", ""))
+	w.Sh("helm uninstall weir --namespace weir; kubectl -n weir-tasks get pvc shared -o jsonpath='{.status.phase}{.metadata.deletionTimestamp}' | grep -x Bound")
 }

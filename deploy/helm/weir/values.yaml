@@ -1,12 +1,12 @@
 # Weir's image, as 'make package' builds it, in a registry that the nodes can pull from. Required.
 image: ""
-# Names of Secrets for that registry. They must exist in the release's namespace and in engine.namespace.
+# Names of Secrets for that registry. Create them in the release's namespace and in engine.namespace.
 imagePullSecrets: []
 
 # URL of the blob store, such as s3://bucket?region=eu-central-1. Default: WEIR_STORAGE in the Secret.
 storage: ""
-# For a store such as file:///srv/weir: a ReadWriteMany claim to mount at its path. A claim of this name, for the same
-# volume, must exist in the release's namespace and in engine.namespace.
+# For a store such as file:///srv/weir: a ReadWriteMany claim to mount at its path. Create a claim of this name, for the
+# same volume, in the release's namespace and in engine.namespace.
 storageClaim: ""
 # An existing Secret with the cluster secret in WEIR_TOKEN. Its other keys, such as AWS_ACCESS_KEY_ID, also become
 # variables of the coordinators and agents.
@@ -21,18 +21,20 @@ coordinators:
   # The volume of each of the three coordinators. Kubernetes does not allow changing these later.
   storageClass: "" # Default: the cluster's default class.
   volumeSize: 10Gi
-  serviceType: ClusterIP
+  # The Service "weir". With the type NodePort, nodePort fixes its port on the nodes.
+  service: {type: ClusterIP, nodePort: 0, annotations: {}}
   # Further names under which clients reach the API, for the certificate.
   hostnames: []
   # A TLS Secret with a certificate of your own.
   tlsSecret: ""
   extraArgs: []
+  # A coordinator that waits for CPU time causes elections, so lower this request only for a trial.
   resources:
     requests: {cpu: 500m, memory: 512Mi}
     limits: {memory: 2Gi}
 
 engine:
-  # The namespace of the task pods, which the chart creates. Use one per release.
+  # The namespace of the task pods, which the chart creates unless it exists. Use one per release.
   namespace: weir-tasks
   # A Pod whose container "task" runs each task: node selection, tolerations, volumes, variables and the default image
   # for commands and PyTorch modules. Weir's own image has no shell and no Python.
@@ -50,7 +52,8 @@ engine:
 
 serving:
   replicas: 2 # 0 if you deploy no models
-  serviceType: ClusterIP
+  # The Service "predictions".
+  service: {type: ClusterIP, nodePort: 0, annotations: {}}
   # The endpoint that Weir prints. Default: that of ingress.predictionsHost, or else of the Service.
   url: ""
   # Further names under which clients reach the gateways, for the certificate.

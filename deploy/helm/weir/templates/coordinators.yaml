@@ -21,11 +21,14 @@ metadata:
   name: weir
   namespace: {{ $namespace }}
   labels: {{ $labels }}
+  {{- with $own.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
-  type: {{ $own.serviceType }}
+  type: {{ $own.service.type }}
   selector: {{ $labels }}
   ports:
-  - {name: api, port: 7070, targetPort: api, appProtocol: https}
+  - {name: api, port: 7070, targetPort: api, appProtocol: https{{ with $own.service.nodePort }}, nodePort: {{ . }}{{ end }}}
 ---
 # Gives each coordinator a stable DNS name, even before it is ready, because readiness requires a quorum.
 apiVersion: v1

@@ -7,6 +7,8 @@
 {{- if eq $own.namespace $namespace }}
 {{- fail "engine.namespace: tasks would run in the namespace of the cluster secret; choose another" }}
 {{- end }}
+{{- $existing := lookup "v1" "Namespace" "" $own.namespace }}
+{{- if or (not $existing) (dig "metadata" "annotations" "meta.helm.sh/release-namespace" "" $existing | eq $namespace) }}
 # Task pods have a separate namespace, so permission to create pods there gives no access to the cluster secret.
 apiVersion: v1
 kind: Namespace
@@ -14,7 +16,10 @@ metadata:
   name: {{ $own.namespace }}
   labels:
     pod-security.kubernetes.io/enforce: restricted
+  annotations:
+    helm.sh/resource-policy: keep # It may hold the claim of the store.
 ---
+{{- end }}
 {{ include "weir.serviceAccount" (list . "weir-engine" $namespace) }}
 ---
 {{- if .Values.serviceAccounts.annotations }}

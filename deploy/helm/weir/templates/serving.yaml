@@ -11,11 +11,14 @@ metadata:
   name: predictions
   namespace: {{ $namespace }}
   labels: {{ $labels }}
+  {{- with $own.service.annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
-  type: {{ $own.serviceType }}
+  type: {{ $own.service.type }}
   selector: {{ $labels }}
   ports:
-  - {name: predictions, port: 8000, targetPort: predictions, appProtocol: https}
+  - {name: predictions, port: 8000, targetPort: predictions, appProtocol: https{{ with $own.service.nodePort }}, nodePort: {{ . }}{{ end }}}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
