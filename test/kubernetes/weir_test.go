@@ -212,7 +212,7 @@ func testDigits(w weir) {
 		w.t.Errorf("the endpoint is %s, want the Service", endpoint)
 	}
 	w.Sh(strings.TrimSpace(edit.First(w.commands(installPage, "Call a model")[0], "weir submit", "# weir submit")) + " --fail")
-	if response := w.Sh(w.Sh("weir model show digits | grep 'curl .*" + predictionsURL + "'") + " --fail"); !strings.Contains(response, `"outputs"`) {
+	if response := w.Sh(w.Sh("weir model show digits | grep 'curl .*"+predictionsURL+"'") + " --fail"); !strings.Contains(response, `"outputs"`) {
 		w.t.Errorf("the printed curl command returns:\n%s", response)
 	}
 	if response := w.Sh("weir predict digits " + zero); !strings.Contains(response, "\n0 ") {

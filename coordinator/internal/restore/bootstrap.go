@@ -169,9 +169,14 @@ func (b *Bootstrap) restore(ctx context.Context, storage *consensus.Storage) err
 		kind  string
 		items []string
 	}{
-		{"lost run", r.LostRuns}, {"exported model without a version", r.Unregistered}, {"lost call", r.LaterCalls},
-		{"model that is missing from the store", r.Missing}, {"revoked again", r.Revoked}, {"skipped scheduled runs", r.Skipped},
-		{"stream that reads later files again", r.Streams}, {"problem", r.Problems},
+		{"lost run", r.LostRuns},
+		{"exported model without a version", r.Unregistered},
+		{"lost call", r.LaterCalls},
+		{"model that is missing from the store", r.Missing},
+		{"revoked again", r.Revoked},
+		{"skipped scheduled runs", r.Skipped},
+		{"stream that reads later files again", r.Streams},
+		{"problem", r.Problems},
 	} {
 		for _, item := range finding.items {
 			b.Logger.Warn("restore report", "kind", finding.kind, "subject", item)
