@@ -87,7 +87,7 @@ func RunOrders(ctx context.Context, orders []Order, store blob.Store, allocation
 		},
 		addresses: func() []string { return settings.Coordinators },
 		authority: func() string { return settings.Authority },
-		store:     store, launcher: process.Local{}, logger: allocation.Logger, telemetry: telemetry.NewTasks(),
+		store:     store, launcher: process.Local{Contained: true}, logger: allocation.Logger, telemetry: telemetry.NewTasks(),
 		devices: device.NewAllocator(slurmGPUs(allocation.Environment)),
 	}
 	r.openWorkdirs(allocation.Cache)

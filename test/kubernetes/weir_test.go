@@ -188,6 +188,12 @@ func TestInstallation(t *testing.T) {
 			w.t.Errorf("got %v", err)
 		}
 	})
+	w.run("a command that exceeds its memory does not blame the node", func(w weir) {
+		run := w.submitCommand(kubernetes.ShellImage, `exec sh -c 'x=1; while :; do x=$x$x; done'`, "")
+		if _, err := w.Try("weir run watch " + run); err == nil || !strings.Contains(err.Error(), "memory limit") || strings.Contains(err.Error(), "the node ran out") {
+			w.t.Errorf("got %v", err)
+		}
+	})
 	w.run("a pod that waits shows the reason", func(w weir) {
 		w.setTemplate(`{containers: [{name: task, volumeMounts: [{name: ca, mountPath: /ca}]}], volumes: [{name: ca, secret: {secretName: company-ca}}]}`)
 		run := w.submitCommand(kubernetes.ShellImage, "true", "")

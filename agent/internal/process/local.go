@@ -45,6 +45,8 @@ type Local struct {
 	// Groups enforces the tasks' resource limits. If it is nil, CPU usage is unlimited, and a task is killed when
 	// polling shows that it far exceeds its memory request.
 	Groups *cgroup.Manager
+	// Contained is set if an engine limits the memory of this process and its tasks. An OOM kill is then due to that limit.
+	Contained bool
 }
 
 const (
@@ -65,6 +67,7 @@ func (local Local) Start(l Launch) (Process, error) {
 	proc := &child{command: command, done: make(chan struct{}), groups: local.Groups, forkServer: l.ForkServer, beforeCleanup: l.BeforeCleanup, umask: l.Umask}
 	proc.sandbox = l.User.Sandbox()
 	proc.usage = usageReporter{observe: l.Observe, readAt: time.Now()}
+	proc.contained = local.Contained
 	proc.memory.Store(l.Spec.GetResources().GetMemoryBytes())
 	if l.Output != "" {
 		if err := local.startDetached(proc, l); err != nil {
@@ -135,6 +138,7 @@ type child struct {
 	sharesGroup   bool    // group belongs to another process
 	beforeCleanup func()  // see Launch
 	umask         *uint32 // see Launch
+	contained     bool    // see Local
 	usage         usageReporter
 
 	sandbox *sandbox.Sandbox // nil for the host's namespaces

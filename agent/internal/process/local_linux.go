@@ -117,7 +117,8 @@ func (c *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 		case <-stop:
 			if c.group == nil {
 				// An OOM kill since the last sample is attributed to this process if it died of SIGKILL.
-				use.oomKilled, use.machine = oomKills() > kills, true
+				use.oomKilled = oomKills() > kills
+				use.machine = !c.contained || use.limit == 0
 				return use
 			}
 			var limited bool
