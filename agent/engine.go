@@ -155,7 +155,7 @@ func (a *Agent) checkEngine() *weirv1.Examined {
 	for _, t := range a.tasks {
 		if t.spec.GetRole() == weirv1.Role_ROLE_SERVE {
 			finding.Text = "runs are isolated, but deployments are not: the code of a model that is served here can read the models and checkpoints " +
-				"of all teams; give the role operator only to users whom all teams trust"
+				"of all teams, and any file whose digest it knows; give the role operator only to users whom all teams trust"
 			return finding
 		}
 	}

@@ -3,7 +3,9 @@ package serve
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
+	"os/exec"
 	"sync/atomic"
 	"time"
 
@@ -246,6 +248,9 @@ func wrapLoading(version *weirv1.ServedVersion, err error) error {
 	isNotFound := errors.As(err, &rejection) && rejection.Code == http.StatusNotFound
 	if isNotFound || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
+	}
+	if errors.Is(err, exec.ErrNotFound) {
+		err = fmt.Errorf("%w; install it on this node (on Kubernetes, in the pod template's image), or select another with 'where' in a deploy step", err)
 	}
 	return protocol.Errorf(http.StatusServiceUnavailable, "load version %d of model %s: %v", version.GetVersion(), version.GetModel(), err)
 }

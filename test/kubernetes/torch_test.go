@@ -93,6 +93,9 @@ func TestPythonJobsSurviveDeletedPods(t *testing.T) {
 			w.t.Errorf("prediction for an image of a zero:\n%s", response)
 		}
 		w.Sh("weir deployment rm module")
+		if _, err := w.Try("weir deploy module@1"); err == nil || !strings.Contains(err.Error(), "select another with 'where'") {
+			w.t.Errorf("on a serving agent, which has no Python: got %v", err)
+		}
 	})
 	w.run("a distributed script with two ranks", func(w weir) {
 		w.Sh("cp -rL examples/ddp ddp")
