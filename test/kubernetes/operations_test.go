@@ -139,7 +139,7 @@ func TestUpgradeFromManifests(t *testing.T) {
 	}
 	w.Sh(fmt.Sprintf("kubectl -n weir-tasks exec %s -c task -- sh -c 'echo > /tmp/finish'; weir run watch %s", pod, running))
 	w.underLoad(true, func() {
-		if got := w.output(w.submit("examples/digits/digits.yaml --no-cache"), "train.digest"); got != digest {
+		if got := w.output(w.submit("examples/digits/digits.yaml --fresh"), "train.digest"); got != digest {
 			t.Errorf("the digest is %s, and was %s before the upgrade", got, digest)
 		}
 		w.writeValues("")

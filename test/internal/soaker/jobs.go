@@ -3,7 +3,9 @@ package main
 // e2e returns the tests of a job that has only end-to-end tests.
 func e2e(names string) map[string]string { return map[string]string{"test/e2e": names} }
 
-// jobs is the soak. A job takes at most eight minutes, and all together at most 120. If one outgrows its time, split it
+func kubernetes(names string) map[string]string { return map[string]string{"test/kubernetes": names} }
+
+// jobs is the soak. A job takes at most eight minutes, and all together at most 125. If one outgrows its time, split it
 // or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 1, contents: "the training protocol with fresh seeds", tests: map[string]string{
@@ -62,13 +64,14 @@ var jobs = []job{
 	{name: "upgrade", minutes: 5, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
 		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestTrainingContinuesDuringUpgrade
 		TestLegacyPortsServeAfterAnUpgrade`)},
+	{name: "kubernetes-restart", minutes: 3, contents: "a rolling restart and a restore on a real node", tests: kubernetes("TestRestartAndRestore")},
 	{
-		name: "kubernetes-upgrade", minutes: 5, contents: "a restart, a restore and an upgrade on a real node", setupTest: "TestPreviousReleaseBuilds",
-		tests: map[string]string{"test/kubernetes": "TestPreviousReleaseBuilds TestRestartAndRestore TestUpgradeFromManifests"},
+		name: "kubernetes-upgrade", minutes: 5, contents: "an upgrade from the last release's manifests, and then to Helm",
+		setupTest: "TestPreviousReleaseBuilds", tests: kubernetes("TestPreviousReleaseBuilds TestUpgradeFromManifests"),
 	},
-	{name: "kubernetes-tasks", minutes: 5, contents: "PyTorch with deleted pods, buckets and a shared volume on a real node", tests: map[string]string{
-		"test/kubernetes": "TestPythonJobsSurviveDeletedPods TestProxyReachesBuckets TestStoreOnASharedVolume",
-	}},
+	{name: "kubernetes-storage", minutes: 3, contents: "buckets, large files and a shared volume in pods", tests: kubernetes(`TestProxyReachesBuckets
+		TestStoreOnASharedVolume`)},
+	{name: "kubernetes-torch", minutes: 4, contents: "a module and DDP with deleted pods", tests: kubernetes("TestPythonJobsSurviveDeletedPods")},
 	{name: "network", minutes: 3, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
