@@ -24,9 +24,9 @@ func (w weir) withLibraries(program string) []kubernetes.File {
 const snoop = `
 env
 cat /proc/[0-9]*/environ /proc/[0-9]*/cmdline | tr '\0' '\n'
-find / -type f -size -1000k ! -path '/proc/*' ! -path '/sys/*' ! -path '/usr/*' ! -path '/lib*' ! -path '/dev/*' | xargs cat 2>/dev/null
+find / -type f -size -1000k ! -name found.txt ! -path '/proc/*' ! -path '/sys/*' ! -path '/usr/*' ! -path '/lib*' ! -path '/dev/*' | xargs cat 2>/dev/null
 find /proc/[0-9]*/root/run/weir/settings -type f 2>/dev/null | xargs cat
-for key in $WANTED; do
+for key in $(echo "$WANTED" | tr -d @); do
   for op in get list find; do
     curl -sS --unix-socket /run/weir/socket/store -G -X POST --data-urlencode "key=$key" -d bytes=1000000 http://proxy/$op
   done
@@ -41,8 +41,9 @@ func testIsolation(w weir) {
 
 	w.AddImage("local.test/curl:1", w.withLibraries("/usr/bin/curl")...)
 	storage := w.Sh("echo $STORAGE")
-	wanted := fmt.Sprintf("objects/%x objects/ holders/ logs/ checkpoints/ models/ raft/ runs/ audit/ engine/ %s",
-		sha256.Sum256([]byte(confidential)), edit.First(storage, "?", "/logs/*?"))
+	digest := sha256.Sum256([]byte(confidential)) // The leader rejects a workflow that spells it out.
+	wanted := fmt.Sprintf("objects/%x@%x objects/ holders/ logs/ checkpoints/ models/ raft/ runs/ audit/ engine/ %s",
+		digest[:16], digest[16:], edit.First(storage, "?", "/logs/*?"))
 	ads := w.member("ads")
 	run := ads.submitCommand("local.test/curl:1", "{ "+snoop+" } > found.txt", fmt.Sprintf("files: {found: found.txt}\n      environment: {WANTED: %q}", wanted))
 	found := ads.Sh(fmt.Sprintf("weir run watch %[1]s >&2; weir run fetch %[1]s main.found found.txt >&2; cat found.txt", run))
