@@ -170,7 +170,7 @@ func TestTrainingContinuesDuringUpgrade(t *testing.T) {
 				t.Cleanup(func() { agents.stop(name) })
 			}
 			spec := filepath.Join(t.TempDir(), "long.yaml")
-			const epochs = 1400 // 16,800 steps, of which replacing every process of the cluster takes up to 8,000
+			const epochs = 2200 // 26,400 steps, of which replacing every process of the cluster takes up to 17,000
 			if err := os.WriteFile(spec, fmt.Appendf(nil, longTraining, data, epochs), 0o600); err != nil {
 				t.Fatal(err)
 			}

@@ -64,6 +64,13 @@ class Net(torch.nn.Sequential):
         super().__init__(torch.nn.Linear(inputs, 32), torch.nn.ReLU(), torch.nn.Dropout(0.1), torch.nn.Linear(32, outputs))
 `
 
+// withoutGraph is a method that keeps the module from being exported to ONNX, so that serving it needs Python.
+const withoutGraph = `
+    def forward(self, x):
+        with torch.autocast("cpu", torch.bfloat16):
+            return super().forward(x).float()
+`
+
 func TestPythonJobsSurviveDeletedPods(t *testing.T) {
 	soak.Only(t)
 	interpreter := python.With(t, "torch")
@@ -85,6 +92,7 @@ func TestPythonJobsSurviveDeletedPods(t *testing.T) {
 	})
 	w.run("the module is served in a task pod", func(w weir) {
 		admin.setTemplate("{containers: [{name: task, image: " + torchImage + "}]}")
+		w.Write("module/net.py", module+withoutGraph)
 		w.Write("module/workflow.yaml", edit.First(moduleWorkflow, "epochs: 60", "epochs: 5")+`
   export: {operator: export, with: {model: "${steps.train.model}", name: module}}
   deploy: {operator: deploy, where: {name: kubernetes}, with: {model: "${steps.export.model}", name: module}}`)
