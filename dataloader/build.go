@@ -46,6 +46,8 @@ type builder struct {
 	listWeights      column[float32] // parallel to categories
 	listPass         listPass
 	needsListWeights bool // see model.Batch.ListWeights
+
+	onBlock func(*tabular.Block) // if not nil, receives the selected records instead of the table
 }
 
 func newBuilder(d Dataset) (*builder, error) {
@@ -131,6 +133,10 @@ func (b *builder) add(block *tabular.Block) error {
 	b.dataset.Selection.filter(block, max(first, b.skipTo))
 	if b.records += block.Rows; b.records > b.dataset.Records {
 		return fmt.Errorf("record count mismatch: the files have more than the expected %d records", b.dataset.Records)
+	}
+	if b.onBlock != nil {
+		b.onBlock(block)
+		return nil
 	}
 	if err := b.addListWeights(block.ListWeights); err != nil || b.listPass == onlyListWeights {
 		return err

@@ -3,6 +3,7 @@ package dataloader
 import (
 	"context"
 	"io"
+	"slices"
 )
 
 // WithFeatures returns a table with the same labels, weights and groups, whose only inputs are the given features. It
@@ -13,6 +14,22 @@ func (t *Table) WithFeatures(features []float32) *Table {
 	derived.numCategories, derived.categories, derived.bagOffsets, derived.keys = 0, nil, nil, nil
 	derived.numRaw, derived.prefetcher, derived.listWeights = 0, nil, nil
 	return &derived
+}
+
+// Excluding returns the table with the weight 0 for the marked records, and the number of those that had another. It is
+// valid as long as t is.
+func (t *Table) Excluding(isExcluded []bool) (view *Table, excluded int) {
+	view = new(*t)
+	if view.weights = slices.Clone(t.weights); t.weights == nil {
+		view.weights = slices.Repeat([]float32{1}, t.records)
+	}
+	for r, weight := range view.weights {
+		if isExcluded[r] && weight != 0 {
+			view.weights[r] = 0
+			excluded++
+		}
+	}
+	return view, excluded
 }
 
 // WriteTable writes the dataset's records with their original columns and values, in the format of a file name; see

@@ -146,14 +146,18 @@ func (d Description) rawColumns(format string, categories []model.Category) (col
 // readRaw appends the raw values of the first limit records to the table. They are read in a separate pass, exactly as
 // a Source reads them for batch prediction: no value is trimmed or treated as missing.
 func (b *builder) readRaw(ctx context.Context, open Opener, limit int) error {
-	d := &b.dataset
-	if len(d.Schema.Raw) == 0 {
+	if len(b.dataset.Schema.Raw) == 0 {
 		return nil
 	}
 	if _, err := b.rawOffsets.extend(1); err != nil { // The first value starts at offset 0.
 		return err
 	}
-	index, records := uint64(0), 0
+	return b.eachRaw(ctx, open, limit, b.addRaw)
+}
+
+// eachRaw calls visit with the raw values of the first limit records.
+func (b *builder) eachRaw(ctx context.Context, open Opener, limit int, visit func(fields []string) error) error {
+	d, index, records := &b.dataset, uint64(0), 0
 	for _, f := range d.Files {
 		if records == limit {
 			break
@@ -171,7 +175,7 @@ func (b *builder) readRaw(ctx context.Context, open Opener, limit int) error {
 				return errEnough
 			}
 			records++
-			return b.addRaw(fields)
+			return visit(fields)
 		})
 		if err != nil && !errors.Is(err, errEnough) {
 			return err

@@ -84,6 +84,8 @@ type Bundle struct {
 	Parallel Parallel `json:"parallel,omitzero"`
 	// History records what the model was trained on, for warm starts.
 	History History `json:"history,omitzero"`
+	// Refit is nil unless the model repeats another on more data.
+	Refit *Refit `json:"refit,omitempty"`
 	// OutputBaseline describes the model's outputs for its training data, for drift detection. It may be nil.
 	OutputBaseline *drift.Outputs `json:"output_baseline,omitempty"`
 	// Forest summarizes a model of trees. Marshal fills it in.

@@ -67,6 +67,7 @@ type outcomes struct {
 	scores  []float32 // like Evaluation.scores, but in record order
 	groups  []uint64
 	weights []float64 // nil without weights
+	dropped int       // see dropWeightless
 }
 
 // CompareBy makes the evaluation retain what Compare needs for a metric. Call it before Add. It fails if the metric
@@ -118,6 +119,31 @@ func (e *Evaluation) addOutcomes(b Batch, outputs []float32) {
 	}
 }
 
+// dropWeightless removes the records with the weight 0, which would narrow the interval. It returns how many it has
+// removed so far.
+func (o *outcomes) dropWeightless() int {
+	o.labels, o.values = keepWeighted(o.labels, o.weights), keepWeighted(o.values, o.weights)
+	o.scores, o.groups = keepWeighted(o.scores, o.weights), keepWeighted(o.groups, o.weights)
+	records := len(o.weights)
+	o.weights = keepWeighted(o.weights, o.weights)
+	o.dropped += records - len(o.weights)
+	return o.dropped
+}
+
+// keepWeighted filters a column that has the same number of values, possibly none, for each record.
+func keepWeighted[T any](column []T, weights []float64) []T {
+	if !slices.Contains(weights, 0) {
+		return column
+	}
+	kept, width := column[:0], len(column)/len(weights)
+	for r, weight := range weights {
+		if weight != 0 {
+			kept = append(kept, column[r*width:][:width]...)
+		}
+	}
+	return kept
+}
+
 // Comparison is the amount by which one model is better than another on the same records, in the units of the metric.
 // It is negative if the model is worse.
 type Comparison struct {
@@ -155,12 +181,14 @@ func (e *Evaluation) Compare(other *Evaluation, confidence float64) (Comparison,
 	if !slices.Equal(e.outcomes.weights, other.outcomes.weights) {
 		return Comparison{}, errors.New("the models were scored with different weights; compare them on a set of a split step")
 	}
+	records := e.records - e.outcomes.dropWeightless()
+	other.outcomes.dropWeightless()
 	c := Comparison{Difference: score - otherScore}
 	if LowerIsBetter(metric) {
 		c.Difference = otherScore - score
 	}
-	if e.records < minCompared {
-		return c, fmt.Errorf("%d records are too few to compare models; at least %d are required", e.records, minCompared)
+	if records < minCompared {
+		return c, fmt.Errorf("%d records are too few to compare models; at least %d are required", records, minCompared)
 	}
 	var center, stdErr, degreesOfFreedom float64
 	if metric == Accuracy {

@@ -67,7 +67,7 @@ func (t Trained) WithDecision(d Decision) Trained {
 		d.Parameters = t.ParametersDigest()
 		t.Digest = d.digest()
 	}
-	t.Decision, t.Name = &d, ""
+	t.Decision, t.Name, t.Refit = &d, "", nil // An evaluation does not apply to another threshold.
 	return t
 }
 

@@ -309,6 +309,14 @@ type Trained struct {
 	// TrainingData is the dataset of the training job without its schema, from which an export computes
 	// Bundle.OutputBaseline. It is nil before edition 4, and for a stream.
 	TrainingData json.RawMessage `json:"training_data,omitempty"`
+	// Base is the model that a warm start continued, with only what identifies its training data. It is nil before
+	// edition 5.
+	Base *Trained `json:"base,omitempty"`
+	// Selected is the number of rounds of trees, or otherwise of epochs, with the best validation score. It is 0 without a
+	// validation set, and before edition 5.
+	Selected int `json:"selected,omitempty"`
+	// Refit is nil unless the model repeats another on more data.
+	Refit *Refit `json:"refit,omitempty"`
 	// Prefix is the directory of an exported model's files. They include the parameters, so the checkpoint may no
 	// longer exist.
 	Prefix string `json:"prefix,omitempty"`

@@ -71,10 +71,9 @@ func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *rep
 		rows += table.Rows
 	}
 	outputs := map[string]any{
-		"model": model.Trained{
-			Checkpoint: committed.GetManifest(), Version: last, Digest: digest, Spec: t.config.Model, Schema: t.config.Data.Schema,
-			Parallel: t.config.ModelParallel, History: t.history(last), TrainingData: operator.TrainingData(t.config.Data),
-		},
+		"model": t.output(model.Trained{
+			Checkpoint: committed.GetManifest(), Version: last, Digest: digest, Parallel: t.config.ModelParallel, History: t.history(last),
+		}, 0),
 		"digest":   digest,
 		"loss":     loss,
 		"versions": last,
@@ -95,6 +94,18 @@ func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *rep
 	}
 	t.cfg.Faults.At(fault.OutputsMade, last)
 	return outputs, nil
+}
+
+// output completes the description of the job's model. selected is the number of rounds or epochs that it has.
+func (t *trainer) output(m model.Trained, selected int) model.Trained {
+	m.Spec, m.Schema, m.TrainingData = t.config.Model, t.config.Data.Schema, operator.TrainingData(t.config.Data)
+	if t.config.Validation != nil && m.Schema.Edition.Has(edition.Refits) {
+		m.Selected = selected
+	}
+	if m.Schema.Edition.Has(edition.SeenRecords) {
+		m.Base = t.warmStart.Origin()
+	}
+	return t.config.Refitted(m)
 }
 
 // reportCount reports to a fault drill whether each gradient was counted exactly once (I2, I6). It does nothing after a

@@ -15,7 +15,6 @@ import (
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/training/treelog"
-	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
 // treeTrainer is the training loop of a job that trains gradient-boosted trees (rules GB1 to GB6 in training/DESIGN.md).
@@ -335,10 +334,7 @@ func (t *treeTrainer) finish(ctx context.Context, client *paramserver.Client) (m
 	t.deleteScores(ctx)
 	best := r.History()[r.Best()]
 	outputs := map[string]any{
-		"model": model.Trained{
-			Checkpoint: committed.GetManifest(), Version: t.last, Digest: digest, Spec: t.config.Model, Schema: t.config.Data.Schema,
-			TrainingData: operator.TrainingData(t.config.Data),
-		},
+		"model":  t.output(model.Trained{Checkpoint: committed.GetManifest(), Version: t.last, Digest: digest}, max(r.Best(), 1)),
 		"digest": digest, "loss": best.Training, "versions": t.last, "rounds": r.scoredRounds(), "skipped": 0, "lost": 0, "rows": 0,
 	}
 	if name, score := t.scoreOf(best); name != "" {

@@ -182,8 +182,7 @@ func (t *trainer) bestModel(ctx context.Context) (trained model.Trained, rows in
 	if err != nil {
 		return trained, 0, operator.CheckpointError(fmt.Errorf("best checkpoint: %w", err))
 	}
-	return model.Trained{
-		Checkpoint: manifest.Key(), Version: manifest.Version, Digest: manifest.ModelDigest, Spec: t.config.Model, Schema: t.config.Data.Schema,
-		History: t.history(manifest.Version), TrainingData: operator.TrainingData(t.config.Data),
-	}, int(reader.NumRows(manifest)), nil
+	trained = model.Trained{Checkpoint: manifest.Key(), Version: manifest.Version, Digest: manifest.ModelDigest, History: t.history(manifest.Version)}
+	epochs := t.plan.Epoch(max(t.stepOf(manifest.Version), 1)-1) + 1
+	return t.output(trained, epochs), int(reader.NumRows(manifest)), nil
 }

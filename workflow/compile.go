@@ -330,7 +330,7 @@ func (c *compiler) compileSteps(section *syntax.Node) []*weirv1.Step {
 		c.signatures = c.signaturesOf(section)
 	}
 	checkStreams(section, c.Reporter)
-	section = markPositives(keepMissingForTrees(c.addImplicitExports(section)))
+	section = c.markAllRecords(markPositives(keepMissingForTrees(c.expandRefits(c.addImplicitExports(section)))))
 	graph := graph{edges: make(map[string]map[string]syntax.Span)}
 	byName := make(map[string]*weirv1.Step)
 	for _, f := range section.Fields {

@@ -62,7 +62,7 @@ func keepMissingForTrees(section *syntax.Node) *syntax.Node {
 	for _, f := range section.Fields {
 		with := f.Value.Get("with")
 		if operator.OfStep(f.Value).Splits && with.FieldsOrNil() != nil && with.Get("missing") == nil && with.Get("missing_indicator") == nil &&
-			trainsOnlyTrees(steps, "${steps."+f.Name+".train}") {
+			trainsOnlyTrees(steps, "${steps."+f.Name+".train}", "${steps."+f.Name+".all}") {
 			section = withSetting(section, f, "missing", syntax.Node{Form: syntax.FormString, Value: "keep", Text: "keep"})
 		}
 	}
@@ -78,9 +78,9 @@ func withSetting(section *syntax.Node, step syntax.Field, name string, scalar sy
 }
 
 // trainsOnlyTrees reports whether some steps train on the referenced data, and all of them train trees.
-func trainsOnlyTrees(steps []syntax.Field, data string) (found bool) {
+func trainsOnlyTrees(steps []syntax.Field, data ...string) (found bool) {
 	for _, f := range steps {
-		if with := f.Value.Get("with"); operator.OfStep(f.Value).BuiltInLoop() && with.Get("data").StringValue() == data {
+		if with := f.Value.Get("with"); operator.OfStep(f.Value).BuiltInLoop() && slices.Contains(data, with.Get("data").StringValue()) {
 			if found = with.Get("model").Get("trees") != nil; !found {
 				return false
 			}

@@ -15,7 +15,7 @@ type Edition uint32
 // up to 4 are released and final: a new rule has the value 5, and the first one raises Newest.
 const (
 	First  Edition = 1
-	Newest Edition = 4
+	Newest Edition = 5
 )
 
 // Has reports whether e includes a rule. The value of a rule is the edition that introduced it.

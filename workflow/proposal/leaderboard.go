@@ -23,6 +23,9 @@ const (
 	// maxSpread is the share by which the loss of a fold may differ from the mean without a warning. If a few folds differ
 	// by that much, new records may well differ by a quarter.
 	maxSpread = 0.12
+	// forecastMargin is the share by which a forecast of another model must be better than that of trees. The comparison
+	// does not see the latest records, and only trees follow a level that changes within them.
+	forecastMargin = 0.05
 )
 
 // Leaderboard is the result of comparing models on records outside the test set. Its JSON form is the API's "trial".
@@ -137,7 +140,7 @@ func (p *Proposal) warnOfEstimate(l Leaderboard, winner Entry) {
 	case l.Time != "":
 		warn("column %s: the model comparison forecasts later times, but the test set is a random sample, so its metrics may be too good; "+
 			"to test on the latest records, sort the table by this column and set 'holdout_rows: last'", oneLine(l.Time))
-	case l.IsForward && p.Order != "":
+	case l.IsForward && p.Order != "" && !p.canRefit:
 		warn("column %s: the latest records form the test set, so the model does not learn from them, and its error on later ones may exceed "+
 			"the leaderboard's; lower 'holdout' for the model that you deploy, and retrain it regularly", oneLine(p.Order))
 	case p.trend != "" && !l.IsForward && l.Group == "":
@@ -174,8 +177,14 @@ func (l *Leaderboard) isClearWin(loss, constant float64) bool {
 	return loss <= constant*(1-minGain) && gain*cmp.Or(l.Effective, float64(l.Records)) > math.Log(models/maxChance)
 }
 
+// winner returns the index of the chosen entry, or -1. It has the lowest loss, except that a forecast prefers trees.
 func (l *Leaderboard) winner() int {
-	return slices.IndexFunc(l.Entries, func(e Entry) bool { return e.Training != nil })
+	best := slices.IndexFunc(l.Entries, func(e Entry) bool { return e.Training != nil })
+	trees := slices.IndexFunc(l.Entries, func(e Entry) bool { return e.Training != nil && e.Training.Trees != nil })
+	if l.IsForward && trees >= 0 && l.Entries[best].Loss > l.Entries[trees].Loss*(1-forecastMargin) {
+		return trees
+	}
+	return best
 }
 
 // Lines returns the lines of a table of the results.
@@ -208,6 +217,9 @@ func (l *Leaderboard) Lines() []string {
 			remark += ", without " + strings.Join(e.Without, ", ")
 		}
 		if i == l.winner() {
+			if i > 0 && l.Entries[0].Training != nil {
+				remark += ", nearly the best and adapts to recent changes"
+			}
 			remark += " (chosen)"
 		}
 		lines = append(lines, strings.TrimRight(fmt.Sprintf("  %-9s %-10s %s", oneLine(e.Model), loss, oneLine(remark)), " "))

@@ -61,6 +61,8 @@ type Proposal struct {
 	// usesElapsed makes the elapsed time of each a feature. trend is a column of times over which the label has a trend.
 	usesElapsed bool
 	trend       string
+	// canRefit is set if the edition and the user's settings allow a refit.
+	canRefit bool
 	// hasFixedColumns is set if the user's settings replace Ignore or Categories.
 	hasFixedColumns bool
 	// markedCodes are the columns whose NA is probably a value.
@@ -166,6 +168,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	// A model that the user specifies may not support elapsed times, and may give groups another meaning.
 	hasOwnModel := o.sets("train.model", "train.catalog", "split.categories")
 	p.usesElapsed = o.Edition.Has(edition.ElapsedTime) && o.Class == "" && !hasOwnModel
+	p.canRefit = o.Edition.Has(edition.Refits) && !o.sets("split.follow", "train.catalog", "train.data", "train.model.command", "train.model.class")
 	p.hasFixedColumns = o.sets("split.categories", "split.ignore")
 	if o.Edition.Has(edition.RobustScaling) {
 		p.Normalize = "robust"

@@ -182,10 +182,17 @@ seed: 1 # Deterministic: the same seed, data and settings produce the same model
 {{- if and .Class .FixedMemory}}
     resources: {memory: 1GiB} # For PyTorch, in case the module cannot be exported to ONNX.
 {{- end}}
+{{- if .Refits}}
+
+  # Trains the evaluated model again, with the same settings, on every record{{if .Order}} including the latest{{end}}.
+  refit:
+    operator: train
+    with: {refit: "${steps.train.model}", data: "${steps.split.all}"}
+{{- end}}
 
   export:
     operator: export
-    with: {model: "${steps.train.model}", name: {{quote .Name}}}
+    with: {model: "${steps.{{if .Refits}}refit{{else}}train{{end}}.model}", name: {{quote .Name}}}
 
 {{- if not .Deploy}}
 
@@ -250,6 +257,12 @@ func (p *Proposal) Workflow(name string) string {
 type workflowData struct {
 	*Proposal
 	Overrides
+}
+
+// Refits reports whether the workflow deploys a model that is trained on all records. A user's module may be too costly
+// to train twice, and a retrieval model is tuned to its validation set.
+func (d workflowData) Refits() bool {
+	return d.canRefit && d.Class == "" && d.Retrieval == nil && (d.Deploy == nil || *d.Deploy != "")
 }
 
 // Descent returns the input of descentTemplate.

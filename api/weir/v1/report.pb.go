@@ -98,8 +98,11 @@ type GetReportResponse struct {
 	Step        string                 `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`
 	EvaluatedAt *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=evaluated_at,json=evaluatedAt,proto3" json:"evaluated_at,omitempty"`
 	// The version that the request's model resolved to; unset for a request by run.
-	Model         string `protobuf:"bytes,5,opt,name=model,proto3" json:"model,omitempty"`
-	Version       uint64 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
+	Model   string `protobuf:"bytes,5,opt,name=model,proto3" json:"model,omitempty"`
+	Version uint64 `protobuf:"varint,6,opt,name=version,proto3" json:"version,omitempty"`
+	// Set if the version was refitted on more data and has no report of its own: the digest of the model that was
+	// evaluated in its place.
+	RefitOf       string `protobuf:"bytes,7,opt,name=refit_of,json=refitOf,proto3" json:"refit_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -176,6 +179,13 @@ func (x *GetReportResponse) GetVersion() uint64 {
 	return 0
 }
 
+func (x *GetReportResponse) GetRefitOf() string {
+	if x != nil {
+		return x.RefitOf
+	}
+	return ""
+}
+
 var File_weir_v1_report_proto protoreflect.FileDescriptor
 
 const file_weir_v1_report_proto_rawDesc = "" +
@@ -184,14 +194,15 @@ const file_weir_v1_report_proto_rawDesc = "" +
 	"\x10GetReportRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x14\n" +
-	"\x05model\x18\x03 \x01(\tR\x05model\"\xc0\x01\n" +
+	"\x05model\x18\x03 \x01(\tR\x05model\"\xdb\x01\n" +
 	"\x11GetReportResponse\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\tR\x06report\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x04R\x03run\x12\x12\n" +
 	"\x04step\x18\x03 \x01(\tR\x04step\x12=\n" +
 	"\fevaluated_at\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\vevaluatedAt\x12\x14\n" +
 	"\x05model\x18\x05 \x01(\tR\x05model\x12\x18\n" +
-	"\aversion\x18\x06 \x01(\x04R\aversionB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\aversion\x18\x06 \x01(\x04R\aversion\x12\x19\n" +
+	"\brefit_of\x18\a \x01(\tR\arefitOfB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_report_proto_rawDescOnce sync.Once

@@ -3985,6 +3985,9 @@ type ModelVersion struct {
 	LowerIsBetter bool    `protobuf:"varint,53,opt,name=lower_is_better,json=lowerIsBetter,proto3" json:"lower_is_better,omitempty"`
 	// Output only. It is unknown whether higher or lower scores are better, so lower_is_better has no meaning.
 	DirectionUnknown bool `protobuf:"varint,54,opt,name=direction_unknown,json=directionUnknown,proto3" json:"direction_unknown,omitempty"`
+	// Output only, and set together with run. If the version was refitted on more data, the digest of the model that was
+	// evaluated in its place, and to which score belongs.
+	RefitOf string `protobuf:"bytes,55,opt,name=refit_of,json=refitOf,proto3" json:"refit_of,omitempty"`
 	// Output only. The team that owns the model.
 	Team          string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4131,6 +4134,13 @@ func (x *ModelVersion) GetDirectionUnknown() bool {
 		return x.DirectionUnknown
 	}
 	return false
+}
+
+func (x *ModelVersion) GetRefitOf() string {
+	if x != nil {
+		return x.RefitOf
+	}
+	return ""
 }
 
 func (x *ModelVersion) GetTeam() string {
@@ -6163,7 +6173,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\ftotal_rounds\x18\xbd\x05 \x01(\rR\vtotalRounds\x1a@\n" +
 	"\x12ContributionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x80\x04\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9b\x04\n" +
 	"\fModelVersion\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
@@ -6181,7 +6191,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06metric\x183 \x01(\tR\x06metric\x12\x14\n" +
 	"\x05score\x184 \x01(\x01R\x05score\x12&\n" +
 	"\x0flower_is_better\x185 \x01(\bR\rlowerIsBetter\x12+\n" +
-	"\x11direction_unknown\x186 \x01(\bR\x10directionUnknown\x12\x13\n" +
+	"\x11direction_unknown\x186 \x01(\bR\x10directionUnknown\x12\x19\n" +
+	"\brefit_of\x187 \x01(\tR\arefitOf\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x97\b\n" +
 	"\n" +
 	"Deployment\x12\x12\n" +

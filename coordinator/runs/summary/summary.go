@@ -70,6 +70,9 @@ func Of(run *weirv1.Run) *weirv1.RunSummary {
 				s.Children++
 			}
 		}
+		if workflow.IsRefit(step) { // Its settings are copies, and its outputs would make a name such as loss ambiguous.
+			continue
+		}
 		addParams(s.Params, step.GetName(), json.RawMessage(step.GetConfig()), 0)
 		for name, value := range step.GetOutputs() {
 			var number *float64

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -128,6 +129,9 @@ func (f Facts) describeOutcome(o *weirv1.Outcome) string {
 	if o.Metric != "" {
 		name := strings.ReplaceAll(o.Metric[strings.LastIndexByte(o.Metric, '.')+1:], "_", " ")
 		sentence = fmt.Sprintf("Succeeded with %s %s", name, summary.FormatMetric(o.Value))
+		if slices.ContainsFunc(f.Run.GetSteps(), workflow.IsRefit) {
+			sentence += " before the refit"
+		}
 		improved := (o.Value > o.EarlierValue) == o.HigherIsBetter
 		switch {
 		case o.EarlierRun == 0:

@@ -89,6 +89,14 @@ func (w *Model) checkTableState(ctx context.Context, config *workflow.TrainConfi
 // Exists reports whether the job has a base model.
 func (w *Model) Exists() bool { return w != nil && w.model != nil }
 
+// Origin returns the value of model.Trained.Base for the new model.
+func (w *Model) Origin() *model.Trained {
+	if !w.Exists() {
+		return nil
+	}
+	return &model.Trained{Prefix: w.exportDir, TrainingData: w.base.TrainingData, Base: w.base.Base}
+}
+
 // Frozen returns the frozen tensors of the base model, which the new model must keep.
 func (w *Model) Frozen() model.Base { return w.base.Spec.Program.Base() }
 

@@ -37,11 +37,7 @@ func outputBaseline(ctx context.Context, step Step, t model.Trained, b *model.Bu
 }
 
 func scoreTrainingData(ctx context.Context, step Step, t model.Trained, b *model.Bundle, m *model.Model) (*drift.Outputs, error) {
-	var data dataloader.Dataset
-	if err := json.Unmarshal(t.TrainingData, &data); err != nil {
-		return nil, err
-	}
-	data.Schema = t.Schema
+	data, _ := trainingSet(t, t.Schema) // The caller has checked that there is one.
 	p, err := model.NewPredictor(b, m)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/evaluation"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -23,11 +24,18 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 	}
 	config.Metric = cmp.Or(config.RankingMetric, config.Metric)
 	config.Data.Schema.Group = config.Model.Spec.GroupColumn(config.Model.Schema, config.Data.Schema.Group)
-	candidate, err := scoreForComparison(ctx, step, &config, config.Model, nil)
+	fair, err := chooseFairRecords(ctx, step, config.Data, config.Model, config.Against)
+	if err != nil {
+		return nil, err
+	}
+	candidate, err := scoreForComparison(ctx, step, &config, config.Model, fair.isLeftOut, nil)
 	if err != nil {
 		return nil, fmt.Errorf("model: %w", err)
 	}
-	outputs := map[string]any{"metric": config.Metric, "records": len(candidate.labels) - candidate.unlabeled, "score": candidate.score}
+	outputs := map[string]any{"metric": config.Metric, "records": len(candidate.labels) - candidate.unscored, "score": candidate.score}
+	if edition.Edition(step.Spec.GetEdition()).Has(edition.SeenRecords) {
+		outputs["left_out"] = fair.leftOut
+	}
 	if config.Against == nil {
 		outputs["better"] = true
 		step.Notes.Notef("there is no baseline model to compare with, so this model counts as better")
@@ -40,7 +48,7 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 	} else if err := checkSameTask(candidate.data.Schema, config.Against.Schema); err != nil {
 		return nil, Permanent(err)
 	}
-	baseline, err := scoreForComparison(ctx, step, &config, *config.Against, candidate)
+	baseline, err := scoreForComparison(ctx, step, &config, *config.Against, fair.isLeftOut, candidate)
 	if err != nil {
 		return nil, fmt.Errorf("against: %w", err)
 	}
@@ -53,7 +61,7 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 		return nil, Permanent(err)
 	}
 	outputs["difference"], outputs["low"], outputs["high"] = result.Difference, result.Low, result.High
-	outputs["better"] = isBetter(result, config.AtLeast, config.Tolerance)
+	outputs["better"] = isBetter(result, config.AtLeast, config.Tolerance) && !fair.favorsModel
 	step.Logger.Info("models compared", "outputs", outputs)
 	return outputs, nil
 }
@@ -74,14 +82,16 @@ type scoredModel struct {
 	labels     []float32
 	score      float64
 	// samples and the positive class are set only for a metric of package evaluation.
-	samples   []evaluation.Sample
-	positive  string
-	unlabeled int
+	samples  []evaluation.Sample
+	positive string
+	unscored int // records without the label, or that are left out
 }
 
 // scoreForComparison evaluates a model. If config names no metric, it sets config.Metric to the model's main metric.
 // The baseline is scored by the loss of candidate, which is nil for the candidate itself.
-func scoreForComparison(ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained, candidate *scoredModel) (*scoredModel, error) {
+func scoreForComparison(
+	ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained, isLeftOut []bool, candidate *scoredModel,
+) (*scoredModel, error) {
 	s, data, release, err := openLabel(ctx, step, trained, config.Data, config.Label)
 	if err != nil {
 		return nil, err
@@ -90,7 +100,11 @@ func scoreForComparison(ctx context.Context, step Step, config *workflow.Compare
 	if candidate != nil {
 		s.Model = s.Model.WithRegressionLoss(candidate.model.RegressionLoss())
 	}
-	v := &scoredModel{model: s.Model, evaluation: s.Model.NewEvaluation(), data: data, unlabeled: s.unlabeled}
+	v := &scoredModel{model: s.Model, evaluation: s.Model.NewEvaluation(), data: data, unscored: s.unlabeled}
+	if isLeftOut != nil {
+		table, leftOut := s.Table.Excluding(isLeftOut)
+		s.Table, v.unscored = table, v.unscored+leftOut
+	}
 	config.Metric = cmp.Or(config.Metric, s.Model.MainMetric())
 	v.labels = canonicalLabels(s.Table, data.Schema)
 	if m, err := evaluation.ParseMetric(config.Metric); err == nil && (m.Kind != evaluation.GroupAUC || data.Schema.IsNumber()) {

@@ -55,6 +55,9 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	if s.collected != nil && len(s.collected.All()) == 0 {
 		return nil, Permanent(errNoWeight)
 	}
+	if err := noteOverlap(ctx, step, config.Model, config.Data); err != nil {
+		return nil, err
+	}
 	outputs := metricsOf(evaluation, records)
 	if s.categorical > 0 {
 		outputs["unknown_share"] = float64(s.unknown) / float64(s.categorical)

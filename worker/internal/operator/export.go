@@ -87,13 +87,20 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 		Name: config.Name, Digest: trained.Digest, Decision: trained.Decision, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
 		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters,
 		Rows: b.Rows, RowFiles: b.RowFiles, Catalog: b.Catalog, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
-		OutputBaseline: baseline,
+		OutputBaseline: baseline, Refit: trained.Refit,
 	})
 	if err != nil {
 		return nil, err
 	}
+	if err := storeTrainingRecords(ctx, step, trained, prefix); err != nil {
+		return nil, err
+	}
 	step.Logger.Info("model exported", "model", config.Name, "prefix", prefix, "digest", trained.Digest)
-	return map[string]any{"model": model.Exported{Name: config.Name, Prefix: prefix, Digest: trained.Digest}}, nil
+	outputs := map[string]any{"model": model.Exported{Name: config.Name, Prefix: prefix, Digest: trained.Digest}}
+	if trained.Refit != nil {
+		outputs["refit_of"] = trained.Refit.Of
+	}
+	return outputs, nil
 }
 
 // modelDir derives the directory of an exported model from its content, which makes exporting idempotent.

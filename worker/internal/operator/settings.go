@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -115,7 +114,9 @@ func describeExported(ctx context.Context, step Step, t *model.Trained) error {
 		return Permanent(fmt.Errorf("read %s: %w", t.Prefix, err))
 	}
 	t.Checkpoint, t.Version, t.Spec, t.Schema, t.History = bundle.Checkpoint, bundle.TrainingVersion, bundle.Spec, bundle.Schema, bundle.History
-	t.Decision = cmp.Or(t.Decision, bundle.Decision)
+	if t.Decision == nil {
+		t.Decision, t.Refit = bundle.Decision, bundle.Refit
+	}
 	return nil
 }
 

@@ -50,7 +50,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 			firstBad = err.Error()
 		}
 	}
-	parts, err := dataloader.Divide(ctx, step.files().Open, dataloader.Description{
+	description := dataloader.Description{
 		Edition:          edition.Edition(step.Spec.GetEdition()),
 		Files:            files,
 		Test:             testFiles,
@@ -112,7 +112,8 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 			step.Notes.Notef("%s:%d: the text is not valid UTF-8 and was read as Windows-1252; if accented letters look wrong, save the file as UTF-8",
 				file, line)
 		},
-	})
+	}
+	parts, err := dataloader.Divide(ctx, step.files().Open, description)
 	if err != nil {
 		return nil, DataError(step.files().ExplainTable(ctx, config.Data, err))
 	}
@@ -151,5 +152,23 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 	if parts.Validation != nil {
 		outputs["validation"] = parts.Validation
 	}
+	if config.All {
+		if outputs["all"], err = allRecords(ctx, step, description, config.Downsample); err != nil {
+			return nil, DataError(fmt.Errorf("all: %w", err))
+		}
+	}
 	return outputs, nil
+}
+
+// allRecords returns the training set of a split that holds out nothing.
+func allRecords(ctx context.Context, step Step, d dataloader.Description, downsample map[string]float64) (dataloader.Dataset, error) {
+	d.Files, d.Test = slices.Concat(d.Files, d.Test), nil
+	d.Holdout, d.Validation, d.Folds, d.Fold, d.Stratify, d.HoldOut = 0, 0, 0, 0, false, ""
+	// The split has reported all of these.
+	d.LeftOut, d.Merged, d.Coarse, d.ConstantLabel, d.Outlier, d.Empty, d.Unused, d.Code, d.Foreign = nil, nil, nil, nil, nil, nil, nil, nil, nil
+	parts, err := dataloader.Divide(ctx, step.files().Open, d)
+	if err != nil || len(downsample) == 0 {
+		return parts.Train, err
+	}
+	return parts.Train.Downsampled(ctx, step.files().Open, downsample, d.Seed)
 }

@@ -33,7 +33,7 @@ var _ = register(Operator{
 	Since:    edition.Compare,
 	Computes: true,
 	Settings: ObjectOf(
-		Setting{Name: "data", Required: true, Type: Type{Kind: Records}, Doc: "Data to compare on: the test set of a split step, or a table such as clicks-exam@1. Neither model should have been trained on it."},
+		Setting{Name: "data", Required: true, Type: Type{Kind: Records}, Doc: "Data to compare on: the test set of a split step, or a table such as clicks-exam@1. Records that Weir trained either model on are left out."},
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model}, Doc: "New model."},
 		Setting{Name: "against", Type: Type{Kind: Model}, Doc: "Baseline model. If there is no baseline yet, the new model counts as better."},
 		Setting{Name: "metric", Type: comparedMetricType, Doc: "Metric to compare. Default: the metric that matches the model's objective, which is log_loss for classification, rmse for regression, pinball_loss, poisson_deviance or tweedie_deviance for the quantile, poisson or tweedie loss, and auc or group_auc for ranking."},
@@ -50,7 +50,8 @@ var _ = register(Operator{
 		{Name: "score", Kind: Number, Doc: "Value of the metric for the new model."},
 		{Name: "score_against", Kind: Number, Doc: "Value of the metric for the baseline."},
 		{Name: "metric", Kind: Text, Doc: "Name of the metric."},
-		{Name: "records", Kind: Integer, Doc: "Number of records."},
+		{Name: "records", Kind: Integer, Doc: "Number of records that were scored."},
+		{Name: "left_out", Kind: Integer, Doc: "Number of records that were left out, because a model was trained on them."},
 	},
 	Gang: oneWorker, Retries: 1,
 	rule: func(config map[string]any, _ *syntax.Node) (setting, problem string) {

@@ -41,8 +41,11 @@ var _ = register(Operator{
 			Doc: "For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.",
 		},
 	),
-	Outputs: []Output{{Name: "model", Kind: Exported, Doc: "Registered model version."}},
-	Gang:    oneWorker, Retries: 1, rule: aliasRule,
+	Outputs: []Output{
+		{Name: "model", Kind: Exported, Doc: "Registered model version."},
+		{Name: "refit_of", Kind: Text, Doc: "For a refitted model: digest of the model whose evaluation it carries."},
+	},
+	Gang: oneWorker, Retries: 1, rule: aliasRule,
 })
 
 // aliasRule rejects the reserved alias "latest".

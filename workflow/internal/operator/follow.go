@@ -51,6 +51,9 @@ func followRule(config map[string]any, with *syntax.Node) (setting, problem stri
 		return "data", "data: a stream needs an absolute path, a bucket prefix, dataset:NAME or deployment:NAME; " +
 			"for a relative path, declare an input of type 'file'"
 	}
+	if config["all"] == true {
+		return "follow", "a stream has no output 'all' and needs no refit, because it trains on every record; use its output 'train'"
+	}
 	for _, name := range []string{"holdout", "hold_out", "validation", "stratify", "folds", "group_split", "downsample", "positives"} {
 		if with.Get(name) != nil {
 			return name, "'" + name + "' is not supported with 'follow', which trains on every record after scoring it; remove it"

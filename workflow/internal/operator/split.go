@@ -51,6 +51,8 @@ type SplitConfig struct {
 	HoldOut string `json:"hold_out,omitempty"`
 	// Validation is the fraction of the records that forms the validation set; 0 for none.
 	Validation float64 `json:"validation,omitempty"`
+	// All requests the dataset of all records.
+	All bool `json:"all,omitempty"`
 	// Stratify preserves the distribution of the label in every set.
 	Stratify bool `json:"stratify,omitempty"`
 	// Folds is the number of folds of a cross-validation, and Fold the one that forms the test set, from 1.
@@ -110,6 +112,7 @@ var _ = register(Operator{
 		Setting{Name: "holdout", Default: 0.2, Type: Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, BelowHigh: true}, ZeroSince: edition.IncrementalData}, Doc: "Fraction of the records to hold out as the test set. With 0, the test set is empty."},
 		Setting{Name: "hold_out", Alias: "holdout_rows", Default: "random", Type: OneOf("random", "last"), Doc: "Which records to hold out: 'random' takes a random sample, and 'last' takes the last records, which suits data that is sorted by time."},
 		Setting{Name: "validation", Since: edition.ValidationSet, Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Fraction of the records to use as a validation set, for early stopping and model selection without using the test set. These records are taken from the training set; with 'holdout_rows: last', they are the records immediately before the test set. Default: no validation set."},
+		Setting{Name: "all", Since: edition.Refits, Type: Type{Kind: Boolean}, Doc: "Compute the output 'all', which takes another pass over the data. Default: true if the workflow references that output."},
 		Setting{Name: "stratify", Since: edition.Folds, Type: Type{Kind: Boolean}, Doc: "Give each class its exact share of the training, validation and test sets. A numeric label is stratified by its deciles. See docs/guides/splits.md."},
 		Setting{Name: "folds", Since: edition.Folds, Type: Type{Kind: Integer, Range: Between(2, dataloader.MaxFolds)}, Doc: "Number of folds for cross-validation. The records are divided into that many disjoint parts of equal size, and 'fold' selects the one that is the test set. 'holdout' and 'test' must be omitted."},
 		Setting{Name: "fold", Since: edition.Folds, Type: Type{Kind: Integer, Range: Between(1, dataloader.MaxFolds)}, Doc: "Fold that is the test set, from 1 to 'folds'. To run all folds, put the steps in a loop and set this to ${each.fold}."},
@@ -132,6 +135,7 @@ var _ = register(Operator{
 		{Name: "train", Kind: Dataset, Doc: "Training set."},
 		{Name: "validation", Kind: Dataset, Doc: "Validation set."},
 		{Name: "test", Kind: Dataset, Doc: "Test set."},
+		{Name: "all", Kind: Dataset, Doc: "The records of all three sets, with normalization and imputation computed from all of them. Use it to refit an evaluated model."},
 		{Name: "records", Kind: Integer, Doc: "Total number of records in all sets."},
 		{Name: "bad_records", Kind: Integer, Doc: "Number of unreadable records that were skipped."},
 		{Name: "merged_values", Kind: Integer, Doc: "Number of values whose different spellings, such as 7 and 7.0, were merged. It is an estimate if there are very many values."},

@@ -26,6 +26,7 @@ var _ = register(Operator{
 		Setting{Name: "from", Since: edition.WarmStart, Type: Type{Kind: Model}, Doc: "Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same. A PyTorch module cannot gain classes or lose columns."},
 		Setting{Name: "optimizer_state", Since: edition.WarmStart, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned."},
 		Setting{Name: "again", Since: edition.WarmStart, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected."},
+		refitSetting,
 		Setting{Name: "model", Type: modelType, Doc: "Model architecture. Without 'layers', the model is linear: softmax, logistic or linear regression, depending on the label."},
 		catalogSetting,
 		negativesSetting,

@@ -78,6 +78,8 @@ type TrainConfig struct {
 	OptimizerState *bool `json:"optimizer_state,omitempty"`
 	// Again makes a warm start also train on data that the earlier model was trained on.
 	Again bool `json:"again,omitempty"`
+	// Refit is the model that this job repeats on more data, or nil.
+	Refit *model.Trained `json:"refit,omitempty"`
 	// VerifyVersions keeps a running digest of every version in the checkpoints.
 	VerifyVersions bool `json:"verify_versions,omitempty"`
 	// EarlierEpochs is dataloader.Plan.EarlierEpochs. A warm start sets it.
@@ -101,6 +103,11 @@ func DecodeTrain(settings string) (TrainConfig, error) {
 	}
 	if p := c.Model.Program; p != nil && p.Class == "" && c.Data.Selection.Downsamples() {
 		return c, fmt.Errorf("model: downsampled records have weights, which %s cannot receive; remove 'downsample' from the split step", p.Title())
+	}
+	if c.Refit != nil {
+		if err := c.applyRefit(); err != nil {
+			return c, err
+		}
 	}
 	if plan := c.Plan(0); plan.Validate() == nil {
 		for _, o := range []*optim.Spec{&c.Optimizer, &c.Table.Optimizer} {

@@ -11,8 +11,9 @@ A TABLE is FILE.csv:LABEL, which holds out a random fifth; FILE.csv:LABEL:time=C
 ever shorter histories; or FILE.csv:LABEL:entity=COLUMN, which holds out a fifth of the column's values. The other libraries
 get the time as a number, and do not get the entity.
 
-In `tables`, the column trees is the default trees with early stopping, refitted on all training rows. Every library
-follows `weir init` in treating a label as classes or as a number.
+In `tables`, the column init is the model that the generated workflow deploys, scored on the deployment's predictions. The
+column trees is the default trees with early stopping, refitted on all training rows. Every library follows `weir init` in
+treating a label as classes or as a number.
 """
 
 import argparse
@@ -187,14 +188,31 @@ def split_table(whole: pandas.DataFrame, by: str, seed: int) -> Split:
     return Split(table, len(table) * 4 // 5, table)
 
 
+def run_weir(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
+    done = subprocess.run(["weir", *arguments], capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise ValueError(done.stderr.strip())
+    return done
+
+
+def deployed_error(cluster, directory: Path, test: pandas.DataFrame, label: str, classify: bool) -> float:
+    """Run the generated workflow, and return the error of its deployment on the test rows."""
+    run = json.loads(run_weir("submit", directory / "workflow.yaml", "--watch", "-o", "json").stdout)
+    if (state := run["steps"][-1]["state"]) != "succeeded":
+        raise ValueError(f"the deploy step is {state}")
+    predicted = cluster.predict(run["workflow"], test.drop(columns=label))
+    if not classify:
+        return float(metrics.root_mean_squared_error(test[label], predicted["prediction"]))
+    classes = cluster.call("GET", f"/models/{run['workflow']}/signature")["classes"]
+    truth = [classes.index(str(value)) for value in test[label]]
+    return float(metrics.log_loss(truth, predicted["probabilities"], labels=range(len(classes))))
+
+
 def initialize(directory: Path, label: str, compare: bool) -> tuple[dict, str, float]:
     """Run `weir init` on train.csv, and return the steps of its workflow, the model that it chose, and the seconds."""
     (directory / "workflow.yaml").unlink(missing_ok=True)
-    command = ["weir", "init", directory, "--data", directory / "train.csv", "--label", label, *([] if compare else ["--no-trial"])]
     start = time.monotonic()
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise ValueError(done.stderr.strip())
+    done = run_weir("init", directory, "--data", directory / "train.csv", "--label", label, *([] if compare else ["--no-trial"]))
     choice = next((" ".join(line.split()) for line in done.stdout.splitlines() if line.endswith("(chosen)")), "")
     if re.search(r"rough estimate|exceed\s+the\s+leaderboard|may\s+be\s+too\s+good", done.stdout + done.stderr):
         choice += ", with a warning"
@@ -207,7 +225,6 @@ def compare(cluster, directory: Path, data: Split, label: str, only: str, cached
     table[:rows].to_csv(directory / "train.csv", index=False)
     table[rows:].to_csv(directory / "test.csv", index=False)
     steps, choice, seconds = initialize(directory, label, compare=only != "trees")
-    # The final model trains on the same rows as the peers. The model comparison has seen only four fifths of them.
     split = {name: value for name, value in steps["split"]["with"].items() if not name.startswith("holdout")}
     split |= {"data": "train.csv", "test": "test.csv"}
     classify = split.get("predict") != "number"
@@ -222,9 +239,8 @@ def compare(cluster, directory: Path, data: Split, label: str, only: str, cached
     results = dict(cached)
     if only != "trees":
         start = time.monotonic()
-        run, _ = train(cluster, directory, split, steps["train"]["with"])
-        results["init"] = error(run), seconds + time.monotonic() - start
-        choice = f"test {error(run):.4g}, {choice}"
+        results["init"] = deployed_error(cluster, directory, table[rows:], label, classify), seconds + time.monotonic() - start
+        choice = f"test {results['init'][0]:.4g}, {choice}"
     if only != "init":
         run, first = train(
             cluster, directory, split | {"validation": 0.1}, {"model": {"trees": {}}, "validation": "${steps.split.validation}"}

@@ -39,12 +39,15 @@ func (t *testbed) reduce(ctx context.Context, open dataloader.Opener, entries []
 	without := func(kind string, omit func(model.Category) bool) ([]proposal.Entry, error) {
 		return t.tryWithout(ctx, open, kind, func(c model.Category) bool { return omit(c) || c.IsList() && kind == "trees" })
 	}
-	timeless, err := without(best.Model, model.Category.IsElapsed)
-	if err != nil {
-		return nil, err
-	}
-	if timeless != nil && !t.improves(best.Loss, timeless[0].Loss, minElapsedGain) {
-		adopt(timeless[0])
+	// Trees that forecast keep the time, because the label may change in the latest records, which no fold has.
+	if !t.isForward || best.Model != "trees" {
+		timeless, err := without(best.Model, model.Category.IsElapsed)
+		if err != nil {
+			return nil, err
+		}
+		if timeless != nil && !t.improves(best.Loss, timeless[0].Loss, minElapsedGain) {
+			adopt(timeless[0])
+		}
 	}
 	// In a short history, the months absorb a part of the trend, and a forecast meets months that it has not seen.
 	for _, e := range entries {

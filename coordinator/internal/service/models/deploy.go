@@ -245,7 +245,7 @@ func (c *call) followedTraining(ctx context.Context, text string) (settings stri
 	var steps, customLoops, trees []string
 	for _, s := range run.Steps {
 		switch traits := workflow.TraitsOf(s.Operator); {
-		case step != "" && s.Name != step:
+		case step != "" && s.Name != step, step == "" && workflow.IsRefit(s):
 		case traits.CustomLoop:
 			customLoops = append(customLoops, s.Name)
 		case traits.Trains && workflow.TrainsTrees(s):

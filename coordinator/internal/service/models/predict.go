@@ -67,7 +67,11 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 		if spec.Catalog != nil {
 			response.Catalog = spec.Catalog.By
 		}
-		response.About = c.summarize(ctx, found.prefix, *spec, *schema)
+		e := c.extrasOf(ctx, found.prefix)
+		response.About = summarize(*spec, *schema, e)
+		if record != nil && e.Refit != nil {
+			from = trainingExample
+		}
 	}
 	response.Model, response.Version, response.Source = found.model, found.version, from
 	if record != nil && schema != nil {
@@ -162,17 +166,31 @@ func (c *call) importedBaseline(ctx context.Context, prefix string) *drift.Basel
 	return d.Baseline
 }
 
+// extras are the parts of a model's description that serving does not need.
+type extras struct {
+	Forest *model.ForestSummary
+	Refit  *model.Refit
+}
+
+// extrasOf returns the zero value if the description cannot be read.
+func (c *call) extrasOf(ctx context.Context, prefix string) (e extras) {
+	if content, err := c.Blobs().Get(ctx, path.Join(prefix, model.DescriptionFile), model.MaxDescriptionBytes); err == nil {
+		_ = json.Unmarshal(content, &e)
+	}
+	return e
+}
+
 // summarize describes a native model to users, or returns "" if that fails.
-func (c *call) summarize(ctx context.Context, prefix string, spec model.Spec, schema model.Schema) string {
+func summarize(spec model.Spec, schema model.Schema, e extras) (text string) {
 	if spec.Trees == nil {
-		return sample.Summary(spec, schema)
+		text = sample.Summary(spec, schema)
+	} else if e.Forest != nil {
+		text = sample.TreesSummary(e.Forest, schema)
 	}
-	var description struct{ Forest *model.ForestSummary }
-	content, err := c.Blobs().Get(ctx, path.Join(prefix, model.DescriptionFile), model.MaxDescriptionBytes)
-	if err != nil || json.Unmarshal(content, &description) != nil {
-		return ""
+	if text != "" && e.Refit != nil {
+		text += " " + e.Refit.String()
 	}
-	return sample.TreesSummary(description.Forest, schema)
+	return text
 }
 
 const (
@@ -180,6 +198,8 @@ const (
 	exampleRecords = 100
 	exampleTimeout = 2 * time.Second
 )
+
+const trainingExample = "This example is a record from the training set."
 
 // errEnoughRecords stops reading a file early.
 var errEnoughRecords = errors.New("enough records")
@@ -237,7 +257,7 @@ func (c *call) exampleRecord(
 			record[columns[i]] = field
 		}
 		if data.Selection != nil && !data.Selection.Test {
-			return record, "This example is a record from the training set."
+			return record, trainingExample
 		}
 		return record, "This example is a record that was not used for training."
 	}

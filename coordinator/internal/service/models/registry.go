@@ -56,6 +56,7 @@ type score struct {
 	main      string // name of the run's main metric
 	metrics   map[string]float64
 	direction summary.Direction // of main
+	refits    map[string]string // the output refit_of by step
 }
 
 const (
@@ -113,7 +114,7 @@ func (c *call) addScores(ctx context.Context, versions []*weirv1.ModelVersion) {
 	}
 	for _, run := range runs {
 		s := summary.Of(run)
-		known[run.Id] = &score{s.Number, s.MainMetric, s.Metrics, summary.DirectionOf(run, s.MainMetric)}
+		known[run.Id] = &score{s.Number, s.MainMetric, s.Metrics, summary.DirectionOf(run, s.MainMetric), refitsOf(run)}
 		if workflow.RunEnded(run.State) {
 			c.scores.put(run.Id, known[run.Id])
 		}
@@ -130,7 +131,7 @@ func (c *call) addScores(ctx context.Context, versions []*weirv1.ModelVersion) {
 		if sc == nil {
 			continue
 		}
-		v.Run, v.Metric = sc.run, sc.main
+		v.Run, v.Metric, v.RefitOf = sc.run, sc.main, sc.refits[v.Step]
 		if _, ok := sc.metrics[common[v.Model]]; ok {
 			v.Metric = common[v.Model]
 		}
@@ -141,6 +142,16 @@ func (c *call) addScores(ctx context.Context, versions []*weirv1.ModelVersion) {
 		v.Score, v.LowerIsBetter = sc.metrics[v.Metric], direction == summary.Lowest
 		v.DirectionUnknown = v.Metric != "" && direction == summary.Unknown
 	}
+}
+
+func refitsOf(run *weirv1.Run) map[string]string {
+	refits := make(map[string]string)
+	for _, step := range run.Steps {
+		if digest := step.Outputs["refit_of"]; digest != "" && workflow.TraitsOf(step.Operator).Exports {
+			refits[step.Name] = summary.Text(digest)
+		}
+	}
+	return refits
 }
 
 // hideForeignUses removes the runs of other teams from the lineage of versions, which must be copies. The state cannot

@@ -91,6 +91,11 @@ func (c *call) reportOfVersion(ctx context.Context, ref string) (*weirv1.GetRepo
 			latest = found
 		}
 	}
+	if latest == nil {
+		if latest, err = c.carriedReport(ctx, version.Prefix); err != nil {
+			return nil, err
+		}
+	}
 	switch {
 	case latest == nil && warning != "":
 		return nil, status.Errorf(codes.FailedPrecondition, "find the evaluations of %s: %s", ref, warning)
@@ -100,6 +105,19 @@ func (c *call) reportOfVersion(ctx context.Context, ref string) (*weirv1.GetRepo
 	}
 	latest.Model, latest.Version = version.Name, version.Version
 	return latest, nil
+}
+
+// carriedReport returns the latest report of the model that a version is a refit of, or nil.
+func (c *call) carriedReport(ctx context.Context, prefix string) (*weirv1.GetReportResponse, error) {
+	refit := c.extrasOf(ctx, prefix).Refit
+	if refit == nil {
+		return nil, nil
+	}
+	report, err := c.latestReport(ctx, refit.Of)
+	if report != nil {
+		report.RefitOf = refit.Of
+	}
+	return report, err
 }
 
 // latestReport returns the latest report of the model with a digest, or nil.

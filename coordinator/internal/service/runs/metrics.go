@@ -242,17 +242,20 @@ func (h Handler) ListPoints(ctx context.Context, request *weirv1.ListPointsReque
 	}
 	response.Steps = slices.Sorted(maps.Keys(sources))
 	isStep := func(step *weirv1.Step) bool { return step.Name == response.Step }
+	candidates := slices.DeleteFunc(slices.Clone(response.Steps), func(name string) bool {
+		return slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return step.Name == name && workflow.IsRefit(step) })
+	})
 	switch {
 	case response.Step == lookup.LoggedStep && run.GetLogged() != nil:
 	case response.Step != "" && !slices.ContainsFunc(run.Steps, isStep):
 		return nil, status.Errorf(codes.NotFound, "run %d has no step %q", run.Number, response.Step)
 	case response.Step == "" && run.GetLogged().GetAlone():
 		response.Step = lookup.LoggedStep
-	case response.Step == "" && len(response.Steps) > 1:
+	case response.Step == "" && len(candidates) > 1:
 		return nil, status.Errorf(codes.InvalidArgument, "run %d has several steps with metrics; choose one of %s",
 			run.Number, strings.Join(response.Steps, ", "))
-	case response.Step == "" && len(response.Steps) == 1:
-		response.Step = response.Steps[0]
+	case response.Step == "" && len(candidates) == 1:
+		response.Step = candidates[0]
 	}
 	if !slices.Contains(response.Steps, response.Step) {
 		return response, nil // no metrics yet

@@ -50,7 +50,9 @@ func profiledStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 			if step.Name == name {
 				return step, nil
 			}
-			found, names = step, append(names, step.Name)
+			if name != "" || !workflow.IsRefit(step) {
+				found, names = step, append(names, step.Name)
+			}
 		}
 	}
 	switch {

@@ -9,6 +9,7 @@ package runs
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,6 +33,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/software"
 	"github.com/weir-ml/weir/internal/run/explain/timeline"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/state/gangplan"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/state/taskid"
@@ -189,6 +191,11 @@ func (h Handler) ScaleRun(ctx context.Context, request *weirv1.ScaleRunRequest) 
 		return nil, err
 	}
 	scale := &weirv1.RunScale{RunId: run.Id, Step: request.GetStep(), Workers: request.GetWorkers(), Servers: request.GetServers()}
+	if others := slices.DeleteFunc(slices.Clone(run.Steps), workflow.IsRefit); scale.Step == "" && len(others) < len(run.Steps) {
+		if step, err := gangplan.TrainingToScale(&weirv1.Run{Steps: others}, ""); err == nil {
+			scale.Step = step.Name
+		}
+	}
 	if scale.MostWorkers = request.GetMostWorkers(); scale.MostWorkers > 0 && !c.Has(rules.Preempt) {
 		return nil, status.Error(codes.FailedPrecondition,
 			"a range of worker counts requires a newer release on all coordinators; specify a fixed number of workers until the coordinators are upgraded")

@@ -46,7 +46,10 @@ export default function Evaluation({ version, versions }: { version: Version; ve
         <div key={name}>
           {data ? (
             <p className="models-source">
-              {name} was evaluated by <Link href={`/runs/${data.run}?tab=metrics&step=${data.step}`}>run {data.run}</Link>,{' '}
+              {data.refit_of
+                ? `${name} was refitted on all records. It carries the evaluation of model ${data.refit_of.slice(0, 12)}, which has the same settings and was tested by `
+                : `${name} was evaluated by `}
+              <Link href={`/runs/${data.run}?tab=metrics&step=${data.step}`}>run {data.run}</Link>,{' '}
               <Time at={data.evaluated_at} />.
             </p>
           ) : error?.message.includes('no evaluation report') ? (

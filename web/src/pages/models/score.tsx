@@ -23,6 +23,7 @@ export function Score({ version, before, head }: { version: Version; before?: Ve
       {change && <span className="faint">{change} </span>}
       {version.metric !== head && <span className="faint">{lastPart(version.metric)} </span>}
       {text}
+      {version.refit_of && <span className="faint"> before refit</span>}
     </span>
   )
 }

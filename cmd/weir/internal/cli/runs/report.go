@@ -50,16 +50,25 @@ func (r *storedReport) version() string {
 	return fmt.Sprintf("%s@%d", r.origin.GetModel(), r.origin.GetVersion())
 }
 
+// noteRefit reports on w if the report is that of another model than the requested version.
+func (r *storedReport) noteRefit(w io.Writer) {
+	if of := r.origin.GetRefitOf(); of != "" {
+		fmt.Fprintf(w, "note: %s was refitted on all records; this is the report of model %.12s, which has the same settings "+
+			"and was not trained on the test set\n", r.version(), of)
+	}
+}
+
 // content returns the stored JSON, which may have fields that this release does not know.
 func (r *storedReport) content() json.RawMessage { return json.RawMessage(r.origin.GetReport()) }
 
 // printReport prints one report in full.
-func printReport(ctx context.Context, control weirv1.ControlClient, request *weirv1.GetReportRequest, format output.Format, out io.Writer) error {
+func printReport(ctx context.Context, control weirv1.ControlClient, request *weirv1.GetReportRequest, format output.Format, cmd *cobra.Command) error {
 	r, err := getReport(ctx, control, request)
 	if err != nil {
 		return err
 	}
-	return format.Write(out, r.content(), func(w io.Writer) error {
+	r.noteRefit(cmd.ErrOrStderr())
+	return format.Write(cmd.OutOrStdout(), r.content(), func(w io.Writer) error {
 		title := r.step()
 		if r.origin.GetModel() != "" {
 			title = fmt.Sprintf("%s (%s)", r.version(), title)
@@ -99,7 +108,7 @@ the worst errors. docs/guides/evaluation.md describes the fields of -o json.
   weir run report 12 --step evaluate -o json`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, control weirv1.ControlClient, args []string) error {
-			return printReport(ctx, control, &weirv1.GetReportRequest{Run: cmdline.RunOrLast(args), Step: step}, format, cmd.OutOrStdout())
+			return printReport(ctx, control, &weirv1.GetReportRequest{Run: cmdline.RunOrLast(args), Step: step}, format, cmd)
 		}),
 	}
 	cmd.Flags().StringVar(&step, "step", "", "evaluate step (default: the one that finished last)")
@@ -118,12 +127,13 @@ func newModelReportCommand() *cobra.Command {
 		Use:   "report MODEL[@VERSION]",
 		Short: "Show the evaluation report of a model version",
 		Long: `Show the most recent evaluation of a model version (default: the latest version), whether it
-ran before or after the version was registered. To create one, use 'weir model evaluate'.`,
+ran before or after the version was registered. To create one, use 'weir model evaluate'. A refitted
+version without one shows the evaluation of the model that it repeats.`,
 		Example: `  weir model report churn
   weir model report churn@champion -o json`,
 		Args: cobra.ExactArgs(1),
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, control weirv1.ControlClient, args []string) error {
-			return printReport(ctx, control, &weirv1.GetReportRequest{Model: args[0]}, format, cmd.OutOrStdout())
+			return printReport(ctx, control, &weirv1.GetReportRequest{Model: args[0]}, format, cmd)
 		}),
 	}
 	output.AddFlag(cmd, &format)
@@ -151,6 +161,8 @@ To test whether a difference is statistically significant, use a compare step.`,
 			if err != nil {
 				return err
 			}
+			a.noteRefit(cmd.ErrOrStderr())
+			b.noteRefit(cmd.ErrOrStderr())
 			if mismatch := reporttext.Mismatch(a.version(), b.version(), &a.Report, &b.Report); mismatch != "" {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", mismatch)
 			}
@@ -271,5 +283,5 @@ func (opts *evaluateOptions) run(ctx context.Context, cmd *cobra.Command, contro
 	if exit := runExit(run); exit != nil {
 		return cmp.Or(PrintExplanation(ctx, control, status, run), exit)
 	}
-	return printReport(ctx, control, &weirv1.GetReportRequest{Run: run.GetId()}, opts.format, cmd.OutOrStdout())
+	return printReport(ctx, control, &weirv1.GetReportRequest{Run: run.GetId()}, opts.format, cmd)
 }

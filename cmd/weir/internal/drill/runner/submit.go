@@ -91,6 +91,7 @@ func (r *runner) targetStep(steps []*weirv1.Step) (*weirv1.Step, error) {
 	var trainingJobs, gangs, commands []string
 	for _, step := range steps {
 		switch traits := workflow.TraitsOf(step.GetOperator()); {
+		case r.Plan.Step == "" && workflow.IsRefit(step):
 		case traits.Trains:
 			trainingJobs = append(trainingJobs, step.Name)
 		case !traits.RunsCommand || step.Job != nil:

@@ -1,0 +1,15 @@
+package edition
+
+// Rules of edition 5.
+const (
+	// SeenRecords makes an export store fingerprints of a model's training records, and compare leave those records out.
+	SeenRecords Edition = 5
+)
+
+// Features of edition 5.
+const (
+	// Refits is the setting refit of train, and the output all of split.
+	Refits Edition = 5
+	// SparseScoring is the setting zero_as_missing of the operators that run a model file.
+	SparseScoring Edition = 5
+)

@@ -1,0 +1,23 @@
+package model
+
+import (
+	"fmt"
+
+	"github.com/weir-ml/weir/internal/humanize"
+)
+
+// Refit describes a model that was trained with the settings of an earlier one on more data. No held-out records remain
+// for it, so it carries the evaluation of the earlier model.
+type Refit struct {
+	// Of is the digest of the earlier model.
+	Of string `json:"of"`
+	// Records and EarlierRecords are the sizes of the two training sets.
+	Records        int `json:"records"`
+	EarlierRecords int `json:"earlier_records"`
+}
+
+// String explains to users whose evaluation the model carries.
+func (r *Refit) String() string {
+	return fmt.Sprintf("It was refitted on %s, and carries the evaluation of model %.12s, which has the same settings and was trained on %s.",
+		humanize.Amount(r.Records, "record"), r.Of, humanize.Count(r.EarlierRecords))
+}

@@ -1,0 +1,210 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/model/seen"
+	"github.com/weir-ml/weir/model"
+)
+
+// unknownRecords is the reason why the training records of a model cannot be recognized.
+type unknownRecords struct{ error }
+
+// tracksRecords reports whether a step must know the training records of a model.
+func (step Step) tracksRecords(t model.Trained) bool {
+	return edition.Edition(step.Spec.GetEdition()).Has(edition.SeenRecords) && !t.IsImported() && t.Spec.Catalog == nil
+}
+
+// trainingRecords returns the records that a model was trained on, as schema reads them. The error may be unknownRecords.
+func trainingRecords(ctx context.Context, step Step, t model.Trained, schema model.Schema) (*seen.File, error) {
+	if t.Prefix != "" {
+		return storedRecords(ctx, step, t.Prefix, schema)
+	}
+	data, ok := trainingSet(t, schema)
+	if !ok {
+		return nil, unknownRecords{errors.New("it was trained on a stream or by an earlier release")}
+	}
+	f := &seen.File{Team: step.Spec.GetTeam(), Columns: data.FingerprintColumns(), Split: data.SplitID(), Set: new(seen.Set)}
+	if t.Base != nil {
+		f.Split = ""
+		base, err := trainingRecords(ctx, step, *t.Base, schema)
+		if errors.As(err, new(unknownRecords)) {
+			step.Notes.Notef("compare and evaluate do not recognize the training records of the model that this one continues, because %v", err)
+		} else if err != nil {
+			return nil, err
+		} else {
+			f.Set = base.Set
+		}
+	}
+	var err error
+	f.Set, err = f.Extend(func(add func(uint64)) error { return data.Fingerprints(ctx, step.files().Of(data), add) })
+	if err != nil && IsPermanent(DataError(err)) {
+		return nil, unknownRecords{fmt.Errorf("its training data cannot be read again: %w", err)}
+	}
+	return f, err
+}
+
+// trainingSet returns the dataset of a model's training job, if it is known.
+func trainingSet(t model.Trained, schema model.Schema) (data dataloader.Dataset, ok bool) {
+	ok = json.Unmarshal(t.TrainingData, &data) == nil
+	data.Schema = schema
+	return data, ok
+}
+
+func storedRecords(ctx context.Context, step Step, prefix string, schema model.Schema) (*seen.File, error) {
+	content, err := step.Store.Get(ctx, prefix+seen.Suffix, seen.MaxBytes)
+	if errors.Is(err, blob.ErrNotFound) {
+		return nil, unknownRecords{errors.New("it was trained on a stream, by an earlier release or by another team")}
+	} else if err != nil {
+		return nil, err
+	}
+	f, err := seen.Parse(content)
+	switch {
+	case err != nil:
+		return nil, unknownRecords{fmt.Errorf("%s: %w", prefix+seen.Suffix, err)}
+	case f.Team != step.Spec.GetTeam(): // The matches would reveal that team's records.
+		return nil, unknownRecords{errors.New("it belongs to another team")}
+	case f.Columns != (dataloader.Dataset{Schema: schema}).FingerprintColumns():
+		return nil, unknownRecords{errors.New("it has other columns")}
+	}
+	return f, nil
+}
+
+// storeTrainingRecords writes the fingerprints of an exported model's training records, if they are known.
+func storeTrainingRecords(ctx context.Context, step Step, t model.Trained, prefix string) error {
+	if !step.tracksRecords(t) || t.Prefix == prefix {
+		return nil
+	}
+	f, err := trainingRecords(ctx, step, t, t.Schema)
+	if errors.As(err, new(unknownRecords)) { // A comparison with the model reports that.
+		step.Logger.Info("training records not recorded", "reason", err)
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("record the training records: %w", err)
+	}
+	return step.Store.Put(ctx, prefix+seen.Suffix, f.Marshal())
+}
+
+// overlap describes the records of a dataset that a model was trained on.
+type overlap struct {
+	// count is their number, or an estimate if isSeen is nil.
+	count, records int
+	// isSeen marks them. It is nil if there are none, or if they cannot be told from the others.
+	isSeen []bool
+}
+
+// findOverlap looks for a model's training records in a dataset. The error may be unknownRecords.
+func findOverlap(ctx context.Context, step Step, t model.Trained, data dataloader.Dataset) (overlap, error) {
+	o := overlap{records: data.Records}
+	if !step.tracksRecords(t) || data.Stream != nil {
+		return o, nil
+	}
+	isHeldOut := func(split string) bool {
+		return split != "" && split == data.SplitID() && (data.Selection.Test || data.Selection.Validates)
+	}
+	if own, ok := trainingSet(t, t.Schema); ok && t.Base == nil && isHeldOut(own.SplitID()) {
+		return o, nil // The usual case needs no reading.
+	}
+	known, err := trainingRecords(ctx, step, t, t.Schema)
+	if err != nil || isHeldOut(known.Split) {
+		return o, err
+	}
+	probe, data := known.Probe(), data.WithSchema(t.Schema)
+	var isSeen []bool
+	err = data.Fingerprints(ctx, step.files().Of(data), func(fingerprint uint64) { isSeen = append(isSeen, probe.Add(fingerprint)) })
+	if IsPermanent(DataError(err)) {
+		return o, nil // Scoring the records reports it.
+	} else if err != nil {
+		return o, err
+	}
+	// Leaving out many records that are equal by chance would leave only the unusual ones.
+	if o.count = probe.Overlap(); o.count > 0 && !known.IsSample() && probe.Matches-o.count <= (o.records-o.count)/2 {
+		o.count, o.isSeen = probe.Matches, isSeen
+	}
+	return o, nil
+}
+
+// describe returns a sentence about an overlap with the given model.
+func (o overlap) describe(name string) string {
+	count := humanize.Count(o.count)
+	if o.isSeen == nil {
+		count = "about " + count
+	}
+	return fmt.Sprintf("%s was trained on %s of the %s", name, count, humanize.Amount(o.records, "record"))
+}
+
+const newRecordsAdvice = "use records that are newer than its training data, as with 'holdout_rows: last' or a table of the latest day"
+
+// noteOverlap warns if an evaluation of a registered or refitted model includes its training records.
+func noteOverlap(ctx context.Context, step Step, t model.Trained, data dataloader.Dataset) error {
+	if t.Prefix == "" && t.Refit == nil {
+		return nil
+	}
+	o, err := findOverlap(ctx, step, t, data)
+	if errors.As(err, new(unknownRecords)) {
+		return nil
+	}
+	if o.count > 0 {
+		step.Notes.Notef("%s, so these metrics are better than on new records; %s", o.describe(cmp.Or(t.Name, "the model")), newRecordsAdvice)
+	}
+	return err
+}
+
+// minFairRecords is the number of records that a comparison needs.
+const minFairRecords = 10
+
+// fairRecords is the choice of the records on which two models are compared.
+type fairRecords struct {
+	// isLeftOut marks the training records of either model, and leftOut counts them. It is nil if all are compared.
+	isLeftOut []bool
+	leftOut   int
+	// favorsModel is set if the new model is scored on nothing but its training records.
+	favorsModel bool
+}
+
+// chooseFairRecords leaves out the records that a model of a comparison was trained on, and reports those that it cannot.
+func chooseFairRecords(ctx context.Context, step Step, data dataloader.Dataset, candidate model.Trained, baseline *model.Trained) (fairRecords, error) {
+	fair := fairRecords{isLeftOut: make([]bool, data.Records)}
+	var found []string
+	for i, t := range []*model.Trained{&candidate, baseline} {
+		if t == nil {
+			continue
+		}
+		name := []string{"the new model", "the baseline"}[i]
+		o, err := findOverlap(ctx, step, *t, data)
+		switch {
+		case errors.As(err, new(unknownRecords)):
+			step.Notes.Notef("the training records of %s are unknown, because %v; make sure that the data has none of them", name, err)
+		case err != nil:
+			return fair, fmt.Errorf("%s: %w", []string{"model", "against"}[i], err)
+		case o.count > 0 && (o.isSeen == nil || o.records-o.count < minFairRecords):
+			step.Notes.Notef("%s, which cannot be left out, so the comparison favors it; %s", o.describe(name), newRecordsAdvice)
+			fair.favorsModel = fair.favorsModel || i == 0 && o.isSeen != nil
+		case o.count > 0:
+			found = append(found, o.describe(name))
+			for record, isSeen := range o.isSeen {
+				if isSeen && !fair.isLeftOut[record] {
+					fair.isLeftOut[record] = true
+					fair.leftOut++
+				}
+			}
+		}
+	}
+	switch remaining := data.Records - fair.leftOut; {
+	case fair.leftOut > 0 && remaining < minFairRecords:
+		return fair, Permanent(fmt.Errorf("%s, which leaves too few to compare them; use records that neither has seen", humanize.List(found, "and")))
+	case fair.leftOut > 0:
+		step.Notes.Notef("%s, so only the other %s are scored", humanize.List(found, "and"), humanize.Count(remaining))
+	default:
+		fair.isLeftOut = nil
+	}
+	return fair, nil
+}

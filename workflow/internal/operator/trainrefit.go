@@ -1,0 +1,68 @@
+package operator
+
+import (
+	"encoding/json"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/model/boost"
+	"github.com/weir-ml/weir/model"
+)
+
+var refitSetting = Setting{
+	Name: "refit", Since: edition.Refits, Type: Type{Kind: Model, First: Trained},
+	Doc: "Model of another train step to train again from the start on more data, usually ${steps.split.all}. The step gets all settings and " +
+		"resources of that step, so it takes only 'data' besides. It keeps the rounds or epochs that validation selected, and a decision " +
+		"threshold. In the registry, the new model carries the evaluation of the earlier one.",
+}
+
+// applyRefit checks that the data suits the model that is refitted, and adopts the length that its validation selected.
+func (c *TrainConfig) applyRefit() error {
+	earlier, schema := c.Refit.Schema, c.Data.Schema
+	// A warm start extends the schema of the data with that of its base.
+	isLike := slices.Equal(schema.Categories, earlier.Categories) && slices.Equal(schema.Classes, earlier.Classes) &&
+		slices.Equal(featureColumns(schema), featureColumns(earlier))
+	if schema.Label != earlier.Label || !isLike && c.From == nil {
+		return errors.New("refit: the data has another label, other classes or other columns than the model, whose evaluation would not apply; " +
+			"use the output 'all' of the split that the model was trained on")
+	}
+	switch selected := c.Refit.Selected; {
+	case selected == 0:
+	case c.Model.Trees == nil:
+		c.Epochs = selected
+	default: // More records support more trees.
+		growth := math.Sqrt(float64(c.Data.Records) / float64(max(trainingRecords(c.Refit), 1)))
+		c.Model.Trees.Rounds = min(max(int(math.Round(float64(selected)*growth)), 1), boost.MaxRounds)
+	}
+	return nil
+}
+
+// Refitted returns the model of a job with what a refit takes over from the earlier model. Any other is unchanged.
+func (c *TrainConfig) Refitted(m model.Trained) model.Trained {
+	if c.Refit == nil {
+		return m
+	}
+	if d := c.Refit.Decision; d != nil {
+		m = m.WithDecision(*d)
+	}
+	m.Refit = &model.Refit{Of: c.Refit.Digest, EarlierRecords: trainingRecords(c.Refit), Records: c.Data.Records}
+	return m
+}
+
+func trainingRecords(m *model.Trained) int {
+	var data struct{ Records int }
+	_ = json.Unmarshal(m.TrainingData, &data) // A stream has none.
+	return data.Records
+}
+
+// featureColumns omits the indicators of missing values, which depend on the records.
+func featureColumns(s model.Schema) (names []string) {
+	for _, f := range s.Features {
+		if !f.Indicator {
+			names = append(names, f.Name)
+		}
+	}
+	return names
+}
