@@ -205,7 +205,8 @@ def deployed_error(cluster, directory: Path, test: pandas.DataFrame, label: str,
         return float(metrics.root_mean_squared_error(test[label], predicted["prediction"]))
     classes = cluster.call("GET", f"/models/{run['workflow']}/signature")["classes"]
     truth = [classes.index(str(value)) for value in test[label]]
-    return float(metrics.log_loss(truth, predicted["probabilities"], labels=range(len(classes))))
+    probabilities = numpy.asarray(predicted["probabilities"], dtype=float)
+    return float(metrics.log_loss(truth, probabilities / probabilities.sum(axis=1, keepdims=True), labels=range(len(classes))))
 
 
 def initialize(directory: Path, label: str, compare: bool) -> tuple[dict, str, float]:
