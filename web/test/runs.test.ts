@@ -74,3 +74,23 @@ test('new runs are listed only on request', async ({ page, weir }) => {
   await waiting.click()
   await expect(first).not.toHaveText(text)
 })
+
+test('metrics keep their digits, and bars compare the runs of one workflow', async ({ page, weir, write, checkPage }) => {
+  const errors = { 'scale-small': [0.3512], 'scale-medium': [3.75, 3.51], 'scale-large': [22193.4] }
+  for (const [name, values] of Object.entries(errors)) {
+    for (const value of values) {
+      const command = `[sh, -c, 'echo "{\\"rmse\\": ${value}}" > "$WEIR_OUTPUTS"']`
+      const spec = `apiVersion: weir/v1\nkind: Workflow\nname: ${name}\nsteps:\n  fit: {operator: command, with: {command: ${command}}}\n`
+      await weir('submit', await write(`${name}.yaml`, spec), '--watch')
+    }
+  }
+  await page.goto(`/runs?q=${encodeURIComponent("workflow like 'scale-%'")}`)
+  const cell = (value: number) => page.getByTitle(`fit.rmse ${value}`)
+  await expect(cell(0.3512)).toHaveText('0.3512')
+  await expect(cell(22193.4)).toHaveText('22,193')
+  await expect(cell(3.75)).toHaveText('3.75')
+  await expect(cell(3.75).locator('i')).toHaveCSS('width', '4px')
+  await expect(cell(3.51).locator('i')).toHaveCSS('width', '48px')
+  await expect(cell(0.3512).locator('i')).toHaveCount(0)
+  await checkPage('runs-scales')
+})

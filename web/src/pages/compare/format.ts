@@ -1,4 +1,7 @@
-/** formatterFor returns a formatter with enough decimals to distinguish the values, up to six significant digits. */
+/**
+ * formatterFor returns a formatter with enough decimals to distinguish the values, up to six significant digits of the
+ * largest. A much smaller value keeps three of its own.
+ */
 export function formatterFor(values: readonly unknown[]): (value: number | undefined) => string {
   const numbers = [...new Set(values.filter((value) => typeof value === 'number'))].sort((a, b) => a - b)
   const allIntegers = numbers.every(Number.isInteger)
@@ -7,6 +10,9 @@ export function formatterFor(values: readonly unknown[]): (value: number | undef
   const needed = Number.isFinite(minGap) ? Math.ceil(-Math.log10(minGap)) + 1 : 4
   const maxDigits = 6 - Math.ceil(Math.log10(size || 1))
   const digits = allIntegers ? 0 : Math.min(12, Math.max(0, Math.min(Math.max(needed, 3), maxDigits)))
-  return (value) =>
-    value === undefined ? '–' : value.toLocaleString('en-US', { minimumFractionDigits: digits, maximumFractionDigits: digits })
+  return (value) => {
+    if (value === undefined) return '–'
+    const isTiny = !allIntegers && value !== 0 && Math.abs(value) < 10 ** (2 - digits) && Math.abs(value) < size / 100
+    return value.toLocaleString('en-US', isTiny ? { maximumSignificantDigits: 3 } : { minimumFractionDigits: digits, maximumFractionDigits: digits })
+  }
 }

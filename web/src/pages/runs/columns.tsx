@@ -54,20 +54,25 @@ function commonMetricName(rows: readonly (Row | undefined)[]): string | undefine
   return [...votes].sort(([, a], [, b]) => b - a)[0]?.[0]
 }
 
-/** scaleOf returns the range of the most common primary metric, and the decimals needed to distinguish its values. */
+/** scaleOf returns the most common primary metric, and its range in each workflow, since only those runs are comparable. */
 function scaleOf(rows: readonly (Row | undefined)[]) {
   const name = commonMetricName(rows)
-  let low = Number.POSITIVE_INFINITY
-  let high = Number.NEGATIVE_INFINITY
+  const ranges = new Map<string | undefined, { low: number; high: number }>()
   rows.forEach((row) => {
     const value = row && primaryMetric(row.run)
-    if (value === undefined || lastPart(row?.run.main_metric ?? '') !== name) return
-    low = Math.min(low, value)
-    high = Math.max(high, value)
+    if (!row || value === undefined || lastPart(row.run.main_metric ?? '') !== name) return
+    const { low, high } = ranges.get(row.run.workflow) ?? { low: value, high: value }
+    ranges.set(row.run.workflow, { low: Math.min(low, value), high: Math.max(high, value) })
   })
-  const spread = high - low
-  const digits = spread > 0 ? Math.min(6, Math.max(0, 2 - Math.floor(Math.log10(spread)))) : undefined
-  return { low, spread, digits, name }
+  return { name, ranges }
+}
+
+/** formatWithin formats a value with four significant digits, or with more to distinguish it within a range of the given size. */
+function formatWithin(value: number, spread: number): string {
+  const decimalsFor = (size: number, digits: number) => digits - 1 - Math.floor(Math.log10(size))
+  const decimals = Math.min(6, decimalsFor(spread, 3))
+  const needsMore = spread > 0 && decimals > Math.max(0, decimalsFor(Math.abs(value), 4))
+  return needsMore ? value.toFixed(decimals) : formatNumber(value)
 }
 
 export interface ColumnOptions {
@@ -145,11 +150,13 @@ export function columnsOf({ rows, distinguishing, extra, opened, onToggle, sorte
               <span className="faint">{own}</span> {formatNumber(value)}
             </span>
           )
-        const part = scale.spread > 0 ? (value - scale.low) / scale.spread : 1
+        const { low, high } = scale.ranges.get(run.workflow) ?? { low: value, high: value }
+        if (low === high) return <span title={`${run.main_metric} ${value}`}>{formatNumber(value)}</span>
+        const part = (value - low) / (high - low)
         return (
-          <span className="runs-metric" title={`${run.main_metric} ${value}. A longer bar is better.`}>
+          <span className="runs-metric" title={`${run.main_metric} ${value}. Among the runs of ${run.workflow}, a longer bar is better.`}>
             <i style={{ width: `${Math.round(4 + 44 * (run.main_metric_lower ? 1 - part : part))}px` }} />
-            {scale.digits === undefined ? formatNumber(value) : value.toFixed(scale.digits)}
+            {formatWithin(value, high - low)}
           </span>
         )
       },
