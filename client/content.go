@@ -38,6 +38,6 @@ func StoreModel(
 	if err := Upload(ctx, control, files, progress); err != nil {
 		return nil, err
 	}
-	value, err := d.Marshal()
+	value, err := d.MarshalUpload()
 	return &weirv1.NamedVersion{Kind: "model", Value: string(value), Bytes: uint64(d.Bytes())}, err
 }

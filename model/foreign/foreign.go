@@ -26,11 +26,13 @@ import (
 // Versions of the description format. Releases that support only native models reject format, and those that would
 // ignore a model.LockFile or the MethodsSetting reject formatLock. Those that would ignore names or a
 // decision threshold, or lack Trees, reject formatTables. Those that would ignore the ZeroSetting reject formatSparse.
+// Those that would ignore what the ManifestSetting stands for reject formatManifest.
 const (
-	format       = 3
-	formatLock   = 5
-	formatTables = 6
-	formatSparse = 9
+	format         = 3
+	formatLock     = 5
+	formatTables   = 6
+	formatSparse   = 9
+	formatManifest = 10
 )
 
 // Runtimes that execute imported models.
@@ -60,6 +62,9 @@ const MethodsSetting = "methods"
 // ZeroSetting, if it is not empty, makes the Trees runtime treat zero as a missing value.
 const ZeroSetting = "zero_as_missing"
 
+// ManifestSetting is the format of a Sklearn model's manifest, if earlier runtimes would serve the model differently.
+const ManifestSetting = "manifest"
+
 // Description defines an imported model. Equal descriptions denote the same model.
 type Description struct {
 	Format int `json:"format"`
@@ -85,6 +90,9 @@ type Description struct {
 	Source string `json:"source,omitempty"`
 	// Reason explains why a model in a servable format is nevertheless Kept.
 	Reason string `json:"reason,omitempty"`
+	// Verification holds the model's verification records, or nil. It is stored apart and is outside the digest; see
+	// ReadVerification.
+	Verification json.RawMessage `json:"-"`
 }
 
 // Parse decodes and validates the description of a servable model.
@@ -109,9 +117,9 @@ func parse(content []byte) (*Description, error) {
 	if err := json.Unmarshal(content, d); err != nil {
 		return nil, fmt.Errorf("%s: %w", model.DescriptionFile, err)
 	}
-	if !slices.Contains([]int{format, formatLock, formatTables, formatSparse}, d.Format) {
-		return nil, fmt.Errorf("%s has format version %d, but this release supports versions %d, %d, %d and %d for imported models",
-			model.DescriptionFile, d.Format, format, formatLock, formatTables, formatSparse)
+	if !slices.Contains([]int{format, formatLock, formatTables, formatSparse, formatManifest}, d.Format) {
+		return nil, fmt.Errorf("%s has format version %d, but this release supports versions %d, %d, %d, %d and %d for imported models",
+			model.DescriptionFile, d.Format, format, formatLock, formatTables, formatSparse, formatManifest)
 	}
 	if d.Runtime != Kept && !slices.Contains(Runtimes, d.Runtime) {
 		return nil, fmt.Errorf("unknown runtime %q (available: %s)", d.Runtime, strings.Join(Runtimes, ", "))
@@ -163,6 +171,9 @@ func (d *Description) Marshal() ([]byte, error) {
 	if d.Settings[ZeroSetting] != "" {
 		d.Format = formatSparse
 	}
+	if d.Settings[ManifestSetting] != "" {
+		d.Format = formatManifest
+	}
 	return json.MarshalIndent(d, "", "  ")
 }
 
@@ -182,6 +193,7 @@ func Register(ctx context.Context, store blob.Store, name string, d *Description
 	if err != nil {
 		return model.Exported{}, err
 	}
+	verification := d.Verification
 	if d, err = parse(content); err != nil {
 		return model.Exported{}, err
 	}
@@ -202,6 +214,11 @@ func Register(ctx context.Context, store blob.Store, name string, d *Description
 		return model.Exported{}, err
 	}
 	exported := model.Exported{Name: name, Prefix: path.Join("models", name, ref.Digest[:16]), Digest: ref.Digest, Runtime: d.Runtime}
+	if verification != nil { // They come first, so that the model never loads without them.
+		if err := store.Put(ctx, exported.Prefix+VerificationSuffix, verification); err != nil {
+			return exported, err
+		}
+	}
 	key := path.Join(exported.Prefix, model.DescriptionFile)
 	if created, err := store.Create(ctx, key, content); err != nil || created {
 		return exported, err

@@ -75,9 +75,10 @@ def times(unit: str, zone: str | None, fraction: str) -> Case:
 
     unusual = [
         ("", None),
-        ("2026-03-11T08:00:00.123456789", utc("2026-03-11T08:00:00" + fraction)),
+        ("2026-03-11T08:00:00.123456789", pd.Timestamp("2026-03-11T08:00:00" + fraction, tz=zone)),
         ("2026-03-11T08:00:00+05:00", utc("2026-03-11T03:00:00")),
-        ("2026-03-11", utc("2026-03-11")),
+        ("2026-07-11", pd.Timestamp("2026-07-11", tz=zone)),
+        ("2026-10-25T02:30:00Z", utc("2026-10-25T02:30:00")),
         *([("2500-01-01", utc("2500-01-01"))] if unit != "ns" and not zone and pd.__version__ >= "3" else []),
     ]
     offset = "+01:00" if zone else ""
@@ -147,7 +148,7 @@ def main(random: np.random.Generator, directory: Path) -> None:
     served = Pipeline(fitted.save(model, directory / "array", [table], ["x"]), {})
     assert predict(served, [[NAN], [2]]) == [*model.predict(np.array([[NAN]])), *model.predict(np.array([[2]]))], "array"
 
-    for name, value in (("seconds", "noon"), ("int64", 2**53 + 1)):
+    for name, value in (("seconds", "noon"), ("milliseconds", "2026-10-25T02:30:00"), ("int64", 2**53 + 1)):
         try:
             predict(Pipeline(directory / str(list(CASES).index(name)), {}), [[value]])
         except Refusal:

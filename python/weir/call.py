@@ -83,18 +83,16 @@ def output_path(kind: Kind, name: str, path: Path) -> Path:
     return {"file": Path(name, path.name), "folder": Path(name), "model": Path(f"{name}{path.suffix or '.model'}")}[kind.name]
 
 
-def model_file(value: Any, name: str, tables: Sequence[Any] = (), columns: Sequence[str] = ()) -> Path:
+def model_file(value: Any, name: str, tables: Sequence[Any] = (), columns: Sequence[str] = (), label: str | None = None) -> Path:
     """Return the path of a model, first writing an ONNX model object to `name`.onnx, or a fitted model to `name`.model."""
     if fitted.is_fitted(value):
-        return fitted.save(value, Path(f"{name}.model"), tables, columns)
+        return fitted.save(value, Path(f"{name}.model"), tables, columns, label)
     if hasattr(value, "SerializeToString"):
         path = Path(f"{name}.onnx")
         path.write_bytes(value.SerializeToString())
         return path
     if not isinstance(value, (str, os.PathLike)):
-        raise TypeError(
-            f"model: expected a file path, an ONNX model object, or a LightGBM, XGBoost or scikit-learn model, got {type(value).__name__}"
-        )
+        raise TypeError(f"model: expected a file path, an ONNX model object, or an object with a predict method, got {type(value).__name__}")
     return Path(value)
 
 

@@ -294,15 +294,15 @@ class Cluster:
         """Import a model that was trained outside Weir into the model registry.
 
         Args:
-            model: A model file, a directory that contains one, an ONNX model object, or a fitted LightGBM, XGBoost or
-                scikit-learn model.
+            model: A model file, a directory that contains one, an ONNX model object, or a fitted object with `predict`,
+                such as a LightGBM, XGBoost, CatBoost or scikit-learn model.
             name: The model name in the registry.
             alias: An alias to point at the new version.
             columns: The names of the model's columns in the order of training, if the model lacks them.
             label: The column that the model predicts.
             classes: The values of the label in the order of the model's probabilities, if the model lacks them.
             reference: A table like the training data, as a path or a data frame, against which deployments measure drift.
-                It also verifies the conversion of a scikit-learn model to ONNX.
+                Up to 16 of its records are stored with a fitted model's predictions, and verify the model wherever it is loaded.
             python: The Python environment of the model's runtime, such as `{"requirements": "requirements.txt"}`.
             zero_as_missing: For an XGBoost model: whether it was trained on a sparse matrix, where zero means missing.
 
@@ -315,7 +315,8 @@ class Cluster:
         if isinstance(columns, str) or isinstance(classes, str):
             raise TypeError("columns and classes: expected lists, got a string")
         names = {"columns": [*map(str, columns)], "classes": [*map(kinds.class_name, classes)]}
-        file = model_file(model, str(frames.temp_directory() / "model"), [] if reference is None else [reference], names["columns"])
+        tables = [] if reference is None else [reference]
+        file = model_file(model, str(frames.temp_directory() / "model"), tables, names["columns"], label)
         with serving.with_lock(file, python) as path:
             inputs = {"model": path} if reference is None else {"model": path, "reference": reference}
             workflow = serving.push_workflow(path, name, alias, len(inputs) > 1, label=label, zero_as_missing=zero_as_missing, **names)

@@ -1,21 +1,19 @@
-"""Find the columns of a fitted scikit-learn model, and real or synthetic records for them. Start with `Inputs`."""
+"""Find the columns of a fitted model, and real or synthetic records for them. Start with `Inputs`."""
 
 from __future__ import annotations
 
 import math
 import numbers
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import numpy as np
-from sklearn.base import BaseEstimator
-from sklearn.compose import ColumnTransformer
-from sklearn.pipeline import Pipeline
 
 from weir import frames
+from weir.fitted import is_instance
 from weir.fittedpipeline import Column, outputs
 
 RECORDS = 500  # the number of synthetic records
@@ -30,6 +28,7 @@ class Records:
     columns: list[Column]
     sent: list[Any]
     want: list[Any]
+    table: Any  # as the model got them
 
 
 def is_missing(value: Any) -> bool:
@@ -38,7 +37,7 @@ def is_missing(value: Any) -> bool:
 
 def steps(model: Any) -> Iterator[Any]:
     """Yield the steps of nested pipelines in order."""
-    if isinstance(model, Pipeline):
+    if is_instance(model, "sklearn.pipeline", "Pipeline"):
         for _, step in model.steps:
             yield from steps(step)
     elif model is not None and not isinstance(model, str):
@@ -48,7 +47,7 @@ def steps(model: Any) -> Iterator[Any]:
 def estimators(value: Any, seen: set[int] | None = None) -> Iterator[Any]:
     """Yield a model and all estimators inside it, such as the members of an ensemble."""
     seen = set() if seen is None else seen
-    if isinstance(value, BaseEstimator) and id(value) not in seen:
+    if is_instance(value, "sklearn.base", "BaseEstimator") and id(value) not in seen:
         seen.add(id(value))
         yield value
         value = [*vars(value).values()]
@@ -57,19 +56,38 @@ def estimators(value: Any, seen: set[int] | None = None) -> Iterator[Any]:
             yield from estimators(item, seen)
 
 
-class Inputs:
-    """The columns of a model. scikit-learn does not record their types, so they are inferred from its encoders."""
+def recorded_columns(model: Any) -> tuple[list[str], int]:
+    """Return the names and the number of a model's columns. It has no names if it was fitted on an array, or records neither."""
+    if is_instance(model, "lightgbm", "LGBMModel") or is_instance(model, "lightgbm", "Booster"):
+        names = getattr(model, "booster_", model).feature_name()
+        return [] if names == [f"Column_{i}" for i in range(len(names))] else names, len(names)
+    if is_instance(model, "xgboost", "Booster"):
+        return list(model.feature_names or ()), model.num_features()
+    if is_instance(model, "catboost", "CatBoost"):
+        names = model.feature_names_ or []
+        return [] if names == [str(i) for i in range(len(names))] else names, len(names)
+    names = [str(name) for name in getattr(model, "feature_names_in_", ())]
+    return names, getattr(model, "n_features_in_", len(names))
 
-    def __init__(self, model: Any) -> None:
-        first = next(steps(model))
-        self.names: list[str] = [str(name) for name in getattr(first, "feature_names_in_", ())]
-        self.count: int = first.n_features_in_
+
+class Inputs:
+    """The columns of a model. scikit-learn does not record their types, so they are inferred from its encoders.
+
+    `given` replaces the result of `recorded_columns`.
+    """
+
+    def __init__(self, model: Any, given: tuple[list[str], int] | None = None) -> None:
+        first = None if given else next(steps(model))
+        self.names, self.count = given or recorded_columns(first)
+        has_branches = is_instance(first, "sklearn.compose", "ColumnTransformer")
         self.used = list(range(self.count))
         self.categories: dict[int, list[Any]] = {}  # the known values of each categorical column
         self.missing: dict[int, Any] = {}  # None or NaN, for the columns in which that is a category
         self.texts: set[int] = set()  # the columns of text vectorizers, which accept no missing value
-        self.separate = isinstance(first, ColumnTransformer) and bool(self.names)  # one input per column
-        if not isinstance(first, ColumnTransformer):
+        self.separate = has_branches and bool(self.names)  # one input per column
+        if first is None:
+            return
+        if not has_branches:
             self._find_categories(model, self.used)
             return
         branches = [(step, self._indexes(columns), columns) for _, step, columns in first.transformers_ if step != "drop"]
@@ -163,21 +181,36 @@ class Inputs:
         return columns
 
 
-def real_records(model: Any, inputs: Inputs, tables: Iterable[Any], names: Sequence[str]) -> Records | None:
-    """Return a sample of the longest table that the model accepts. `names` are its columns if it was fitted on an array."""
-    names = [inputs.names[i] for i in inputs.used] if inputs.names else list(names)
-    for table in sorted(filter(lambda table: table is not None, map(_frame, tables)), key=len, reverse=True):
-        if len(names) != len(inputs.used) or not set(names) <= set(table.columns) or table.empty:
+def read_tables(tables: Iterable[Any]) -> list[Any]:
+    """Return the tables that this process can read as data frames, the longest first."""
+    return sorted((table for table in map(_frame, tables) if table is not None and not table.empty), key=len, reverse=True)
+
+
+def real_records(
+    model: Any, inputs: Inputs, tables: Sequence[Any], names: Sequence[str], prepare: Callable[[Any], Any] = lambda table: table
+) -> Records | None:
+    """Return a sample of the first table that the model accepts.
+
+    `names` are its columns if it was fitted on an array. `prepare` converts the sample, or rejects it by returning None.
+    """
+    wanted = [inputs.names[i] for i in inputs.used] if inputs.names else list(names)
+    for table in tables:
+        # LightGBM replaces the spaces in names.
+        known = {str(name).replace(" ", "_"): name for name in table.columns} | {name: name for name in table.columns}
+        if not wanted or len(wanted) != len(inputs.used) or not set(wanted) <= known.keys():
             continue
-        table = table[names].sample(min(len(table), MAX_RECORDS), random_state=0)
-        columns = [_real_column(table[name], inputs, i) for name, i in zip(names, inputs.used, strict=True)]
-        if any(i in inputs.categories and inputs.is_text(i) != (c.datatype == "BYTES") for c, i in zip(columns, inputs.used, strict=True)):
-            continue  # The column was converted before the model was fitted.
+        names = [known[name] for name in wanted]
         try:
-            want = outputs(model, table if inputs.names else table.to_numpy())
+            if (table := prepare(table[names].sample(min(len(table), MAX_RECORDS), random_state=0))) is None:
+                continue
+            columns = [_real_column(table[name], inputs, i) for name, i in zip(names, inputs.used, strict=True)]
+            pairs = zip(columns, inputs.used, strict=True)
+            if any(i in inputs.categories and inputs.is_text(i) != (column.datatype == "BYTES") for column, i in pairs):
+                continue  # The column was converted before the model was fitted.
+            want = outputs(model, given := table if inputs.names else table.to_numpy())
         except Exception:  # Steps raise many types.
             continue
-        return Records(columns, [_send(table[name], column) for name, column in zip(names, columns, strict=True)], want)
+        return Records(columns, [_send(table[name], column) for name, column in zip(names, columns, strict=True)], want, given)
     return None
 
 
@@ -187,7 +220,8 @@ def _frame(table: Any) -> Any:
         if isinstance(table, (str, os.PathLike)):
             return frames.read(Path(table)) if frames.is_table(Path(table)) else None
         table = frames.normalize(table)
-        return table.to_pandas() if frames.is_polars(table) else table
+        table = table.to_pandas() if frames.is_polars(table) else table
+        return table if is_instance(table, "pandas", "DataFrame") else None
     except Exception:  # The step that reads the table reports the problem, if it has one too.
         return None
 
@@ -195,9 +229,12 @@ def _frame(table: Any) -> Any:
 def _real_column(series: Any, inputs: Inputs, index: int) -> Column:
     present, absent = series.dropna().tolist(), series[series.isna()].tolist()
     column = inputs.column(index)
+    column.name = str(series.name)
     if not present:
         return column
-    column.name, column.dtype = str(series.name), str(series.dtype)
+    column.dtype, column.local = str(series.dtype), str(getattr(series.dtype, "tz", None) or "UTC") != "UTC"
+    if column.dtype in ("str", "string"):
+        column.storage = series.dtype.storage
     if column.dtype == "category":
         column.categories, column.ordered = series.cat.categories.tolist(), bool(series.cat.ordered)
     if not all(isinstance(value, numbers.Real) for value in present):

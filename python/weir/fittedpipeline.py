@@ -1,10 +1,11 @@
-"""Run a fitted scikit-learn model on the tensors of a request, and pickle it with the versions that it needs.
+"""Run a fitted model on the tensors of a request, and pickle it with the versions that it needs.
 
 The client that saves a model and the runtime that serves it share `Predictor`, so the client can test what will be served.
 """
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import io
 import json
@@ -12,7 +13,8 @@ import re
 import sys
 import types
 import warnings
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from importlib import metadata
 from pathlib import Path
@@ -45,6 +47,9 @@ class Column:
     # The model predicts differently without the nullable dtype or the unit of time. The field is stored only if it is set,
     # so that runtimes that restore neither reject the model.
     strict: bool = False
+    # These are also stored only if they are set.
+    local: bool = False  # A time without an offset is in the zone of the dtype, instead of in UTC.
+    storage: str = ""  # of a string dtype, if it is not the model's default
 
     def variants(self, sent: Any) -> Any:
         """Return a number for each value. Values with different numbers would change each other's type in one array."""
@@ -83,6 +88,8 @@ class Column:
         values = self.values(sent)
         series = pandas.Series(values, dtype=values.dtype)
         is_restored = self.dtype in ("str", "string") or NULLABLE.fullmatch(self.dtype) and self._fits(sent).all()
+        if self.storage:
+            return series.astype(pandas.StringDtype(self.storage, *([np.nan] if self.dtype == "str" else [])))
         return series.astype(self.dtype) if is_restored else series
 
     def _fits(self, sent: Any) -> Any:
@@ -106,7 +113,7 @@ class Column:
         return codes, list(known)
 
     def _times(self, sent: Any) -> Any:
-        """Parse times into the unit and the zone of the dtype. A time without an offset is in UTC."""
+        """Parse times into the unit and the zone of the dtype."""
         import pandas
 
         dtype = pandas.api.types.pandas_dtype(self.dtype)
@@ -114,9 +121,15 @@ class Column:
         # Further digits would make pandas choose a finer unit, whose range may exclude the other times.
         texts = pandas.Series(sent, dtype=object).str.replace(rf"(\.\d{{{max(FRACTION_DIGITS[unit], 1)}}})\d+", r"\1", regex=True)
         # pandas 2 gives a time without an offset that of an earlier one, so those are parsed first.
-        order = np.argsort(texts.str.contains(r"\d[T ].*[Z+-]").to_numpy(bool), kind="stable")
-        times = pandas.to_datetime(texts.iloc[order], format="ISO8601", utc=True).sort_index()
-        return times.dt.as_unit(unit).dt.tz_convert(getattr(dtype, "tz", None))
+        has_offset = texts.str.contains(r"\d[T ].*[Z+-]").to_numpy(bool)
+        utc = pandas.to_datetime(texts.iloc[np.argsort(has_offset, kind="stable")], format="ISO8601", utc=True).sort_index().dt.as_unit(unit)
+        times = utc.dt.tz_convert(getattr(dtype, "tz", None))
+        if not self.local or has_offset.all():
+            return times
+        local = utc.dt.tz_localize(None).dt.tz_localize(dtype.tz, ambiguous="NaT", nonexistent="NaT")
+        if (local.isna() & utc.notna() & ~has_offset).any():
+            raise ValueError(f"column {self.name}: a time occurs twice or never in {dtype.tz}, because the clocks change; add its offset")
+        return times.where(has_offset, local)
 
 
 @dataclass
@@ -149,17 +162,53 @@ class Predictor:
         return outputs(self.model, pandas.DataFrame({column.name: column.series(values) for column, values in pairs}))
 
 
+def classes_of(model: Any) -> list[str]:
+    """Return the classes of a model that predicts their probabilities. Any other model has none."""
+    return [*map(class_name, getattr(model, "classes_", ()))] if hasattr(model, "predict_proba") else []
+
+
 def outputs(model: Any, table: Any) -> list[Any]:
     """Return the labels and probabilities of a classifier, or the predictions of a regressor with one row per record."""
-    from sklearn.base import is_classifier
-
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")  # They would repeat for every request.
         predicted = np.asarray(model.predict(table.copy()))  # A step may modify its input.
-        if not is_classifier(model):
+        if not (classes := classes_of(model)):
             return [predicted.astype(float).reshape(len(table), -1)]
         labels = np.array([class_name(value) for value in predicted.reshape(len(table))], object)
-        return [labels, np.asarray(model.predict_proba(table.copy()), float)]
+        if not set(labels) <= set(classes):  # Weir would return the most probable class instead.
+            raise ValueError("predict returns values that are not in classes_")
+        return [labels, np.asarray(model.predict_proba(table.copy()), float).reshape(len(table), len(classes))]
+
+
+def global_settings(objects: Iterable[Any], has_strings: bool) -> dict[str, dict[str, Any]]:
+    """Return the settings of this thread that the predictions of a pickle may depend on, by library."""
+    settings: dict[str, dict[str, Any]] = {}
+    if sklearn := sys.modules.get("sklearn"):
+        with ThreadPoolExecutor(1) as pool:  # A new thread has the defaults.
+            defaults = pool.submit(sklearn.get_config).result()
+        changed = {key: value for key, value in sklearn.get_config().items() if value != defaults[key]}
+        settings["sklearn"] = {key: value for key, value in changed.items() if key not in ("display", "print_changed_only")}
+    # These libraries convert strings to Python objects. Other code may call methods whose results depend on the storage.
+    if has_strings and _packages(objects) - {"catboost", "lightgbm", "numpy", "scipy", "sklearn", "xgboost", *sys.stdlib_module_names}:
+        import pandas
+
+        settings["pandas"] = {"mode.string_storage": pandas.StringDtype().storage}
+    return {library: values for library, values in settings.items() if values}
+
+
+@contextlib.contextmanager
+def applied(settings: dict[str, dict[str, Any]]) -> Iterator[None]:
+    """Apply the result of `global_settings` in this thread."""
+    with contextlib.ExitStack() as stack:
+        if "sklearn" in settings:
+            import sklearn
+
+            stack.enter_context(sklearn.config_context(**settings["sklearn"]))
+        for name, value in settings.get("pandas", {}).items():
+            import pandas
+
+            stack.enter_context(pandas.option_context(name, value))
+        yield
 
 
 def dump(model: Any) -> tuple[bytes, list[Any]]:
@@ -167,7 +216,10 @@ def dump(model: Any) -> tuple[bytes, list[Any]]:
     try:
         import cloudpickle
     except ImportError:  # Older versions of joblib, which scikit-learn requires, have a copy instead.
-        from joblib.externals import cloudpickle
+        try:
+            from joblib.externals import cloudpickle
+        except ImportError:
+            raise ImportError("model: saving it needs cloudpickle; run 'pip install cloudpickle'") from None
 
     objects: list[Any] = []
 
@@ -198,16 +250,20 @@ def _modules(objects: Iterable[Any]) -> set[str]:
     return {name for name in names if isinstance(name, str)}
 
 
+def _packages(objects: Iterable[Any]) -> set[str]:
+    return {name.partition(".")[0] for name in _modules(objects)}
+
+
 def _is_local(module: str) -> bool:
     file = getattr(sys.modules.get(module), "__file__", None)
     is_provided = module.partition(".")[0] in {"__main__", "weir", "sklearn", "numpy", "scipy", "pandas", *sys.stdlib_module_names}
     return file is not None and not is_provided and not is_installed(Path(file))
 
 
-def libraries(objects: Iterable[Any], named: bool) -> dict[str, str]:
-    """Return the versions of the installed packages that a pickle refers to, or that compute its predictions."""
+def libraries(objects: Iterable[Any], more: Iterable[str]) -> dict[str, str]:
+    """Return the versions of the installed packages that a pickle refers to, and of those that provide `more` modules."""
     modules = {name.partition(".")[0] for name in _modules(objects) if not _is_local(name)} - {"__main__", "weir", *sys.stdlib_module_names}
-    modules |= {"sklearn", "numpy", "scipy", *(["pandas"] if named else [])}
+    modules |= {"numpy", *more}
     if not modules <= _providers().keys():  # A package may have been installed since.
         _providers.cache_clear()
     return {name: metadata.version(name) for module in sorted(modules) for name in _providers().get(module, ())}

@@ -35,7 +35,7 @@ else:
     class Model:
         """Annotation for a model.
 
-        An operator receives a path. It returns a path, an ONNX model object, or a fitted LightGBM, XGBoost or scikit-learn model.
+        An operator receives a path. It returns a path, an ONNX model object, or a fitted object with `predict`.
         """
 
 

@@ -1,4 +1,7 @@
-"""Save a fitted scikit-learn model: as ONNX if that predicts the same on real records, and otherwise as it is. Start with `save`."""
+"""Save a fitted model: as ONNX if it is from scikit-learn and that predicts the same on real records, and otherwise as it is.
+
+Start with `save`. scikit-learn need not be installed for other models.
+"""
 
 from __future__ import annotations
 
@@ -6,33 +9,25 @@ import dataclasses
 import json
 import re
 import warnings
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
 import numpy as np
-from sklearn.base import is_classifier, is_regressor
-from sklearn.compose import ColumnTransformer
-from sklearn.impute import SimpleImputer
-from sklearn.pipeline import Pipeline
-from sklearn.preprocessing import FunctionTransformer, OneHotEncoder, OrdinalEncoder
-from sklearn.utils.validation import check_is_fitted
 
-from weir import fittedpipeline
+from weir import fittedpipeline, fittedrecords
+from weir.fitted import has_own_predict, is_instance
 from weir.fittedinputs import MISSING, Inputs, Records, estimators, real_records, steps
-from weir.fittedpipeline import Predictor
-from weir.kinds import class_name
+from weir.fittedpipeline import Predictor, classes_of
+from weir.fittedrecords import TOLERANCE, share_different
 
-# How far a conversion may be off, in standard deviations of the predictions. It is half of the documented 1e-5, because
-# the built-in runtime rounds differently from onnxruntime, which is used here.
-TOLERANCE = 5e-6
 MIN_RECORDS = 100  # real records that verify a conversion
 # An unverified conversion is kept, for nodes that cannot run the model, unless more records than this are grossly off.
 MAX_DIFFERENT, GROSS = 0.02, 1e-3
 # Attributes of fitted histogram boosting, LightGBM, KBinsDiscretizer, Binarizer and nearest neighbors.
 FLOAT64_THRESHOLDS = ("_predictors", "_Booster", "bin_edges_", "threshold", "n_samples_fit_")
-# Steps that only select or replace values. skl2onnx converts no FunctionTransformer but the identity.
-COPYING_STEPS = (Pipeline, ColumnTransformer, FunctionTransformer, OneHotEncoder, OrdinalEncoder, SimpleImputer)
+# The manifest has this format if earlier runtimes would serve the model differently.
+FORMAT = 2
 REFERENCE = "pass a data frame like the one it was fitted on as 'reference' of weir.push, or as an input of the operator"
 
 
@@ -40,22 +35,23 @@ class _Unfit(Exception):
     """The model cannot be saved in one of the two forms. The message is the reason."""
 
 
-def save(model: Any, directory: Path, tables: Iterable[Any] = (), columns: Sequence[str] = ()) -> list[str]:
+def save(model: Any, directory: Path, tables: Sequence[Any], columns: Sequence[str], label: str | None = None, doubt: str = "") -> list[str]:
     """Write a model to a directory, and return the names of its columns, which are empty if it was fitted on an array.
 
-    `tables` may have real records, and `columns` selects them for a model that was fitted on an array.
+    `doubt` is a known reason not to convert it. The other arguments are as for `fitted.save`.
     """
     title = f"model: {type(model).__name__}"
     _check_kind(model, title)
-    inputs = Inputs(model)
-    names = [inputs.names[i] for i in inputs.used] if inputs.names else []
-    records = real_records(model, inputs, tables, columns)
+    inputs, records = _find_inputs(model, tables, columns, label, title)
+    names = [column.name for column in records.columns] if records else [inputs.column(i).name for i in inputs.used]
+    names, graph = names if inputs.names else [], b""
+    form = "as a pickle" if doubt else "by scikit-learn itself"
     try:
-        graph, doubt = _convert(model, inputs, records)
+        graph, doubt = (b"", doubt) if doubt else _convert(model, inputs, records)
     except _Unfit as error:
-        graph, doubt = b"", str(error)
+        doubt = str(error)
     if doubt:
-        note = f"{type(model).__name__} is served by scikit-learn itself, which needs Python on the nodes, because {doubt}"
+        note = f"{type(model).__name__} is served {form}, which needs Python on the nodes, because {doubt}"
         try:
             _save_pipeline(model, inputs, records, directory, {"note": note, "doubt": doubt})
         except _Unfit as error:
@@ -67,24 +63,56 @@ def save(model: Any, directory: Path, tables: Iterable[Any] = (), columns: Seque
                 (directory / fittedpipeline.FALLBACK_FILE).write_bytes(graph)
             return names
     (directory / "model.onnx").write_bytes(graph)
+    if records:  # A request cannot leave out an integer.
+        present = [values == values for i, values in zip(inputs.used, records.sent, strict=True) if inputs.dtype(i) is np.int64]
+        fittedrecords.write(directory, model, records, fittedrecords.choose(records, np.all(present, axis=0)))
     return names
 
 
 def _check_kind(model: Any, title: str) -> None:
-    check_is_fitted(model)
-    if not is_classifier(model) and not is_regressor(model):
-        raise ValueError(f"{title} is neither a classifier nor a regressor; convert it with skl2onnx.to_onnx, and use that result instead")
+    if not callable(getattr(model, "predict", None)):
+        raise ValueError(f"{title} has no predict method; convert it with skl2onnx.to_onnx, and use that result instead")
+    if not is_instance(model, "sklearn.base", "BaseEstimator"):
+        return
+    from sklearn.base import is_classifier
+    from sklearn.utils.validation import check_is_fitted
+
+    if not has_own_predict(model):
+        check_is_fitted(model)
     if is_classifier(model) and not hasattr(model, "predict_proba"):
         raise ValueError(f"{title} predicts no probabilities; wrap it in CalibratedClassifierCV")
-    if not hasattr(next(steps(model)), "n_features_in_"):
+
+
+def _find_inputs(model: Any, tables: Sequence[Any], columns: Sequence[str], label: str | None, title: str) -> tuple[Inputs, Records | None]:
+    """Return the columns of a model, and real records if it accepts one of the tables."""
+    inputs = Inputs(getattr(model, "best_estimator_", model))
+    records = real_records(model, inputs, tables, columns)
+    # Its own code may compute the recorded columns from others. The order of a table proves nothing about that of an array.
+    if records is None and has_own_predict(model) and (columns or label is not None and (inputs.names or not inputs.count)):
+        for table in tables:
+            names = list(columns) or [name for name in table.columns if name != label]
+            for given in Inputs(model, ([*map(str, names)], len(names))), Inputs(model, ([], len(names))):
+                if found := real_records(model, given, [table], names):
+                    return given, found
+    if inputs.count:
+        return inputs, records
+    if has_own_predict(model):
         raise ValueError(
-            f"{title} does not record its columns; fit it on a data frame, with FunctionTransformer() as the first step, "
-            'or with a text vectorizer inside make_column_transformer((vectorizer, "COLUMN"))'
+            f"{title} does not record its columns, or predicts no numbers for them; list them in its attribute feature_names_in_, "
+            f"and {REFERENCE}; a classifier also needs predict_proba and classes_"
         )
+    raise ValueError(
+        f"{title} does not record its columns; fit it on a data frame, with FunctionTransformer() as the first step, "
+        'or with a text vectorizer inside make_column_transformer((vectorizer, "COLUMN"))'
+    )
 
 
 def _convert(model: Any, inputs: Inputs, records: Records | None) -> tuple[bytes, str]:
     """Return the ONNX file of a model, and why it is in doubt unless it is verified."""
+    from sklearn.base import is_classifier, is_regressor
+
+    if not is_classifier(model) and not is_regressor(model):
+        raise _Unfit("only classifiers and regressors are converted to ONNX")
     if any(np.any(getattr(step, "is_categorical_", False)) for step in steps(model)):
         raise _Unfit("skl2onnx cannot convert splits on categories")
     try:
@@ -140,10 +168,10 @@ def _verify(model: Any, run: Callable[[list[Any]], list[Any]], inputs: Inputs, r
 
     def compare(sent: list[Any], want: list[Any], title: str, tolerance: float, max_gross: float = MAX_DIFFERENT) -> str:
         got = run(sent)
-        if not (share := _share_different(got, want, tolerance)):
+        if not (share := share_different(got, want, tolerance)):
             return ""
         doubt = f"its conversion to ONNX predicts differently for {round(share * len(sent[0]))} of {len(sent[0])} {title}"
-        if _share_different(got[-1:], want[-1:], GROSS) > max_gross:
+        if share_different(got[-1:], want[-1:], GROSS) > max_gross:
             raise _Unfit(doubt)
         return doubt
 
@@ -170,10 +198,17 @@ def _rounding_matters(model: Any) -> bool:
     No sample verifies that. A threshold lies midway between two training values, which is where new values of a column with
     ties often fall. Decision trees round to float32 themselves, so they are exact unless an earlier step computes.
     """
+    from sklearn.compose import ColumnTransformer
+    from sklearn.impute import SimpleImputer
+    from sklearn.pipeline import Pipeline
+    from sklearn.preprocessing import FunctionTransformer, OneHotEncoder, OrdinalEncoder
+
+    # These steps only select or replace values. skl2onnx converts no FunctionTransformer but the identity.
+    copying = (Pipeline, ColumnTransformer, FunctionTransformer, OneHotEncoder, OrdinalEncoder, SimpleImputer)
     parts = list(estimators(model))
     if any(hasattr(part, name) for part in parts for name in FLOAT64_THRESHOLDS):
         return True
-    computes = any(hasattr(part, "transform") and not isinstance(part, COPYING_STEPS) for part in parts)
+    computes = any(hasattr(part, "transform") and not isinstance(part, copying) for part in parts)
     return computes and any(hasattr(part, "tree_") for part in parts)
 
 
@@ -204,22 +239,12 @@ def _try_predict(predictor: Predictor, sent: list[Any]) -> list[Any] | None:
         return None
 
 
-def _share_different(got: list[Any], want: list[Any], tolerance: float) -> float:
-    """Return the share of records with another label, or with a value that is off by more than `tolerance` deviations."""
-    if got[-1].shape != want[-1].shape:
-        return 1
-    deviations = np.ma.masked_invalid(want[-1]).std(axis=0).filled(0)
-    same = np.isclose(got[-1], want[-1], 1e-12, tolerance * deviations, equal_nan=True).all(axis=1)
-    if len(want) > 1:  # ONNX has no Boolean labels.
-        codes = {"false": "0", "true": "1"}
-        same &= [codes.get(a, a) == codes.get(b, b) for a, b in zip(map(class_name, got[0].ravel()), want[0], strict=True)]
-    return float(1 - same.mean())
-
-
 def _save_pipeline(model: Any, inputs: Inputs, records: Records | None, directory: Path, manifest: dict[str, Any]) -> None:
     """Write the files of the runtime sklearn, after testing that the model predicts the same from a request."""
     try:
         content, objects = fittedpipeline.dump(model)
+    except ImportError:
+        raise
     except Exception as error:  # Reducers raise many types.
         raise _Unfit(f"cannot be pickled ({_first_line(error)}); remove that object from its steps") from None
     inputs.add_nested(model)
@@ -231,20 +256,27 @@ def _save_pipeline(model: Any, inputs: Inputs, records: Records | None, director
     except Exception as error:  # Steps raise many types.
         advice = "fit it on columns of numbers, strings and times" if records else REFERENCE
         raise _Unfit(f"rejects the records of a request ({_first_line(error)}); {advice}") from None
-    if records and _share_different(got, records.want, TOLERANCE):
+    if records and share_different(got, records.want, TOLERANCE):
         raise _Unfit(
             "predicts differently for the records of a request; use no random step, give each column one type, and write its "
             "missing values in one way, since a request does not distinguish None, NaN and the empty string"
         )
     _mark_strict(predictor, sent, got)
-    classes = [*map(class_name, model.classes_)] if is_classifier(model) else []
+    rows = fittedrecords.choose(records) if records else np.arange(0)
+    classes, is_coupled = classes_of(model), _is_coupled(predictor, sent, got, rows)
+    if records and is_coupled and len(rows):  # The verification records are replayed as one batch.
+        chosen = [values[rows] for values in sent]
+        if want := _try_predict(predictor, chosen):
+            batch = dataclasses.replace(records, sent=chosen, want=want)
+            fittedrecords.write(directory, model, batch, range(len(rows)) if np.isfinite(want[-1]).all() else ())
+    elif records:
+        fittedrecords.write(directory, model, records, rows)
+    manifest |= _environment(predictor, objects)
     datatypes = {column.datatype for column in columns}
     manifest |= {
-        "python": fittedpipeline.PYTHON,
-        "packages": fittedpipeline.libraries(objects, predictor.named),
         "named": predictor.named,
-        "columns": [{key: value for key, value in vars(column).items() if key != "strict" or value} for column in columns],
-        "coupled": _is_coupled(predictor, sent, got),
+        "columns": [{key: value for key, value in vars(column).items() if value or key not in ("strict", "local", "storage")} for column in columns],
+        "coupled": is_coupled,
         # The inputs and outputs are those that a conversion would have, so that clients work with either.
         "inputs": [_port(column.name, column.datatype, 1) for column in columns]
         if inputs.separate or len(datatypes) > 1
@@ -257,6 +289,31 @@ def _save_pipeline(model: Any, inputs: Inputs, records: Records | None, director
     (directory / fittedpipeline.PICKLE_FILE).write_bytes(content)
     (directory / fittedpipeline.PINS_FILE).write_text(fittedpipeline.pins(manifest["packages"]), "utf-8")
     (directory / fittedpipeline.MANIFEST_FILE).write_text(json.dumps(manifest, indent=1), "utf-8")
+
+
+def _environment(predictor: Predictor, objects: list[Any]) -> dict[str, Any]:
+    """Return the versions and global settings of the manifest. It clears `Column.storage` where those make it redundant."""
+    columns, has_estimators = predictor.columns, any(is_instance(value, "sklearn.base", "BaseEstimator") for value in objects)
+    has_strings = predictor.named and any(column.datatype == "BYTES" and not column.dtype.startswith("datetime64") for column in columns)
+    settings = fittedpipeline.global_settings(objects, has_strings)
+    if not has_estimators:
+        settings.pop("sklearn", None)
+    storage = settings.get("pandas", {}).get("mode.string_storage")
+    for column in columns:
+        column.storage = column.storage if storage and column.storage != storage else ""
+    needed = {
+        "sklearn": has_estimators,
+        "scipy": has_estimators,
+        "pandas": predictor.named,
+        "pyarrow": "pyarrow" in (storage, *(column.storage for column in columns)),
+    }
+    modules = [name for name, is_needed in needed.items() if is_needed]
+    if output := settings.get("sklearn", {}).get("transform_output"):  # pandas or polars
+        modules.append(output)
+    manifest: dict[str, Any] = {"python": fittedpipeline.PYTHON, "packages": fittedpipeline.libraries(objects, modules)}
+    if settings or has_own_predict(predictor.model) or any(column.local for column in columns):
+        manifest |= {"format": FORMAT, "settings": settings}
+    return manifest
 
 
 def _mark_strict(predictor: Predictor, sent: list[Any], want: list[Any]) -> None:
@@ -273,14 +330,14 @@ def _mark_strict(predictor: Predictor, sent: list[Any], want: list[Any]) -> None
     if loose != predictor.columns:
         got = _try_predict(dataclasses.replace(predictor, columns=loose), sent)
         for column, other in zip(predictor.columns, loose, strict=True):
-            column.strict = column != other and (got is None or _share_different(got, want, TOLERANCE) > 0)
+            column.strict = column != other and (got is None or share_different(got, want, TOLERANCE) > 0)
 
 
-def _is_coupled(predictor: Predictor, sent: list[Any], want: list[Any]) -> bool:
-    """Report whether the predictions change if the first records run alone, or if the records are grouped by their types."""
+def _is_coupled(predictor: Predictor, sent: list[Any], want: list[Any], chosen: Any) -> bool:
+    """Report whether the predictions change if the first and the chosen records run alone, or if the records are grouped by their types."""
     predictor = dataclasses.replace(predictor, coupled=False)
     scale = 1e-4 * np.abs(np.nan_to_num(want[-1])).max()  # allows for float32
-    for rows in (*(slice(i, i + 1) for i in range(min(len(sent[0]), 4))), slice(MIN_RECORDS)):
+    for rows in (*(slice(i, i + 1) for i in {*range(min(len(sent[0]), 4)), *chosen}), slice(MIN_RECORDS)):
         got = _try_predict(predictor, [values[rows] for values in sent])
         if got is None or not np.allclose(got[-1], want[-1][rows], 0, scale, equal_nan=True):
             return True

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/series/usage"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/foreign"
 )
 
 // unit is a key, or a directory whose keys are kept or deleted together.
@@ -57,12 +58,10 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 		if number, err := strconv.ParseUint(parts[1], 10, 64); err == nil && number <= p.catalog.lastRun {
 			return p.unitOfRun(dir(2), p.catalog.byNumber[number], dir(2))
 		}
-	case kind == "models" && depth > 3: // Unregistered if its version was removed or its export failed.
-		prefix := strings.TrimSuffix(dir(3), "/")
-		if team := p.catalog.models[prefix]; team != "" {
-			return unit{name: dir(3), team: team}
-		}
-		return unit{name: dir(3), writtenBefore: p.cutoff, keepIfMentioned: prefix}
+	case kind == "models" && depth > 3:
+		return p.unitOfModel(dir(3), strings.TrimSuffix(dir(3), "/"))
+	case kind == "models" && depth == 3 && strings.HasSuffix(key, foreign.VerificationSuffix):
+		return p.unitOfModel(key, strings.TrimSuffix(key, foreign.VerificationSuffix))
 	case kind == "requests" && depth > 2:
 		return unit{name: key, team: p.catalog.deployments[parts[1]], writtenBefore: p.cutoff}
 	case kind == "labels" && depth > 3: // The join of a deployment deletes its own journal and commits.
@@ -81,6 +80,15 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 	// objects/ is swept by collectObjects. The code that writes audit/, raft/, traffic/, engine/, letters/ and
 	// cluster/ also deletes there. runs/, removed/, mlflow/, holders/ and dismissals/ are permanent records.
 	return unit{name: key}
+}
+
+// unitOfModel returns a unit that is kept as long as the model version with the given prefix.
+func (p *pass) unitOfModel(name, prefix string) unit {
+	if team := p.catalog.models[prefix]; team != "" {
+		return unit{name: name, team: team}
+	}
+	// The version was removed, or its export failed.
+	return unit{name: name, writtenBefore: p.cutoff, keepIfMentioned: prefix}
 }
 
 // unitOfRun returns the unit for a directory of a run. reference is how the state would name it.

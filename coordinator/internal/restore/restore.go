@@ -31,6 +31,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
+	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -299,6 +300,9 @@ func (r *Options) compareWithStore(ctx context.Context, m *state.Machine, stateT
 	}
 	for _, o := range objects {
 		segments := strings.SplitN(o.Key, "/", 4) // models/NAME/DIGEST/FILE
+		if len(segments) == 3 && strings.HasSuffix(o.Key, foreign.VerificationSuffix) {
+			continue
+		}
 		if prefix := path.Join(segments[:len(segments)-1]...); !registered[prefix] && !stateTime.IsZero() && o.Modified.After(stateTime) {
 			restored.Unregistered, registered[prefix] = append(restored.Unregistered, prefix), true
 		}

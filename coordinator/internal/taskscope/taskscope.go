@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -125,6 +126,9 @@ func (g scopeBuilder) allowModel(ctx context.Context, value json.RawMessage) err
 		return nil
 	}
 	g.scope.Readable = append(g.scope.Readable, ref.Prefix+"/")
+	if owner == g.scope.Team { // Sharing a model does not share its team's data.
+		g.scope.Readable = append(g.scope.Readable, ref.Prefix+foreign.VerificationSuffix)
+	}
 	// A warm start reads the optimizer state from the checkpoint that the model was exported from.
 	description, err := g.Blobs.Get(ctx, path.Join(ref.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {

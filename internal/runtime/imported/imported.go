@@ -48,10 +48,13 @@ type Config struct {
 	Dir string
 }
 
-// Load loads a version of an imported model.
+// Load loads a version of an imported model and replays its verification records. A difference is a *VerificationError.
 func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model, error) {
 	d, err := foreign.Read(ctx, cfg.Store, version.GetPrefix())
 	if err != nil {
+		return nil, err
+	}
+	if d.Verification, err = foreign.ReadVerification(ctx, cfg.Store, version.GetPrefix()); err != nil {
 		return nil, err
 	}
 	read := func(name string) ([]byte, error) {
@@ -72,7 +75,9 @@ func (f *Found) Load(ctx context.Context) (Model, error) {
 		d.Files[name] = cas.File{}
 	}
 	read := func(name string) ([]byte, error) { return os.ReadFile(f.Paths[name]) }
-	return start(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, d, "model", read, func(dir string) error { return linkFiles(f.Paths, dir) })
+	m, err := start(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, d, "model", read, func(dir string) error { return linkFiles(f.Paths, dir) })
+	f.isVerified = err == nil
+	return m, err
 }
 
 // start loads a model in its runtime. read returns one of the model's files, and fetch puts all of them in a directory.
@@ -120,5 +125,12 @@ func start(ctx context.Context, cfg Config, d foreign.Description, prefix string
 			return nil, err
 		}
 	}
-	return withDecision(m, signature.Decision)
+	if m, err = withDecision(m, signature.Decision); err != nil {
+		return nil, err
+	}
+	if err := verify(ctx, m, &d); err != nil {
+		_ = m.Close() // The error below takes precedence.
+		return nil, err
+	}
+	return m, nil
 }

@@ -43,6 +43,7 @@ type Found struct {
 	// Warnings say that its predictions may be wrong, or that it is not served as its owner may expect.
 	Warnings []string
 
+	isVerified  bool              // see Verify
 	mayBeSparse bool              // see forest.Imported
 	examples    map[string][]byte // see probe
 	outputs     []protocol.Tensor // for synthetic records
@@ -61,6 +62,17 @@ func Inspect(ctx context.Context, path, runtime string) (*Found, error) {
 // InspectLocked is like Inspect for a model that runs in the Python environment of the lock file at the path lock. By
 // default, that is the model.LockFile in the model's directory, if there is one. The built-in runtime needs none.
 func InspectLocked(ctx context.Context, path, runtime, lock string) (*Found, error) {
+	found, err := inspect(ctx, path, runtime, lock)
+	if err != nil {
+		return nil, err
+	}
+	if err := found.readRecords(path); err != nil {
+		return nil, err
+	}
+	return found, nil
+}
+
+func inspect(ctx context.Context, path, runtime, lock string) (*Found, error) {
 	if info, err := os.Lstat(filepath.Join(path, model.LockFile)); err == nil && info.Mode().IsRegular() && lock == "" {
 		lock = filepath.Join(path, model.LockFile)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
@@ -42,6 +43,7 @@ func inspectPipeline(ctx context.Context, dir, lock string, mayFallBack bool) (*
 	var manifest struct {
 		Note, Doubt string // why the model is served in this way, and why its conversion is not trusted
 		Coupled     bool
+		Format      int // 0 if every release serves the model alike
 	}
 	content, err := os.ReadFile(paths[pipelineFile])
 	if err == nil {
@@ -64,6 +66,9 @@ func inspectPipeline(ctx context.Context, dir, lock string, mayFallBack bool) (*
 	}
 	defer p.Close() // A close error does not affect the result.
 	found.Description.Signature, found.Warnings = squeezeColumns(p.signature), []string{manifest.Note}
+	if manifest.Format > 0 {
+		found.Description.Settings = map[string]string{foreign.ManifestSetting: strconv.Itoa(manifest.Format)}
+	}
 	if found.Coupled = manifest.Coupled; found.Coupled {
 		found.Description.Records = 1
 	}

@@ -28,6 +28,8 @@ type request struct {
 	Folder   string            `json:"folder,omitempty"`
 	Settings map[string]string `json:"settings,omitempty"`
 	Inputs   []plugin.Tensor   `json:"inputs,omitempty"`
+	// Private forbids the process to print or report anything about the inputs.
+	Private bool `json:"private,omitempty"`
 }
 
 type response struct {
@@ -63,8 +65,8 @@ func (p process) exitError() error { return fmt.Errorf("the runtime %w", p.ExitE
 // brokenError indicates that a process is unusable and must be replaced.
 type brokenError struct{ error }
 
-func (p process) run(inputs []protocol.Tensor) ([]protocol.Tensor, error) {
-	r := request{Verb: "run"}
+func (p process) run(inputs []protocol.Tensor, isPrivate bool) ([]protocol.Tensor, error) {
+	r := request{Verb: "run", Private: isPrivate}
 	memory, offset := p.Memory(), int64(0)
 	for _, t := range inputs {
 		if _, err := memory.WriteAt(t.Data, offset); err != nil {

@@ -164,7 +164,7 @@ func (p *program) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol
 			return nil, err
 		}
 	}
-	outputs, err := p.proc.run(unsqueezeColumns(inputs, p.declared))
+	outputs, err := p.proc.run(unsqueezeColumns(inputs, p.declared), ctx.Value(privateKey{}) != nil)
 	if !errors.As(err, new(*brokenError)) {
 		return outputs, err
 	}

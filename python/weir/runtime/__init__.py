@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
+import ctypes
 import json
 import mmap
 import os
 import resource
 import struct
+import sys
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -57,7 +60,7 @@ def serve(load: Callable[[Path, dict[str, str]], Model]) -> None:
                         response = model.describe()
                         files = {i for i, port in enumerate(response.get("inputs", [])) if port.get("kind") == "file"}
                     case "run" if model:
-                        with mmap.mmap(MEMORY, 0) as memory:
+                        with mmap.mmap(MEMORY, 0) as memory, private() if request.get("private") else contextlib.nullcontext():
                             outputs = model.run([read(memory, tensor, decode=i not in files) for i, tensor in enumerate(request["inputs"])])
                         response = {"outputs": write(outputs)}
                     case "unload":
@@ -72,6 +75,29 @@ def serve(load: Callable[[Path, dict[str, str]], Model]) -> None:
                 traceback.print_exc()
                 response = {"error": f"{type(error).__name__}: {error}"}
             responses.write(json.dumps(response) + "\n")
+
+
+@contextlib.contextmanager
+def private() -> Iterator[None]:
+    """Discard what the model prints and the message of its error, since both may quote its inputs."""
+
+    def redirect(targets: list[int]) -> None:
+        sys.stdout.flush()
+        sys.stderr.flush()
+        with contextlib.suppress(OSError, AttributeError):
+            ctypes.CDLL(None).fflush(None)  # Native code has its own buffers.
+        for descriptor, target in enumerate(targets, 1):
+            os.dup2(target, descriptor)
+            os.close(target)
+
+    saved = [os.dup(1), os.dup(2)]
+    redirect([os.open(os.devnull, os.O_WRONLY) for _ in saved])
+    try:
+        yield
+    except Exception as error:
+        raise Refusal(type(error).__name__) from None
+    finally:
+        redirect(saved)
 
 
 def read(memory: mmap.mmap, tensor: dict[str, Any], *, decode: bool = True) -> Array:

@@ -1,7 +1,8 @@
-"""Run a pickled scikit-learn model: `python -m weir.runtime.sklearn`."""
+"""Run a pickled model: `python -m weir.runtime.sklearn`."""
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import pickle
@@ -9,7 +10,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import Any
 
-from weir.fittedpipeline import MANIFEST_FILE, PICKLE_FILE, PYTHON, Column, Predictor
+from weir.fittedpipeline import MANIFEST_FILE, PICKLE_FILE, PYTHON, Column, Predictor, applied
 from weir.runtime import Array, Refusal, serve
 
 
@@ -17,19 +18,25 @@ class Pipeline:
     def __init__(self, directory: Path, _settings: dict[str, str]) -> None:
         self.manifest = manifest = json.loads((directory / MANIFEST_FILE).read_text("utf-8"))
         check_versions(manifest["python"], manifest["packages"])
-        from threadpoolctl import threadpool_limits
-
-        model = pickle.loads((directory / PICKLE_FILE).read_bytes())
+        self.settings = manifest.get("settings", {})
+        with applied(self.settings):
+            model = pickle.loads((directory / PICKLE_FILE).read_bytes())
         self.predictor = Predictor(model, [Column(**column) for column in manifest["columns"]], manifest["named"], manifest["coupled"])
-        threadpool_limits(int(os.environ.get("WEIR_THREADS", "1")))  # It affects the libraries that are loaded by now.
+        with contextlib.suppress(ImportError):  # Only scikit-learn requires it.
+            from threadpoolctl import threadpool_limits
+
+            threadpool_limits(int(os.environ.get("WEIR_THREADS", "1")))  # It affects the libraries that are loaded by now.
 
     def describe(self) -> dict[str, Any]:
         return {key: self.manifest[key] for key in ("inputs", "outputs", "classes")}
 
     def run(self, inputs: list[Array]) -> list[Array]:
         try:
-            return self.predictor.predict([column for matrix in inputs for column in matrix.T])
-        except (ValueError, TypeError, KeyError) as error:
+            with applied(self.settings):
+                return self.predictor.predict([column for matrix in inputs for column in matrix.T])
+        except Exception as error:
+            if not isinstance(error, (ValueError, TypeError, KeyError)) and type(error).__name__ != "CatBoostError":
+                raise
             raise Refusal(str(error).strip().partition("\n")[0]) from error
 
 

@@ -186,9 +186,10 @@ def check_refusals(train: pandas.DataFrame, root: Path) -> None:
 def check_sparse(train: pandas.DataFrame) -> None:
     x = preprocessing.OneHotEncoder().fit_transform(train[["plan"]])
     model, records = XGBRegressor(n_estimators=5, n_jobs=1).fit(x, train.rate - 19), pandas.DataFrame(x.toarray(), columns=["a", "b", "c"])
-    assert "trained on a sparse matrix" in push(model, "sparse")
+    said = push(model, "sparse")
+    assert "trained on a sparse matrix" in said and "no verification records" in said, said
     for is_sparse in (False, True):
-        said = push(model, "sparse", columns=list(records), zero_as_missing=is_sparse)
+        said = push(model, "sparse", columns=list(records), reference=records, zero_as_missing=is_sparse)
         assert not said, said
     compare("sparse", model, x, [weir.predict(weir.deploy("sparse"), records)["prediction"]])
 

@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -35,10 +36,12 @@ type importSettings struct {
 	Reference     string
 	ZeroAsMissing *bool `json:"zero_as_missing"`
 	decision      *model.Decision
+	isExport      bool // The model becomes a version, instead of being loaded only by this step.
 }
 
 // exportFile registers a model file that a command produced.
 func exportFile(ctx context.Context, step Step, file cas.File, config importSettings) (map[string]any, error) {
+	config.isExport = true
 	exported, err := importFile(ctx, step, file, config, step.Store)
 	if err != nil {
 		return nil, err
@@ -54,6 +57,9 @@ func exportCopy(ctx context.Context, step Step, t model.Trained, name string) (m
 		return nil, CheckpointError(err)
 	}
 	if err := setDecision(d, t.Decision); err != nil {
+		return nil, err
+	}
+	if d.Verification, err = foreign.ReadVerification(ctx, step.Store, t.Prefix); err != nil {
 		return nil, err
 	}
 	dir, err := os.MkdirTemp("", "weir-export-*")
@@ -108,10 +114,26 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 	}
 	if config.Reference != "" {
 		if err := useReference(ctx, step, found, config.Reference); err != nil {
-			return model.Exported{}, fmt.Errorf("reference: %w", err)
+			return model.Exported{}, loadError(fmt.Errorf("reference: %w", err))
+		}
+	}
+	if config.isExport {
+		if found.Description.Verification == nil {
+			step.Notes.Notef("%s", imported.UnverifiedWarning)
+		}
+		if err := found.Verify(ctx); err != nil {
+			return model.Exported{}, loadError(err)
 		}
 	}
 	return storeImported(ctx, to, config.Name, &found.Description, found.Paths)
+}
+
+// loadError makes an error permanent if a model failed its verification.
+func loadError(err error) error {
+	if failed, ok := errors.AsType[*imported.VerificationError](err); ok {
+		return Permanent(failed)
+	}
+	return err
 }
 
 // useReference is scoring.UseReference for a table or a set of a split.

@@ -87,7 +87,7 @@ func openImported(ctx context.Context, step Step, store blob.Store, prefix strin
 	}
 	loaded, err := imported.Load(ctx, imported.Config{Store: store, Logger: step.Logger}, &weirv1.ServedVersion{Prefix: prefix})
 	if err != nil {
-		return nil, nil, fmt.Errorf("load the model: %w", CheckpointError(err))
+		return nil, nil, fmt.Errorf("load the model: %w", loadError(CheckpointError(err)))
 	}
 	stop = func() { _ = loaded.Close() } // No prediction is pending.
 	if m, err = scoring.Imported(loaded, &signature); err == nil {

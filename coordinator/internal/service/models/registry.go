@@ -234,7 +234,7 @@ func (c *call) addImported(ctx context.Context, request *weirv1.AddVersionReques
 	if problem := workflow.CheckBase(name); problem != "" { // The name becomes part of a blob key.
 		return nil, status.Errorf(codes.InvalidArgument, "%q: %s", name, problem)
 	}
-	description, err := foreign.Parse([]byte(request.GetVersion().GetValue()))
+	description, err := foreign.ParseUpload([]byte(request.GetVersion().GetValue()))
 	if err != nil {
 		return nil, status.Errorf(codes.InvalidArgument, "%v", err)
 	}

@@ -258,7 +258,8 @@ func newModelPushCommand() *cobra.Command {
 save_model, or an ONNX file written by torch.onnx.export or skl2onnx.to_onnx; external weight
 files next to it are uploaded too.
 
-The model is checked first, and is rejected if it cannot be served.
+The model is checked first, and is rejected if it cannot be served. If its directory has
+weir-records.json, the model must reproduce those predictions, here and wherever it is loaded.
 
 If the file does not name them, specify --columns, --label and --classes. The model then takes
 named columns and returns label and probabilities, or prediction, like a model that Weir trained.`,
@@ -336,6 +337,9 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 			err = fmt.Errorf("--reference: %w", err)
 		}
 	}
+	if err == nil {
+		err = found.Verify(cmd.Context())
+	}
 	if err != nil {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
@@ -349,6 +353,9 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 	}
 	for _, note := range found.Notes {
 		fmt.Fprintln(cmd.ErrOrStderr(), "note:", note)
+	}
+	if found.Description.Verification == nil {
+		found.Warnings = append(found.Warnings, imported.UnverifiedWarning)
 	}
 	output.Warnings(cmd.ErrOrStderr(), found.Warnings)
 	if found.Coupled {
