@@ -92,7 +92,9 @@ def model_file(value: Any, name: str, tables: Sequence[Any] = (), columns: Seque
         path.write_bytes(value.SerializeToString())
         return path
     if not isinstance(value, (str, os.PathLike)):
-        raise TypeError(f"model: expected a file path, an ONNX model object, or an object with a predict method, got {type(value).__name__}")
+        raise TypeError(
+            f"model: expected a file path, an ONNX model object, or an object with a predict method, got {type(value).__name__}"
+        )
     return Path(value)
 
 

@@ -50,7 +50,7 @@ def save(model: Any, directory: Path, tables: Iterable[Any] = (), columns: Seque
     samples = fittedinputs.read_tables(tables)
     names: dict[str, list[str]] = {}
     if has_own_predict(model):
-        names["columns"] = scikit.save(model, directory, samples, columns, label, "a conversion would not have its own predict method")
+        names["columns"] = scikit.save(model, directory, samples, columns, label, "Weir cannot convert its predict method")
     elif not fittedtrees.is_trees(model):
         names["columns"] = scikit.save(model, directory, samples, columns)
     elif doubt := fittedtrees.save(model, directory, samples, columns):

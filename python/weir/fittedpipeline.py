@@ -122,7 +122,9 @@ class Column:
         texts = pandas.Series(sent, dtype=object).str.replace(rf"(\.\d{{{max(FRACTION_DIGITS[unit], 1)}}})\d+", r"\1", regex=True)
         # pandas 2 gives a time without an offset that of an earlier one, so those are parsed first.
         has_offset = texts.str.contains(r"\d[T ].*[Z+-]").to_numpy(bool)
-        utc = pandas.to_datetime(texts.iloc[np.argsort(has_offset, kind="stable")], format="ISO8601", utc=True).sort_index().dt.as_unit(unit)
+        utc = (
+            pandas.to_datetime(texts.iloc[np.argsort(has_offset, kind="stable")], format="ISO8601", utc=True).sort_index().dt.as_unit(unit)
+        )
         times = utc.dt.tz_convert(getattr(dtype, "tz", None))
         if not self.local or has_offset.all():
             return times

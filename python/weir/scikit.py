@@ -35,7 +35,9 @@ class _Unfit(Exception):
     """The model cannot be saved in one of the two forms. The message is the reason."""
 
 
-def save(model: Any, directory: Path, tables: Sequence[Any], columns: Sequence[str], label: str | None = None, doubt: str = "") -> list[str]:
+def save(
+    model: Any, directory: Path, tables: Sequence[Any], columns: Sequence[str], label: str | None = None, doubt: str = ""
+) -> list[str]:
     """Write a model to a directory, and return the names of its columns, which are empty if it was fitted on an array.
 
     `doubt` is a known reason not to convert it. The other arguments are as for `fitted.save`.
@@ -275,7 +277,9 @@ def _save_pipeline(model: Any, inputs: Inputs, records: Records | None, director
     datatypes = {column.datatype for column in columns}
     manifest |= {
         "named": predictor.named,
-        "columns": [{key: value for key, value in vars(column).items() if value or key not in ("strict", "local", "storage")} for column in columns],
+        "columns": [
+            {key: value for key, value in vars(column).items() if value or key not in ("strict", "local", "storage")} for column in columns
+        ],
         "coupled": is_coupled,
         # The inputs and outputs are those that a conversion would have, so that clients work with either.
         "inputs": [_port(column.name, column.datatype, 1) for column in columns]

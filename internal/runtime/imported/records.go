@@ -108,7 +108,7 @@ func recordInputs(values []any, ports []model.Port) ([]protocol.Tensor, error) {
 	inputs := make([]protocol.Tensor, len(ports))
 	for i, p := range ports {
 		shape, count := p.Shape, widthOf(p)
-		if len(values) > 0 && shapeOfList(values[0]) != nil {
+		if len(p.Shape) > 0 && len(values) > 0 && shapeOfList(values[0]) != nil {
 			shape, count = shapeOfList(values[0]), 1
 		}
 		t := protocol.Tensor{Datatype: p.Datatype, Shape: append([]int64{1}, shape...)}

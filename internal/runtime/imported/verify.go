@@ -12,9 +12,14 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// tolerance is how far a prediction may be from the library's, relative to its size. It is ten times the accuracy of the
-// built-in runtimes, so that another processor's rounding does not stop a deployment.
-const tolerance = 1e-4
+// How far a prediction may be from the library's, relative to its size.
+const (
+	// defaultTolerance is ten times the accuracy of the built-in runtimes, so that another processor's rounding does not
+	// stop a deployment.
+	defaultTolerance = 1e-4
+	// xgboostTolerance allows for XGBoost's own error: it adds thousands of trees in float32, and may then exponentiate.
+	xgboostTolerance = 1e-3
+)
 
 // maxVariedColumns bounds the columns that are varied one at a time, since each takes a call of the model.
 const maxVariedColumns = 32
@@ -44,7 +49,8 @@ type verifier struct {
 	values  int      // index of the output that has the predictions
 	outputs *Outputs // nil unless the predicted class is verified
 	// scale is the typical size of a prediction. It bounds the tolerance from below, for values near zero.
-	scale float64
+	scale     float64
+	tolerance float64
 }
 
 // verify replays the verification records of d, if it has any: each alone, all together, and beside records with missing
@@ -86,6 +92,12 @@ func newVerifier(m Model, d *foreign.Description) (*verifier, error) {
 		return nil, err
 	}
 	v := &verifier{model: m, records: records, values: slices.IndexFunc(s.Outputs, func(p model.Port) bool { return isFloat(p.Datatype) })}
+	v.tolerance = defaultTolerance
+	for name := range d.Files {
+		if name == xgboostJSONFile || name == xgboostUBJSONFile {
+			v.tolerance = xgboostTolerance
+		}
+	}
 	if outputs, err := FindOutputs(s, len(s.Classes)); err == nil {
 		if v.values = outputs.values; len(s.Classes) > 0 && s.Decision == nil { // A threshold replaces the library's class.
 			v.outputs = outputs
@@ -167,10 +179,10 @@ func (v *verifier) compare(batch []record, results []protocol.Tensor, situation,
 				r.number, name, len(got), len(r.want), advice)
 		}
 		for j, want := range r.want {
-			if size := max(math.Abs(want), v.scale); !(math.Abs(got[j]-want) <= tolerance*size) {
+			if size := max(math.Abs(want), v.scale); !(math.Abs(got[j]-want) <= v.tolerance*size) {
 				// The difference is relative, so that it does not reveal the prediction.
-				return verificationErrorf("record %d, %s: output %q differs from the library's prediction by %.2g of its size, and the tolerance is %g; %s",
-					r.number, situation, name, math.Abs(got[j]-want)/size, tolerance, advice)
+				return verificationErrorf("record %d, %s: output %q differs from the library's prediction by %.3g%%, and the tolerance is %.3g%%; %s",
+					r.number, situation, name, 100*math.Abs(got[j]-want)/size, 100*v.tolerance, advice)
 			}
 		}
 		if v.outputs != nil && r.class != nil && !v.predictsClass(result, *r.class) {
@@ -183,7 +195,7 @@ func (v *verifier) compare(batch []record, results []protocol.Tensor, situation,
 // predictsClass reports whether the result for one record has the given class, or one that is tied with it.
 func (v *verifier) predictsClass(result []protocol.Tensor, class int) bool {
 	probabilities, classes, err := v.outputs.Decode(result, 1)
-	return err == nil && class >= 0 && class < len(probabilities) && !(math.Abs(probabilities[classes[0]]-probabilities[class]) > tolerance)
+	return err == nil && class >= 0 && class < len(probabilities) && !(math.Abs(probabilities[classes[0]]-probabilities[class]) > v.tolerance)
 }
 
 // variation is a kind of value that requests can have, although the verification records may not.
