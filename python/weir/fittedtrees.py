@@ -33,7 +33,7 @@ def save(model: Any, directory: Path, tables: Sequence[Any], columns: Sequence[s
     if is_instance(model, "xgboost", "XGBModel") and model.missing is not None and not math.isnan(model.missing):
         return f"XGBoost does not save missing={model.missing}"
     if is_instance(model, "lightgbm", "LGBMModel") or is_instance(model, "lightgbm", "Booster"):
-        booster, file = getattr(model, "booster_", model), directory / "model.txt"
+        booster, file = model if is_instance(model, "lightgbm", "Booster") else model.booster_, directory / "model.txt"
         booster.save_model(file)
     elif is_instance(model, "xgboost", "XGBModel"):
         booster, file = model.get_booster(), directory / "model.ubj"
