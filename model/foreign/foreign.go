@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -215,7 +216,7 @@ func Register(ctx context.Context, store blob.Store, name string, d *Description
 	}
 	exported := model.Exported{Name: name, Prefix: path.Join("models", name, ref.Digest[:16]), Digest: ref.Digest, Runtime: d.Runtime}
 	if verification != nil { // They come first, so that the model never loads without them.
-		if err := store.Put(ctx, exported.Prefix+VerificationSuffix, verification); err != nil {
+		if err := store.Put(ctx, exported.Prefix+private.Verification, verification); err != nil {
 			return exported, err
 		}
 	}

@@ -7,14 +7,11 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/model/private"
 )
 
 // Verification records are inputs of a model with the predictions of the library that fitted it. They are a team's data,
-// so they are no part of the description. Their key is beside the model's directory, because that directory is what
-// clients download and what the steps of other teams may read once the model is shared.
-
-// VerificationSuffix follows the prefix of a model version in the key of its verification records.
-const VerificationSuffix = ".records.json"
+// so they are no part of the description; see package private.
 
 // MaxVerificationBytes limits the verification records of a version.
 const MaxVerificationBytes = 4 << 20
@@ -22,7 +19,7 @@ const MaxVerificationBytes = 4 << 20
 // ReadVerification returns the verification records of a registered model. The result is nil if it has none, or if they
 // are outside the scope of store.
 func ReadVerification(ctx context.Context, store blob.Store, prefix string) (json.RawMessage, error) {
-	content, err := store.Get(ctx, prefix+VerificationSuffix, MaxVerificationBytes)
+	content, err := store.Get(ctx, prefix+private.Verification, MaxVerificationBytes)
 	if errors.Is(err, blob.ErrNotFound) {
 		return nil, nil
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/model/boost"
 )
 
 func TestAWinMustExceedChance(t *testing.T) {
@@ -39,6 +40,33 @@ func TestAWinMustExceedChance(t *testing.T) {
 		isStrict := strings.Contains(text, "when: steps.evaluate."+c.board.Metric+" < steps.evaluate.baseline ")
 		if isStrict == c.clear || strings.Contains(text, "no model was clearly better") == c.clear {
 			t.Errorf("%s: want a clear win: %t, got\n%s", name, c.clear, text)
+		}
+	}
+}
+
+func TestForecastPrefersTreesUnlessClearlyWorse(t *testing.T) {
+	for _, c := range []struct {
+		isForward bool
+		linear    float64 // The loss of the trees is 1.
+		want      string
+	}{{true, 0.97, "trees"}, {true, 0.9, "linear"}, {false, 0.97, "linear"}} {
+		board := Leaderboard{IsForward: c.isForward, Entries: []Entry{
+			{Model: "linear", Loss: c.linear, Training: new(Training)}, {Model: "trees", Loss: 1, Training: &Training{Trees: new(boost.Params)}},
+		}}
+		if got := board.Entries[board.winner()].Model; got != c.want {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+func TestOnlyADeployedBuiltInModelIsRefitted(t *testing.T) {
+	for want, cases := range map[bool][]Overrides{true: {{}, {Deploy: new("live")}}, false: {{Deploy: new("")}, {Class: "net:Net"}}} {
+		for _, o := range cases {
+			p, _ := propose(t, table(1000, numberColumn("x", 0), binaryLabel(500, 500)))
+			o.Name = "orders"
+			if text, err := p.WorkflowFor(o); err != nil || strings.Contains(text, `{model: "${steps.refit.model}"`) != want {
+				t.Errorf("%+v: %v\n%s", o, err, text)
+			}
 		}
 	}
 }

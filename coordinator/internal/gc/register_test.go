@@ -7,6 +7,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/model/foreign"
 )
 
@@ -23,7 +24,7 @@ func TestVerificationRecordsAreKeptAsLongAsTheirVersion(t *testing.T) {
 			c.state.Models = versions
 			time.Sleep(testRetention + day)
 			c.run(Prune)
-			if kept := c.has(exported.Prefix + foreign.VerificationSuffix); kept != (versions != nil) {
+			if kept := c.has(exported.Prefix + private.Verification); kept != (versions != nil) {
 				t.Errorf("with the versions %v, the records are kept: %v", versions, kept)
 			}
 		}

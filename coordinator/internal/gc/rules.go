@@ -12,10 +12,10 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/internal/series/usage"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/model/foreign"
 )
 
 // unit is a key, or a directory whose keys are kept or deleted together.
@@ -60,8 +60,10 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 		}
 	case kind == "models" && depth > 3:
 		return p.unitOfModel(dir(3), strings.TrimSuffix(dir(3), "/"))
-	case kind == "models" && depth == 3 && strings.HasSuffix(key, foreign.VerificationSuffix):
-		return p.unitOfModel(key, strings.TrimSuffix(key, foreign.VerificationSuffix))
+	case kind == "models" && depth == 3:
+		if prefix, ok := private.ModelOf(key); ok {
+			return p.unitOfModel(key, prefix)
+		}
 	case kind == "requests" && depth > 2:
 		return unit{name: key, team: p.catalog.deployments[parts[1]], writtenBefore: p.cutoff}
 	case kind == "labels" && depth > 3: // The join of a deployment deletes its own journal and commits.

@@ -26,12 +26,12 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/reconcile"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/internal/runtime/checkpoint/command"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
-	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -300,7 +300,7 @@ func (r *Options) compareWithStore(ctx context.Context, m *state.Machine, stateT
 	}
 	for _, o := range objects {
 		segments := strings.SplitN(o.Key, "/", 4) // models/NAME/DIGEST/FILE
-		if len(segments) == 3 && strings.HasSuffix(o.Key, foreign.VerificationSuffix) {
+		if _, ok := private.ModelOf(o.Key); ok && len(segments) == 3 {
 			continue
 		}
 		if prefix := path.Join(segments[:len(segments)-1]...); !registered[prefix] && !stateTime.IsZero() && o.Modified.After(stateTime) {

@@ -15,12 +15,12 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -127,7 +127,7 @@ func (g scopeBuilder) allowModel(ctx context.Context, value json.RawMessage) err
 	}
 	g.scope.Readable = append(g.scope.Readable, ref.Prefix+"/")
 	if owner == g.scope.Team { // Sharing a model does not share its team's data.
-		g.scope.Readable = append(g.scope.Readable, ref.Prefix+foreign.VerificationSuffix)
+		g.scope.Readable = append(g.scope.Readable, private.Keys(ref.Prefix)...)
 	}
 	// A warm start reads the optimizer state from the checkpoint that the model was exported from.
 	description, err := g.Blobs.Get(ctx, path.Join(ref.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)

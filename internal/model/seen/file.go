@@ -10,9 +10,6 @@ import (
 )
 
 const (
-	// Suffix follows the prefix of an exported model in the key of its File. The file is outside the model's directory,
-	// because it is derived from the team's data.
-	Suffix = ".seen"
 	// MaxBytes bounds the size of a File.
 	MaxBytes = 8*MaxRecords + 4096
 	format   = 1

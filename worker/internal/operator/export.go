@@ -49,9 +49,6 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 		return nil, Permanent(errors.New(
 			"'columns', 'label', 'classes' and 'reference' apply only to a model file, but this model is trained or registered; remove them"))
 	}
-	if settings.ZeroAsMissing != nil {
-		return nil, Permanent(errors.New("'zero_as_missing' applies only to a model file, but this model is trained or registered; remove it"))
-	}
 	if version, ok := workflow.AliasedVersion(step.Spec.GetConfig()); ok && version.Runtime != "" {
 		// An imported model has nothing to write, and the coordinator moves the alias. Reading the description proves
 		// that the files exist and that the run's team may use them.

@@ -98,7 +98,7 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 		err = setDecision(&found.Description, config.decision)
 	}
 	if err == nil {
-		err = found.SetZeroAsMissing(config.ZeroAsMissing, "zero_as_missing of export or weir.push")
+		err = found.SetZeroAsMissing(config.ZeroAsMissing, "zero_as_missing")
 	}
 	if err != nil {
 		return model.Exported{}, Permanent(err)

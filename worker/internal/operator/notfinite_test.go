@@ -72,6 +72,7 @@ func TestPredictionThatIsNotFiniteNamesItsRecord(t *testing.T) {
 		}
 	}
 
+	notes.messages = nil
 	for _, to := range []string{"out.parquet", "out.csv"} {
 		outputs, err := run(Predict, workflow.PredictConfig{Data: path, Model: trained, To: to})
 		if err != nil {

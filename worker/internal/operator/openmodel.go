@@ -55,7 +55,13 @@ func openModelFile(ctx context.Context, step Step, path string, decision *model.
 		return nil, nil, err
 	}
 	file, _ := source.StoredFile(path) // resolveSettings has checked it.
-	exported, err := importFile(ctx, step, file, importSettings{Name: "model"}, store)
+	settings, err := decodeSettings[struct {
+		ZeroAsMissing *bool `json:"zero_as_missing"`
+	}](step)
+	if err != nil {
+		return nil, nil, err
+	}
+	exported, err := importFile(ctx, step, file, importSettings{Name: "model", ZeroAsMissing: settings.ZeroAsMissing}, store)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/internal/model/seen"
 	"github.com/weir-ml/weir/model"
 )
@@ -60,7 +61,7 @@ func trainingSet(t model.Trained, schema model.Schema) (data dataloader.Dataset,
 }
 
 func storedRecords(ctx context.Context, step Step, prefix string, schema model.Schema) (*seen.File, error) {
-	content, err := step.Store.Get(ctx, prefix+seen.Suffix, seen.MaxBytes)
+	content, err := step.Store.Get(ctx, prefix+private.Fingerprints, seen.MaxBytes)
 	if errors.Is(err, blob.ErrNotFound) {
 		return nil, unknownRecords{errors.New("it was trained on a stream, by an earlier release or by another team")}
 	} else if err != nil {
@@ -69,7 +70,7 @@ func storedRecords(ctx context.Context, step Step, prefix string, schema model.S
 	f, err := seen.Parse(content)
 	switch {
 	case err != nil:
-		return nil, unknownRecords{fmt.Errorf("%s: %w", prefix+seen.Suffix, err)}
+		return nil, unknownRecords{fmt.Errorf("%s: %w", prefix+private.Fingerprints, err)}
 	case f.Team != step.Spec.GetTeam(): // The matches would reveal that team's records.
 		return nil, unknownRecords{errors.New("it belongs to another team")}
 	case f.Columns != (dataloader.Dataset{Schema: schema}).FingerprintColumns():
@@ -90,7 +91,7 @@ func storeTrainingRecords(ctx context.Context, step Step, t model.Trained, prefi
 	} else if err != nil {
 		return fmt.Errorf("record the training records: %w", err)
 	}
-	return step.Store.Put(ctx, prefix+seen.Suffix, f.Marshal())
+	return step.Store.Put(ctx, prefix+private.Fingerprints, f.Marshal())
 }
 
 // overlap describes the records of a dataset that a model was trained on.

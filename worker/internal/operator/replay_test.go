@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
@@ -200,6 +201,40 @@ func TestTransformKeepsTheFormatOfASet(t *testing.T) {
 		table := f.run("transform", object{"data": asTable(f.split("kind")["test"]), "to": "auto"})["table"]
 		if got := asTable(table); !strings.Contains(got, `"`+want+`"`) {
 			t.Errorf("%s: got %s, want %s", format, got, want)
+		}
+	}
+}
+
+func TestModelFileTreatsZeroAsMissingLikeItsVersion(t *testing.T) {
+	f := newImportFixture(t)
+	stored, err := cas.New(f.store).PutFile(t.Context(), "../../../internal/model/forest/xgboost/testdata/model.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	file := source.PathOf(stored)
+	version := f.run("export", object{"model": file, "name": "m", "zero_as_missing": true})["model"].(model.Exported)
+	d, err := foreign.Read(t.Context(), f.store, version.Prefix)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var names, zeros []string
+	for _, input := range d.Signature.Inputs {
+		names, zeros = append(names, input.Name), append(zeros, "0")
+	}
+	if err := os.WriteFile(f.table, []byte(strings.Join(names, ",")+"\n"+strings.Join(zeros, ",")+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	want := f.records("predict", object{"data": f.table, "model": version})
+	for _, isMissing := range []bool{true, false} {
+		got := f.records("predict", object{"data": f.table, "model": file, "zero_as_missing": isMissing})
+		if slices.Equal(got[1], want[1]) != isMissing {
+			t.Errorf("zero_as_missing %t: got %v; the version predicts %v", isMissing, got[1], want[1])
+		}
+	}
+	for _, name := range []string{"evaluate", "compare", "predict", "decision_threshold", "export"} {
+		_, err := f.try(name, object{"data": f.table, "model": version, "name": "m", "zero_as_missing": true})
+		if !operator.IsPermanent(err) || !strings.Contains(err.Error(), "applies only to a model file") {
+			t.Errorf("%s of a registered model: %v", name, err)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"path"
 
@@ -22,7 +23,7 @@ func resolveSettings(ctx context.Context, step Step) (config string, err error) 
 	if operator == nil || json.Unmarshal([]byte(step.Spec.GetConfig()), &settings) != nil {
 		return step.Spec.GetConfig(), nil // The operator reports the error.
 	}
-	changed := false
+	changed, hasFile := false, false
 	set := func(name string, value any) error {
 		changed = true
 		settings[name], err = json.Marshal(value)
@@ -40,6 +41,7 @@ func resolveSettings(ctx context.Context, step Step) (config string, err error) 
 		} else if err := json.Unmarshal(value, &trained); err != nil || trained.Digest == "" {
 			return "", Permanent(fmt.Errorf("%s: %.100s is not a model; pass a model name, or the unmodified model output of a step", setting.Name, value))
 		}
+		hasFile = hasFile || trained.File != ""
 		if trained.IsImported() {
 			if operator.Exports {
 				continue
@@ -61,6 +63,9 @@ func resolveSettings(ctx context.Context, step Step) (config string, err error) 
 		if err := set(setting.Name, trained); err != nil {
 			return "", err
 		}
+	}
+	if settings["zero_as_missing"] != nil && !hasFile {
+		return "", Permanent(errors.New("'zero_as_missing' applies only to a model file, but this model is trained or registered; remove it"))
 	}
 	for _, setting := range operator.Settings.Settings {
 		var table string

@@ -24,6 +24,8 @@ type CompareConfig struct {
 	// AtLeast is the minimum improvement, and Tolerance the non-inferiority margin. At most one of them is set.
 	AtLeast   float64 `json:"at_least,omitempty"`
 	Tolerance float64 `json:"tolerance,omitempty"`
+	// ZeroAsMissing is ExportConfig.ZeroAsMissing for a model file.
+	ZeroAsMissing *bool `json:"zero_as_missing,omitempty"`
 }
 
 var _ = register(Operator{
@@ -41,6 +43,7 @@ var _ = register(Operator{
 		Setting{Name: "at_least", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement."},
 		Setting{Name: "tolerance", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily."},
 		Setting{Name: "label", Since: edition.SeveralLabels, Type: Type{Kind: Text}, Doc: "For a model with several labels: the label by which the models are compared. Default: the first."},
+		zeroAsMissingSetting(edition.SparseScoring),
 	),
 	Outputs: []Output{
 		{Name: "better", Kind: Boolean, Doc: "Whether the new model should replace the baseline."},

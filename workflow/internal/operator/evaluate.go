@@ -25,6 +25,8 @@ type EvaluateConfig struct {
 	// Weight and Group replace those of the model's training data, if Data is a table.
 	Weight string `json:"weight,omitempty"`
 	Group  string `json:"group,omitempty"`
+	// ZeroAsMissing is ExportConfig.ZeroAsMissing for a model file.
+	ZeroAsMissing *bool `json:"zero_as_missing,omitempty"`
 }
 
 var _ = register(Operator{
@@ -44,6 +46,7 @@ var _ = register(Operator{
 		Setting{Name: "weight", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column or formula that gives the weight of each record, if the data is a table. Default: the weight that Weir trained the model with, if the table has its columns."},
 		Setting{Name: "group", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it."},
 		Setting{Name: "label", Since: edition.SeveralLabels, Type: Type{Kind: Text}, Doc: "For a model with several labels: the label that the outputs and the report describe. Default: the first."},
+		zeroAsMissingSetting(edition.SparseScoring),
 	),
 	Outputs: []Output{
 		{Name: "accuracy", Kind: Number, Doc: "Classification: fraction of the records whose class was predicted correctly."},

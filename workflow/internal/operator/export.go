@@ -36,10 +36,7 @@ var _ = register(Operator{
 		Setting{Name: "label", Since: edition.ImportedModels, Type: Type{Kind: Text}, Doc: "For a model file: column that the model predicts."},
 		Setting{Name: "classes", Since: edition.ImportedModels, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2}, Doc: "For a model file: values of the label, in the order of the model's probabilities."},
 		Setting{Name: "reference", Since: edition.ReferenceTables, Type: Type{Kind: File, Table: true}, Doc: "For a model file: table like its training data, preferably held-out records such as ${steps.split.test}, against which deployments measure drift. Only a summary is stored."},
-		Setting{
-			Name: "zero_as_missing", Since: edition.SparseModels, Type: Type{Kind: Boolean},
-			Doc: "For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.",
-		},
+		zeroAsMissingSetting(edition.SparseModels),
 	),
 	Outputs: []Output{
 		{Name: "model", Kind: Exported, Doc: "Registered model version."},
@@ -47,6 +44,14 @@ var _ = register(Operator{
 	},
 	Gang: oneWorker, Retries: 1, rule: aliasRule,
 })
+
+// zeroAsMissingSetting returns the setting of every operator that takes a model file.
+func zeroAsMissingSetting(since edition.Edition) Setting {
+	return Setting{
+		Name: "zero_as_missing", Since: since, Type: Type{Kind: Boolean},
+		Doc: "For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.",
+	}
+}
 
 // aliasRule rejects the reserved alias "latest".
 func aliasRule(config map[string]any, _ *syntax.Node) (setting, problem string) {

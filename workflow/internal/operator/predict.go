@@ -22,6 +22,8 @@ type PredictConfig struct {
 	Exclude string `json:"exclude,omitempty"`
 	// To is the name of the output file; see dataloader.CheckWritable.
 	To string `json:"to,omitempty"`
+	// ZeroAsMissing is ExportConfig.ZeroAsMissing for a model file.
+	ZeroAsMissing *bool `json:"zero_as_missing,omitempty"`
 }
 
 var _ = register(Operator{
@@ -41,6 +43,7 @@ var _ = register(Operator{
 		Setting{Name: "top", Since: edition.Catalogs, Type: Type{Kind: Integer, Range: Between(1, 100)}, Doc: "For a model with a catalog: number of items to retrieve for each record. They are written to the columns prediction_1, score_1, prediction_2 and so on, best first."},
 		Setting{Name: "exclude", Since: edition.Catalogs, Type: Type{Kind: Text}, Doc: "With 'top': column that lists the items to omit for each record, separated by |."},
 		toSetting("predictions.csv"),
+		zeroAsMissingSetting(edition.SparseScoring),
 	),
 	Outputs: []Output{
 		{Name: "table", Kind: File, Doc: "Table with the predictions."},

@@ -17,6 +17,8 @@ type ThresholdConfig struct {
 	MinPrecision float64 `json:"min_precision,omitempty"`
 	MinRecall    float64 `json:"min_recall,omitempty"`
 	Value        float64 `json:"value,omitempty"`
+	// ZeroAsMissing is ExportConfig.ZeroAsMissing for a model file.
+	ZeroAsMissing *bool `json:"zero_as_missing,omitempty"`
 }
 
 var _ = register(Operator{
@@ -33,6 +35,7 @@ var _ = register(Operator{
 		Setting{Name: "min_recall", Type: Type{Kind: Number, Range: share}, Doc: "Maximize precision, with at least this recall."},
 		Setting{Name: "value", Type: Type{Kind: Number, Range: share}, Doc: "Use this threshold, and only measure its precision and recall."},
 		Setting{Name: "positive", Type: Type{Kind: Text}, Doc: "Class to detect. Default: the class of the threshold that the model already has, or else the second class."},
+		zeroAsMissingSetting(edition.SparseScoring),
 	),
 	Outputs: []Output{
 		{Name: "model", Kind: Trained, Doc: "The model with the threshold, which evaluate, compare, predict, export and serving apply."},

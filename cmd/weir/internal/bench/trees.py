@@ -191,7 +191,7 @@ def split_table(whole: pandas.DataFrame, by: str, seed: int) -> Split:
 def run_weir(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
     done = subprocess.run(["weir", *arguments], capture_output=True, text=True, check=False)
     if done.returncode:
-        raise ValueError(done.stderr.strip())
+        raise ValueError(done.stderr.strip() or f"weir {arguments[0]} exited with code {done.returncode}")
     return done
 
 
@@ -211,7 +211,6 @@ def deployed_error(cluster, directory: Path, test: pandas.DataFrame, label: str,
 
 def initialize(directory: Path, label: str, compare: bool) -> tuple[dict, str, float]:
     """Run `weir init` on train.csv, and return the steps of its workflow, the model that it chose, and the seconds."""
-    (directory / "workflow.yaml").unlink(missing_ok=True)
     start = time.monotonic()
     done = run_weir("init", directory, "--data", directory / "train.csv", "--label", label, *([] if compare else ["--no-trial"]))
     choice = next((" ".join(line.split()) for line in done.stdout.splitlines() if line.endswith("(chosen)")), "")
@@ -262,7 +261,8 @@ def tables(directory: Path, options: argparse.Namespace) -> None:
         for seed in range(options.splits):
             key, table = f"{Path(path).stem}:{label}/{seed}", split_table(whole, "".join(by), seed)
             try:
-                results, choice = compare(cluster, directory, table, label, options.only, cache.setdefault(key, {}))
+                workspace = Path(tempfile.mkdtemp(dir=directory))  # It names the deployment.
+                results, choice = compare(cluster, workspace, table, label, options.only, cache.setdefault(key, {}))
             except (ValueError, weir.Refused, weir.RunFailed) as error:
                 print(f"{key:36} FAILED: {error}", flush=True)
                 failures += 1
