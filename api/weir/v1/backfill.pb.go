@@ -127,7 +127,9 @@ type Backfill struct {
 	StartedAt *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
 	EndedAt   *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=ended_at,json=endedAt,proto3" json:"ended_at,omitempty"`
 	// Output only. The schedule whose queue of triggers from this backfill is full. No run starts until it has shrunk.
-	WaitsFor      string `protobuf:"bytes,17,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
+	WaitsFor string `protobuf:"bytes,17,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`
+	// All intervals are skipped except the outdated ones; see Interval.outdated. Since log format 8.
+	Outdated      bool `protobuf:"varint,18,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -279,6 +281,13 @@ func (x *Backfill) GetWaitsFor() string {
 		return x.WaitsFor
 	}
 	return ""
+}
+
+func (x *Backfill) GetOutdated() bool {
+	if x != nil {
+		return x.Outdated
+	}
+	return false
 }
 
 // Drop is a range of consecutive scheduled times, or a single other trigger, that started no run. Since log format 7.
@@ -563,7 +572,7 @@ type StartBackfillRequest struct {
 	// Schedule name.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// The range of scheduled times, including both ends. Each is a date (2026-03-01) or a time (2026-03-01T03:00) in the
-	// schedule's zone, or an RFC 3339 time. A date includes the whole day.
+	// schedule's zone, or an RFC 3339 time. A date includes the whole day. Required unless outdated is set.
 	From string `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`
 	// Default: now.
 	To string `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`
@@ -572,7 +581,9 @@ type StartBackfillRequest struct {
 	// Also runs the intervals that have succeeded or are active, and bypasses the step cache.
 	Rerun bool `protobuf:"varint,6,opt,name=rerun,proto3" json:"rerun,omitempty"`
 	// Returns the plan and starts nothing.
-	DryRun        bool `protobuf:"varint,7,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,7,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// Runs only the outdated intervals of the range, which then defaults to all times; see Interval.outdated.
+	Outdated      bool `protobuf:"varint,8,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -656,6 +667,13 @@ func (x *StartBackfillRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *StartBackfillRequest) GetOutdated() bool {
+	if x != nil {
+		return x.Outdated
+	}
+	return false
+}
+
 type StartBackfillResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In a dry run, skipped is the number of intervals that would be skipped.
@@ -664,7 +682,9 @@ type StartBackfillResponse struct {
 	Planned  []*LogicalTime `protobuf:"bytes,2,rep,name=planned,proto3" json:"planned,omitempty"`
 	Warnings []string       `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The schedule's time zone.
-	Zone          string `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`
+	Zone string `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`
+	// In a dry run, the first 1,000 outdated intervals of the range, whether or not they would run.
+	Outdated      []*Interval `protobuf:"bytes,5,rep,name=outdated,proto3" json:"outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -725,6 +745,13 @@ func (x *StartBackfillResponse) GetZone() string {
 		return x.Zone
 	}
 	return ""
+}
+
+func (x *StartBackfillResponse) GetOutdated() []*Interval {
+	if x != nil {
+		return x.Outdated
+	}
+	return nil
 }
 
 type CancelBackfillRequest struct {
@@ -903,7 +930,9 @@ type ListIntervalsResponse struct {
 	// The names of the steps of these runs, in the order of the newest run that has them.
 	Steps []string `protobuf:"bytes,2,rep,name=steps,proto3" json:"steps,omitempty"`
 	// The value of "to" for the next page; empty after the last page.
-	NextTo        string `protobuf:"bytes,3,opt,name=next_to,json=nextTo,proto3" json:"next_to,omitempty"`
+	NextTo string `protobuf:"bytes,3,opt,name=next_to,json=nextTo,proto3" json:"next_to,omitempty"`
+	// For example, that some intervals have not been checked for changed files yet.
+	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -959,6 +988,13 @@ func (x *ListIntervalsResponse) GetNextTo() string {
 	return ""
 }
 
+func (x *ListIntervalsResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // Interval is a logical time of a schedule, with its current run: an active one, or else the one that ended last.
 type Interval struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -975,7 +1011,10 @@ type Interval struct {
 	// A run for this time has yet to start: it waits for the previous run, or a backfill has not reached it.
 	Queued bool `protobuf:"varint,9,opt,name=queued,proto3" json:"queued,omitempty"`
 	// Why the schedule dropped this time, if it has no run.
-	Dropped       DropReason `protobuf:"varint,10,opt,name=dropped,proto3,enum=weir.v1.DropReason" json:"dropped,omitempty"`
+	Dropped DropReason `protobuf:"varint,10,opt,name=dropped,proto3,enum=weir.v1.DropReason" json:"dropped,omitempty"`
+	// Why the run is outdated: which files of its datasets were replaced, added or removed after it read them. Empty if
+	// no such change can affect this interval.
+	Outdated      string `protobuf:"bytes,11,opt,name=outdated,proto3" json:"outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1080,11 +1119,18 @@ func (x *Interval) GetDropped() DropReason {
 	return DropReason_DROP_REASON_UNSPECIFIED
 }
 
+func (x *Interval) GetOutdated() string {
+	if x != nil {
+		return x.Outdated
+	}
+	return ""
+}
+
 var File_weir_v1_backfill_proto protoreflect.FileDescriptor
 
 const file_weir_v1_backfill_proto_rawDesc = "" +
 	"\n" +
-	"\x16weir/v1/backfill.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x11weir/v1/run.proto\"\xc1\x04\n" +
+	"\x16weir/v1/backfill.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x11weir/v1/run.proto\"\xdd\x04\n" +
 	"\bBackfill\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x120\n" +
 	"\x05first\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
@@ -1104,7 +1150,8 @@ const file_weir_v1_backfill_proto_rawDesc = "" +
 	"\n" +
 	"started_at\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\tstartedAt\x125\n" +
 	"\bended_at\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\aendedAt\x12\x1b\n" +
-	"\twaits_for\x18\x11 \x01(\tR\bwaitsFor\"\xfc\x01\n" +
+	"\twaits_for\x18\x11 \x01(\tR\bwaitsFor\x12\x1a\n" +
+	"\boutdated\x18\x12 \x01(\bR\boutdated\"\xfc\x01\n" +
 	"\x04Drop\x120\n" +
 	"\x05first\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05first\x12.\n" +
 	"\x04last\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04last\x12\x14\n" +
@@ -1124,7 +1171,7 @@ const file_weir_v1_backfill_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\x06cursor\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x06cursor\x124\n" +
 	"\athrough\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\athrough\x12\x14\n" +
-	"\x05count\x18\x04 \x01(\rR\x05count\"\xbe\x01\n" +
+	"\x05count\x18\x04 \x01(\rR\x05count\"\xda\x01\n" +
 	"\x14StartBackfillRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -1133,12 +1180,14 @@ const file_weir_v1_backfill_proto_rawDesc = "" +
 	"\x02to\x18\x04 \x01(\tR\x02to\x12 \n" +
 	"\vconcurrency\x18\x05 \x01(\rR\vconcurrency\x12\x14\n" +
 	"\x05rerun\x18\x06 \x01(\bR\x05rerun\x12\x17\n" +
-	"\adry_run\x18\a \x01(\bR\x06dryRun\"\xa6\x01\n" +
+	"\adry_run\x18\a \x01(\bR\x06dryRun\x12\x1a\n" +
+	"\boutdated\x18\b \x01(\bR\boutdated\"\xd5\x01\n" +
 	"\x15StartBackfillResponse\x12-\n" +
 	"\bbackfill\x18\x01 \x01(\v2\x11.weir.v1.BackfillR\bbackfill\x12.\n" +
 	"\aplanned\x18\x02 \x03(\v2\x14.weir.v1.LogicalTimeR\aplanned\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12\x12\n" +
-	"\x04zone\x18\x04 \x01(\tR\x04zone\"J\n" +
+	"\x04zone\x18\x04 \x01(\tR\x04zone\x12-\n" +
+	"\boutdated\x18\x05 \x03(\v2\x11.weir.v1.IntervalR\boutdated\"J\n" +
 	"\x15CancelBackfillRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -1149,11 +1198,12 @@ const file_weir_v1_backfill_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\tR\x02to\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"w\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\"\x93\x01\n" +
 	"\x15ListIntervalsResponse\x12/\n" +
 	"\tintervals\x18\x01 \x03(\v2\x11.weir.v1.IntervalR\tintervals\x12\x14\n" +
 	"\x05steps\x18\x02 \x03(\tR\x05steps\x12\x17\n" +
-	"\anext_to\x18\x03 \x01(\tR\x06nextTo\"\xf4\x03\n" +
+	"\anext_to\x18\x03 \x01(\tR\x06nextTo\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\x90\x04\n" +
 	"\bInterval\x127\n" +
 	"\flogical_time\x18\x01 \x01(\v2\x14.weir.v1.LogicalTimeR\vlogicalTime\x12\x12\n" +
 	"\x04runs\x18\x02 \x01(\rR\x04runs\x12\x1d\n" +
@@ -1167,7 +1217,8 @@ const file_weir_v1_backfill_proto_rawDesc = "" +
 	"\bended_at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\aendedAt\x12\x16\n" +
 	"\x06queued\x18\t \x01(\bR\x06queued\x12-\n" +
 	"\adropped\x18\n" +
-	" \x01(\x0e2\x13.weir.v1.DropReasonR\adropped\x1aL\n" +
+	" \x01(\x0e2\x13.weir.v1.DropReasonR\adropped\x12\x1a\n" +
+	"\boutdated\x18\v \x01(\tR\boutdated\x1aL\n" +
 	"\n" +
 	"StepsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12(\n" +
@@ -1234,20 +1285,21 @@ var file_weir_v1_backfill_proto_depIdxs = []int32{
 	13, // 13: weir.v1.BackfillSkip.through:type_name -> google.protobuf.Timestamp
 	1,  // 14: weir.v1.StartBackfillResponse.backfill:type_name -> weir.v1.Backfill
 	14, // 15: weir.v1.StartBackfillResponse.planned:type_name -> weir.v1.LogicalTime
-	1,  // 16: weir.v1.CancelBackfillResponse.backfill:type_name -> weir.v1.Backfill
-	11, // 17: weir.v1.ListIntervalsResponse.intervals:type_name -> weir.v1.Interval
-	14, // 18: weir.v1.Interval.logical_time:type_name -> weir.v1.LogicalTime
-	15, // 19: weir.v1.Interval.state:type_name -> weir.v1.RunState
-	12, // 20: weir.v1.Interval.steps:type_name -> weir.v1.Interval.StepsEntry
-	13, // 21: weir.v1.Interval.started_at:type_name -> google.protobuf.Timestamp
-	13, // 22: weir.v1.Interval.ended_at:type_name -> google.protobuf.Timestamp
-	0,  // 23: weir.v1.Interval.dropped:type_name -> weir.v1.DropReason
-	16, // 24: weir.v1.Interval.StepsEntry.value:type_name -> weir.v1.StepState
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	11, // 16: weir.v1.StartBackfillResponse.outdated:type_name -> weir.v1.Interval
+	1,  // 17: weir.v1.CancelBackfillResponse.backfill:type_name -> weir.v1.Backfill
+	11, // 18: weir.v1.ListIntervalsResponse.intervals:type_name -> weir.v1.Interval
+	14, // 19: weir.v1.Interval.logical_time:type_name -> weir.v1.LogicalTime
+	15, // 20: weir.v1.Interval.state:type_name -> weir.v1.RunState
+	12, // 21: weir.v1.Interval.steps:type_name -> weir.v1.Interval.StepsEntry
+	13, // 22: weir.v1.Interval.started_at:type_name -> google.protobuf.Timestamp
+	13, // 23: weir.v1.Interval.ended_at:type_name -> google.protobuf.Timestamp
+	0,  // 24: weir.v1.Interval.dropped:type_name -> weir.v1.DropReason
+	16, // 25: weir.v1.Interval.StepsEntry.value:type_name -> weir.v1.StepState
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_backfill_proto_init() }

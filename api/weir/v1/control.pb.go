@@ -1036,7 +1036,8 @@ type RetryRunRequest struct {
 	Run string `protobuf:"bytes,2,opt,name=run,proto3" json:"run,omitempty"`
 	// Also reruns this step and its dependents, even if they succeeded; empty for none.
 	Step string `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`
-	// New input values as JSON. Steps that use a changed input run again, even if they succeeded.
+	// New input values as JSON. Steps that use a changed input run again, even if they succeeded. A name such as
+	// clicks@latest is resolved again, here and in settings.
 	Inputs map[string]string `protobuf:"bytes,20,rep,name=inputs,proto3" json:"inputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The files that the new inputs reference.
 	Files []*InputFile `protobuf:"bytes,21,rep,name=files,proto3" json:"files,omitempty"`
@@ -3360,7 +3361,10 @@ type AddVersionRequest struct {
 	// Idempotency key.
 	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Only kind, name, value, digest and bytes are used.
-	Version       *NamedVersion `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	Version *NamedVersion `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	// A stored file or directory, as JSON. The new version of the dataset has its files, and those of the latest version
+	// that have other names. Only kind and name are set in version then.
+	Append        string `protobuf:"bytes,3,opt,name=append,proto3" json:"append,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3409,9 +3413,18 @@ func (x *AddVersionRequest) GetVersion() *NamedVersion {
 	return nil
 }
 
+func (x *AddVersionRequest) GetAppend() string {
+	if x != nil {
+		return x.Append
+	}
+	return ""
+}
+
 type AddVersionResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       *NamedVersion          `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Version *NamedVersion          `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
+	// After an append, the names that the previous version had too.
+	Replaced      []string `protobuf:"bytes,2,rep,name=replaced,proto3" json:"replaced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3449,6 +3462,13 @@ func (*AddVersionResponse) Descriptor() ([]byte, []int) {
 func (x *AddVersionResponse) GetVersion() *NamedVersion {
 	if x != nil {
 		return x.Version
+	}
+	return nil
+}
+
+func (x *AddVersionResponse) GetReplaced() []string {
+	if x != nil {
+		return x.Replaced
 	}
 	return nil
 }
@@ -5628,13 +5648,15 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"\x1b\n" +
-	"\x19RemoveCoordinatorResponse\"c\n" +
+	"\x19RemoveCoordinatorResponse\"{\n" +
 	"\x11AddVersionRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12/\n" +
-	"\aversion\x18\x02 \x01(\v2\x15.weir.v1.NamedVersionR\aversion\"E\n" +
+	"\aversion\x18\x02 \x01(\v2\x15.weir.v1.NamedVersionR\aversion\x12\x16\n" +
+	"\x06append\x18\x03 \x01(\tR\x06append\"a\n" +
 	"\x12AddVersionResponse\x12/\n" +
-	"\aversion\x18\x01 \x01(\v2\x15.weir.v1.NamedVersionR\aversion\"=\n" +
+	"\aversion\x18\x01 \x01(\v2\x15.weir.v1.NamedVersionR\aversion\x12\x1a\n" +
+	"\breplaced\x18\x02 \x03(\tR\breplaced\"=\n" +
 	"\x13ListVersionsRequest\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"I\n" +

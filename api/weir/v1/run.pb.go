@@ -5501,6 +5501,8 @@ type RunSummary struct {
 	// The names of the steps, and their states in the same order.
 	StepNames  []string    `protobuf:"bytes,902,rep,name=step_names,json=stepNames,proto3" json:"step_names,omitempty"`
 	StepStates []StepState `protobuf:"varint,903,rep,packed,name=step_states,json=stepStates,proto3,enum=weir.v1.StepState" json:"step_states,omitempty"`
+	// The datasets that a scheduled run read under an alias or as the latest version, without their values.
+	Datasets []*NameUse `protobuf:"bytes,904,rep,name=datasets,proto3" json:"datasets,omitempty"`
 	// The owning team.
 	Team string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
 	// A search stopped this trial early.
@@ -5731,6 +5733,13 @@ func (x *RunSummary) GetStepNames() []string {
 func (x *RunSummary) GetStepStates() []StepState {
 	if x != nil {
 		return x.StepStates
+	}
+	return nil
+}
+
+func (x *RunSummary) GetDatasets() []*NameUse {
+	if x != nil {
+		return x.Datasets
 	}
 	return nil
 }
@@ -6317,7 +6326,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
 	"\bprevious\x18\x02 \x01(\tR\bprevious\x12,\n" +
 	"\arecords\x18\x03 \x03(\v2\x12.weir.v1.RunRecordR\arecords\x12-\n" +
-	"\aremoved\x18\x04 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\"\x94\n" +
+	"\aremoved\x18\x04 \x03(\v2\x13.weir.v1.RemovedRunR\aremoved\"\xc3\n" +
 	"\n" +
 	"\n" +
 	"RunSummary\x12\x0e\n" +
@@ -6355,7 +6364,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"step_names\x18\x86\a \x03(\tR\tstepNames\x124\n" +
 	"\vstep_states\x18\x87\a \x03(\x0e2\x12.weir.v1.StepStateR\n" +
-	"stepStates\x12\x13\n" +
+	"stepStates\x12-\n" +
+	"\bdatasets\x18\x88\a \x03(\v2\x10.weir.v1.NameUseR\bdatasets\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\x12\x17\n" +
 	"\x06pruned\x18\xb6\a \x01(\bR\x06pruned\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
@@ -6665,11 +6675,12 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	57,  // 139: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
 	78,  // 140: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
 	1,   // 141: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	142, // [142:142] is the sub-list for method output_type
-	142, // [142:142] is the sub-list for method input_type
-	142, // [142:142] is the sub-list for extension type_name
-	142, // [142:142] is the sub-list for extension extendee
-	0,   // [0:142] is the sub-list for field type_name
+	26,  // 142: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	143, // [143:143] is the sub-list for method output_type
+	143, // [143:143] is the sub-list for method input_type
+	143, // [143:143] is the sub-list for extension type_name
+	143, // [143:143] is the sub-list for extension extendee
+	0,   // [0:143] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
