@@ -29,6 +29,19 @@ func StoreData(ctx context.Context, control weirv1.ControlClient, names []string
 func StoreDataWithWarnings(ctx context.Context, control weirv1.ControlClient, names []string, progress Progress) (
 	_ *weirv1.NamedVersion, warnings []string, err error,
 ) {
+	return storeData(ctx, control, names, progress, false)
+}
+
+// StoreAppendix uploads files for AddVersionRequest.Append, and returns the value of that field. Unlike StoreData, it
+// keeps the key=value directories that directly contain the files, so that a single partition can be appended.
+func StoreAppendix(ctx context.Context, control weirv1.ControlClient, names []string, progress Progress) (value string, warnings []string, err error) {
+	version, warnings, err := storeData(ctx, control, names, progress, true)
+	return version.GetValue(), warnings, err
+}
+
+func storeData(ctx context.Context, control weirv1.ControlClient, names []string, progress Progress, keepPartitions bool) (
+	_ *weirv1.NamedVersion, warnings []string, err error,
+) {
 	var files []*weirv1.InputFile
 	var roots []string
 	for _, name := range names {
@@ -46,7 +59,11 @@ func StoreDataWithWarnings(ctx context.Context, control weirv1.ControlClient, na
 		}
 		files, warnings, roots = append(files, found...), append(warnings, listing.Warnings...), append(roots, root)
 	}
-	version, err := storeFiles(ctx, control, source.CommonDirectory(roots), files, progress)
+	dir := source.CommonDirectory(roots)
+	for keepPartitions && strings.Index(filepath.Base(dir), "=") > 0 {
+		dir = filepath.Dir(dir)
+	}
+	version, err := storeFiles(ctx, control, dir, files, progress)
 	return version, warnings, err
 }
 

@@ -133,7 +133,7 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	l.runService = runs.New(l.finder, l.progress, l.profiler, c.feed, tracker, retentionManager, l.faults,
 		runlog.New(c.blobs, runs.LogIndexBytes), dismissals, c.statusOf)
 	l.workflowService = workflows.New(l.finder, l.owners, retentionManager, l.auditor, l.files, api.runHandler, api.jobHandler)
-	l.modelService = models.New(l.finder, retentionManager, l.routing, l.rollout, l.liveness, l.blockedReasons)
+	l.modelService = models.New(l.finder, l.owners, retentionManager, l.routing, l.rollout, l.liveness, l.blockedReasons)
 	l.monitoringService = monitoring.New(l.finder, l.utilization, dismissals, l.rollout, api.modelHandler)
 	l.jobService = jobs.New(l.finder, l.owners, retentionManager, queue)
 	l.adminService = admin.New(c.node, l.leadership, c.store, c.certs, l.auditor, rotator, l.liveness, queue, l.blockedReasons, retentionManager, l.diagnostics)

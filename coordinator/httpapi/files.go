@@ -29,7 +29,8 @@ func storeFile(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Req
 	_ = json.NewEncoder(w).Encode(apijson.Value(file)) // fails only if the client disconnected
 }
 
-// addData uploads the request body as a new version of a dataset. An interrupted upload creates no version.
+// addData uploads the request body as a new version of a dataset, which after a POST also has the files of the latest
+// one. An interrupted upload creates no version.
 func addData(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Request) {
 	file := r.PathValue("file")
 	ref, ok := storeBody(conn, w, r, file)
@@ -43,6 +44,9 @@ func addData(conn grpc.ClientConnInterface, w http.ResponseWriter, r *http.Reque
 	}
 	version.Name = r.PathValue("name")
 	request := &weirv1.AddVersionRequest{RequestId: requestID(r), Version: version}
+	if r.Method == http.MethodPost {
+		request.Version, request.Append = &weirv1.NamedVersion{Kind: version.Kind, Name: version.Name}, version.Value
+	}
 	response, err := weirv1.NewControlClient(conn).AddVersion(asCaller(r), request)
 	if err != nil {
 		writeStatus(w, err)

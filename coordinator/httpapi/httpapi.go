@@ -65,6 +65,7 @@ func New(conn grpc.ClientConnInterface, hosts []string) http.Handler {
 	mux.HandleFunc("GET "+Prefix+"/runs/{run}/files/{output...}", func(w http.ResponseWriter, request *http.Request) { sendFile(conn, w, request) })
 	mux.HandleFunc("PUT "+Prefix+"/files/{name}", func(w http.ResponseWriter, request *http.Request) { storeFile(conn, w, request) })
 	mux.HandleFunc("PUT "+Prefix+"/data/{name}/{file}", func(w http.ResponseWriter, request *http.Request) { addData(conn, w, request) })
+	mux.HandleFunc("POST "+Prefix+"/data/{name}/{file}", func(w http.ResponseWriter, request *http.Request) { addData(conn, w, request) })
 	mux.HandleFunc("GET "+Prefix+"/openapi.json", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = w.Write(Document()) // fails only if the client disconnected

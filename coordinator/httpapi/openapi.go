@@ -66,6 +66,10 @@ func (d *docGenerator) document() object {
 	paths[Prefix+"/data/{name}/{file}"] = upload("addData", "Uploads a file as a new version of a dataset.",
 		"The new version, or the latest version if its content is identical.",
 		&weirv1.AddVersionResponse{}, inPath("name", "Dataset name."), inPath("file", fileNameDoc))
+	paths[Prefix+"/data/{name}/{file}"].(object)["post"] = upload("appendData",
+		"Appends a file to a dataset. The new version also has the files of the latest one, except a file with the same name.",
+		"The new version, or the latest version if its content is identical.",
+		&weirv1.AddVersionResponse{}, inPath("name", "Dataset name."), inPath("file", fileNameDoc))["put"]
 	paths[Prefix+"/runs/{run}/files/{output}"] = object{"get": object{
 		"operationId": "readFile", "summary": "Downloads a step output or a logged artifact. A directory is returned as a tar archive.",
 		"parameters": []any{inPath("run", "Run id or number."), inPath("output", "Step and output, such as predict.table, or the path of a logged artifact.")},

@@ -38,7 +38,7 @@ func TestOpenAPIDocumentIsConsistent(t *testing.T) {
 			names[operation.OperationID] = true
 		}
 	}
-	if operations != len(routes)+len(endpointRoutes)+4 { // three file endpoints and the workflow schema
+	if operations != len(routes)+len(endpointRoutes)+5 { // four file endpoints and the workflow schema
 		t.Errorf("%d operations for %d routes", operations, len(routes))
 	}
 	const reference = `"#/components/schemas/`

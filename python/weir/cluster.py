@@ -481,21 +481,25 @@ class Cluster:
         report: dict[str, Any] = self.call("GET", f"/models/{quote(model, safe='@')}/report")["report"]
         return report
 
-    def add_data(self, name: str, table: Any, file: str = "") -> str:
+    def add_data(self, name: str, table: Any, file: str = "", *, append: bool = False) -> str:
         """Upload a new version of a dataset.
 
         Args:
             name: The dataset name.
             table: A file path or a data frame.
             file: The file name to store. Defaults to the name of the uploaded file.
+            append: Whether to keep the files of the latest version, except one with the same name. A data frame then
+                needs `file`.
 
         Returns:
             The new dataset version, such as `"clicks@3"`.
         """
+        if append and not file and frames.is_frame(table):
+            raise ValueError("file: an appended data frame needs a name of its own; pass one such as file='2026-03-01.csv'")
         path = frames.as_file(table)
         with path.open("rb") as content:
             file = quote(file or path.name, safe="")
-            version = json.loads(self.send("PUT", f"/data/{quote(name, safe='')}/{file}", content))["version"]
+            version = json.loads(self.send("POST" if append else "PUT", f"/data/{quote(name, safe='')}/{file}", content))["version"]
         return f"{version['name']}@{version['version']}"
 
     def predict(self, model: str, records: Any, *, key: str = "", request_id: str = "", explain: bool = False, **ranking: Any) -> Answer:

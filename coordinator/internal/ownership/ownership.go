@@ -307,12 +307,11 @@ func (v View) StoreOwned(ctx context.Context, request *weirv1.StoreObjectsReques
 	if err != nil {
 		return err
 	}
-	for _, digest := range all { // Content that predates teams must stay owned by the default team.
-		markers, err := v.term.Blobs().List(ctx, ownersPrefix+digest+"/")
-		if err == nil && len(markers) == 0 && !slices.Contains(missing, digest) {
-			err = errors.Join(v.recordOwner(ctx, digest, teamscope.Unowned), v.recordOwner(ctx, digest, rbac.DefaultTeam))
+	for _, digest := range all {
+		if slices.Contains(missing, digest) {
+			continue
 		}
-		if err != nil {
+		if err := v.keepDefaultOwner(ctx, digest); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package models
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -199,12 +200,22 @@ func (h Handler) AddVersion(ctx context.Context, request *weirv1.AddVersionReque
 	if added == nil {
 		return nil, status.Error(codes.InvalidArgument, "the 'version' field is missing; set it to an object with 'kind', 'name' and 'value'")
 	}
-	if added.GetKind() == access.KindModel {
+	if added.GetKind() == access.KindModel && request.Append == "" {
 		return c.addImported(ctx, request)
 	}
-	err := c.checkReadable(ctx, added.GetValue())
+	if err := c.checkReadable(ctx, cmp.Or(request.Append, added.GetValue())); err != nil {
+		return nil, err
+	}
+	unlock, err := c.nameLocks.lock(ctx, added.Name)
 	if err != nil {
 		return nil, err
+	}
+	defer unlock()
+	response := new(weirv1.AddVersionResponse)
+	if request.Append != "" {
+		if response.Replaced, err = c.appendFiles(ctx, added, request.Append); err != nil {
+			return nil, err
+		}
 	}
 	if added.GetDigest() == "" {
 		added.Digest = cas.Digest([]byte(added.GetValue()))
@@ -212,15 +223,20 @@ func (h Handler) AddVersion(ctx context.Context, request *weirv1.AddVersionReque
 	if added.Value, err = cas.New(c.Blobs()).Pack(ctx, added.GetValue()); err != nil {
 		return nil, err
 	}
-	if err := c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_AddVersion{AddVersion: added}}); err != nil {
+	// The lock must be held until the outcome is known, even if the caller has gone.
+	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_AddVersion{AddVersion: added}}
+	if err := c.Commit(context.WithoutCancel(ctx), entry); err != nil {
 		return nil, err
 	}
-	response := new(weirv1.AddVersionResponse)
 	c.View(func(m *state.Machine) {
-		for _, version := range m.Versions(added.GetKind(), added.GetName()) {
+		versions := m.Versions(added.GetKind(), added.GetName())
+		for _, version := range versions {
 			if version.Digest == added.GetDigest() {
 				response.Version = version
 			}
+		}
+		if response.Version == nil && len(versions) > 0 { // The request repeats an append that others have followed.
+			response.Version = versions[len(versions)-1]
 		}
 	})
 	hideForeignUses(ctx, c, response.Version)

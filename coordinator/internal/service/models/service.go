@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/progress"
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/internal/retention"
 	"github.com/weir-ml/weir/coordinator/internal/rollout"
 	"github.com/weir-ml/weir/coordinator/internal/routing"
@@ -31,22 +32,25 @@ type Handler struct {
 // Service holds the dependencies and in-memory state of the handlers for one term.
 type Service struct {
 	finder         *lookup.Finder
+	owners         *ownership.Registry
 	retention      *retention.Manager
 	routing        *routing.Manager
 	rollout        *rollout.Controller
 	liveness       *liveness.Monitor
 	blockedReasons *progress.BlockedReasons
 
-	scores scoreCache
+	scores    scoreCache
+	nameLocks *nameLocks
 }
 
 // New returns the service for a term.
 func New(
-	finder *lookup.Finder, retentionManager *retention.Manager, routes *routing.Manager, rollouts *rollout.Controller,
+	finder *lookup.Finder, owners *ownership.Registry, retentionManager *retention.Manager, routes *routing.Manager, rollouts *rollout.Controller,
 	monitor *liveness.Monitor, blocked *progress.BlockedReasons,
 ) *Service {
 	return &Service{
-		finder: finder, retention: retentionManager, routing: routes, rollout: rollouts, liveness: monitor, blockedReasons: blocked,
+		finder: finder, owners: owners, retention: retentionManager, routing: routes, rollout: rollouts, liveness: monitor, blockedReasons: blocked,
+		nameLocks: newNameLocks(),
 	}
 }
 

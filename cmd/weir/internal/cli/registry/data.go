@@ -108,7 +108,8 @@ func clicksWriter(clicks synth.Clicks, name string) (func(io.Writer) (synth.Trut
 }
 
 func newDataAddCommand() *cobra.Command {
-	return &cobra.Command{
+	var appends bool
+	cmd := &cobra.Command{
 		Use:   "add NAME FILE…",
 		Short: "Register files as a new version of a dataset",
 		Long: `Upload files as a new version of a dataset. Multiple files, or all files in a directory or
@@ -116,20 +117,32 @@ matched by a glob, are combined into one table. A workflow can use the dataset w
 accepts a table, as clicks@3 or clicks@latest. Adding a version triggers the schedules that
 watch this dataset.
 
+With --append, the new version also has the files of the latest one, except those with the
+same name, which are replaced.
+
 Adding the same content as the latest version does not create a new version. Adding the
 content of an older version creates a new version, which becomes the latest.`,
-		Example: "  weir data add clicks monday.csv\n  weir data add clicks 'days/*.parquet'",
+		Example: "  weir data add clicks monday.csv\n  weir data add clicks 'days/*.parquet'\n  weir data add clicks tuesday.csv --append",
 		Args:    cobra.MinimumNArgs(2),
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, control weirv1.ControlClient, args []string) error {
-			version, warnings, err := client.StoreDataWithWarnings(ctx, control, args[1:], transfer.UploadProgress())
+			request := &weirv1.AddVersionRequest{Version: &weirv1.NamedVersion{Kind: "data"}}
+			var warnings []string
+			var err error
+			if appends {
+				request.Append, warnings, err = client.StoreAppendix(ctx, control, args[1:], transfer.UploadProgress())
+			} else {
+				request.Version, warnings, err = client.StoreDataWithWarnings(ctx, control, args[1:], transfer.UploadProgress())
+			}
 			if err != nil {
 				return exitcode.Wrap(exitcode.Usage, err)
 			}
 			output.Warnings(cmd.ErrOrStderr(), warnings)
-			version.Name = args[0]
-			return register(ctx, control, version, cmd)
+			request.Version.Name = args[0]
+			return addVersion(ctx, control, request, cmd)
 		}),
 	}
+	cmd.Flags().BoolVar(&appends, "append", false, "keep the files of the latest version, except those with the same name")
+	return cmd
 }
 
 // replaceFile writes a file atomically. An existing file is left unchanged if write fails or ctx is canceled.

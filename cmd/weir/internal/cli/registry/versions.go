@@ -250,8 +250,13 @@ func (k Kind) describeSharing(name, team string, revoked bool, teams []string) s
 // register adds a version to the registry and prints it. The coordinators return the latest version instead if it has
 // the same content.
 func register(ctx context.Context, control weirv1.ControlClient, version *weirv1.NamedVersion, cmd *cobra.Command) error {
+	return addVersion(ctx, control, &weirv1.AddVersionRequest{Version: version}, cmd)
+}
+
+func addVersion(ctx context.Context, control weirv1.ControlClient, request *weirv1.AddVersionRequest, cmd *cobra.Command) error {
 	start := time.Now()
-	response, err := control.AddVersion(ctx, &weirv1.AddVersionRequest{RequestId: cmdline.NewRequestID(), Version: version})
+	request.RequestId = cmdline.NewRequestID()
+	response, err := control.AddVersion(ctx, request)
 	if err != nil {
 		return err
 	}
@@ -263,6 +268,9 @@ func register(ctx context.Context, control weirv1.ControlClient, version *weirv1
 		return err
 	} else if duplicate > 0 {
 		note = fmt.Sprintf(", with the same content as %s@%d", added.GetName(), duplicate)
+	}
+	if len(response.Replaced) > 0 && note == "" {
+		note = ", replacing " + humanize.Excerpt(humanize.List(response.Replaced, "and"), 200)
 	}
 	return output.Printf(cmd.OutOrStdout(), "%s@%d (%s)%s\n", added.GetName(), added.GetVersion(), humanize.Bytes(added.GetBytes()), note)
 }
