@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TextIO
 from urllib.parse import quote, urlencode
 
-from weir import display, frames, tensorboard
+from weir import display, frames, submission, tensorboard
 from weir.approval import Approval, decide, pending
 from weir.errors import NoOutput, NotFound, Refused, RunFailed
 from weir.transport import API
@@ -340,18 +340,22 @@ class Run(Mapping[str, Any]):
         """Delete a finished run with its child runs, logs, checkpoints, metrics and files. This cannot be undone."""
         self.cluster.call("DELETE", f"/runs/{self.id}")
 
-    def retry(self, step: str = "", without: Sequence[int | str] = ()) -> Run:
+    def retry(self, step: str = "", without: Sequence[int | str] = (), *, inputs: Mapping[str, Any] | None = None) -> Run:
         """Resume a failed or canceled run. Steps that succeeded keep their results.
 
         Args:
             step: A step to run again even if it succeeded, along with the steps that depend on it.
             without: The segments to remove from a stream, and hence from its model, by number, file name or glob. The
                 run may be active.
+            inputs: New values of inputs, as in `Cluster.submit`. The steps that use a changed one run again. A name such
+                as `"clicks@latest"` is resolved again; without it, the run keeps its version.
 
         Returns:
             The run.
         """
         request: dict[str, Any] = {"step": step}
+        if inputs:
+            request |= submission.changed_inputs(self.cluster, self.cluster.call("GET", f"/runs/{self.id}")["run"], inputs)
         if without:
             segments = self.segments(step)
             names = [without] if isinstance(without, str) else without

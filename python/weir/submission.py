@@ -41,15 +41,44 @@ def prepare(cluster: API, spec: Spec, inputs: Mapping[str, Any]) -> dict[str, An
 
 def _prepare(cluster: API, spec: Spec, inputs: Mapping[str, Any]) -> dict[str, Any]:
     directory = spec.directory or Path()
-    tables = {key: _upload_frame(cluster, value) for key, value in inputs.items() if frames.is_frame(value)}
-    values = {key: tables[key]["path"] if key in tables else _value(key, value) for key, value in inputs.items()}
+    tables, values = _values(cluster, inputs)
     request: dict[str, Any] = {"spec_name": spec.name, "spec": spec.text, "inputs": values, "workflows": {}}
     while (needs := cluster.call("POST", "/workflows/needs", request))["workflows"]:
         for path in needs["workflows"]:
             request["workflows"][path] = (directory / path).read_text("utf-8")
     locks = [_upload_lock(cluster, environment, directory) for environment in needs.get("python", [])]
+    files = _upload_inputs(cluster, needs["files"], directory, tables, values)
+    excluded = {(directory / path).resolve() for path in [spec.name, *request["workflows"]]}
+    excluded |= {Path(file["path"]).resolve() for file in files if file["bytes"] > MAX_SOURCE_BYTES}
+    code = [{"name": path, "content": _upload_code(cluster, spec, path, excluded)} for path in needs["code"]]
+    return request | {"files": files, "code": code + locks, "own_folders": True}
+
+
+def changed_inputs(cluster: API, run: Mapping[str, Any], inputs: Mapping[str, Any]) -> dict[str, Any]:
+    """Upload the files of new inputs for a run, and return the fields of the request that retries it."""
+    tables, values = _values(cluster, inputs)
+    request = {
+        "spec_name": f"spec of run {run['number']}",
+        "spec": run["spec"],
+        "inputs": run["inputs"] | values,
+        "workflows": run["workflows"],
+    }
+    needs = [needed for needed in cluster.call("POST", "/workflows/needs", request)["files"] if needed["input"] in values]
+    return {"files": _upload_inputs(cluster, needs, Path(), tables, values), "inputs": values}
+
+
+def _values(cluster: API, inputs: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Upload the data frames among inputs. Return their files, and the values of all inputs."""
+    tables = {key: _upload_frame(cluster, value) for key, value in inputs.items() if frames.is_frame(value)}
+    return tables, {key: tables[key]["path"] if key in tables else _value(key, value) for key, value in inputs.items()}
+
+
+def _upload_inputs(
+    cluster: API, needs: Iterable[Mapping[str, Any]], directory: Path, tables: Mapping[str, Any], values: dict[str, Any]
+) -> list[dict[str, Any]]:
+    """Upload the needed input files that the nodes lack, make their paths in `values` absolute, and return all of them."""
     files: list[dict[str, Any]] = []
-    for needed in needs["files"]:
+    for needed in needs:
         if "://" in needed["path"]:  # The nodes read URLs directly.
             continue
         if needed["input"] in tables:
@@ -60,10 +89,7 @@ def _prepare(cluster: API, spec: Spec, inputs: Mapping[str, Any]) -> dict[str, A
         values[needed["input"]] = os.path.normpath(path)
         files += [_describe(found) for found in _find_required(Path(values[needed["input"]]))]
     _upload(cluster, [file for file in files if not file.get("stored")])
-    excluded = {(directory / path).resolve() for path in [spec.name, *request["workflows"]]}
-    excluded |= {Path(file["path"]).resolve() for file in files if file["bytes"] > MAX_SOURCE_BYTES}
-    code = [{"name": path, "content": _upload_code(cluster, spec, path, excluded)} for path in needs["code"]]
-    return request | {"files": files, "code": code + locks, "own_folders": True}
+    return files
 
 
 def settings(values: Mapping[str, Any]) -> dict[str, Any]:

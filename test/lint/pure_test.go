@@ -14,7 +14,7 @@ import (
 var pure = []string{
 	"coordinator/state", "coordinator/schedule", "coordinator/schedule/trace",
 	"coordinator/runs/filter", "coordinator/runs/summary", "coordinator/runs/tensorboard",
-	"coordinator/internal/driftsummary", "internal/state/stateview", "internal/model/evaluation",
+	"coordinator/internal/driftsummary", "internal/state/stateview", "internal/state/runnames", "internal/model/evaluation",
 	"training", "training/codec", "training/ledger", "training/capacity", "training/profile", "training/optim", "training/server", "training/shard",
 	"training/treelog", "training/worker", "internal/runtime/relay", "internal/runtime/trainspec",
 	"workflow", "workflow/proposal", "model",

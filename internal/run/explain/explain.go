@@ -32,6 +32,8 @@ type Facts struct {
 	Earlier    *weirv1.RunSummary
 	Comparable bool
 	Models     []*weirv1.MadeModel
+	// Moved lists the names of a failed top-level run that have another version now.
+	Moved []Moved
 	// Warnings are clauses about the run's parent and child runs. See StaleParent and ChildWarnings.
 	Warnings []string
 	Now      time.Time

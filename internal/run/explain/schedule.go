@@ -14,11 +14,16 @@ func (f Facts) adviseResubmit(fix string) []*weirv1.Advice {
 	if f.Run.GetSchedule() == "" {
 		return []*weirv1.Advice{{Kind: "submit", Text: fix + " and resubmit", Command: fmt.Sprintf("weir submit FILE --from-run %d", f.Run.GetNumber())}}
 	}
+	return []*weirv1.Advice{{Kind: "command", Text: fix + " and update the schedule", Command: "weir schedule add FILE"}, f.rerunInterval()}
+}
+
+// rerunInterval returns the advice to start a new run of the schedule for the same logical time.
+func (f Facts) rerunInterval() *weirv1.Advice {
 	again := &weirv1.Advice{Kind: "command", Text: "Then trigger the schedule", Command: TriggerCommand(f.Run)}
 	if t := f.Run.GetLogicalTime(); t.GetTime() == t.GetIntervalEnd() && t.GetIntervalStart() != t.GetIntervalEnd() { // a scheduled time
 		again.Text, again.Command = "Then backfill the interval", fmt.Sprintf("weir schedule backfill %s --from %s --to %[2]s", f.Run.Schedule, t.Time)
 	}
-	return []*weirv1.Advice{{Kind: "command", Text: fix + " and update the schedule", Command: "weir schedule add FILE"}, again}
+	return again
 }
 
 // maxDataSources limits the steps that adviseNewData suggests.
@@ -40,10 +45,7 @@ func (f Facts) adviseNewData(check *weirv1.Step) (list []*weirv1.Advice) {
 				visit(source) // A deterministic operator would repeat its result.
 				continue
 			}
-			advice := f.retry("Correct the source data and rerun "+name, nil)
-			advice.Command += " --step " + name
-			advice.Request.Body = fmt.Sprintf(`{"step": %q}`, name)
-			list = append(list, advice)
+			list = append(list, f.retryFrom("Correct the source data and rerun "+name, name, f.movingInputs(source)))
 		}
 	}
 	visit(check)

@@ -109,8 +109,11 @@ func InheritNames(m *state.Machine, used, inherited []*weirv1.NameUse, inputs ma
 func NamesAfterRetry(run *weirv1.Run, used []*weirv1.NameUse, inputs map[string]string) []*weirv1.NameUse {
 	names := slices.Clone(used)
 	for _, old := range run.Names {
-		listed := slices.ContainsFunc(names, func(use *weirv1.NameUse) bool { return use.Kind == old.Kind && use.Written == old.Written })
-		if replaced := state.IsInput(old, run.Inputs) && !state.IsInput(old, inputs); !listed && !replaced {
+		isInput := state.IsInput(old, inputs) // Another input may keep the version of a name that was resolved again.
+		listed := slices.ContainsFunc(names, func(use *weirv1.NameUse) bool {
+			return use.Kind == old.Kind && use.Written == old.Written && (use.Version == old.Version || !isInput)
+		})
+		if replaced := state.IsInput(old, run.Inputs) && !isInput; !listed && !replaced {
 			names = append(names, old)
 		}
 	}

@@ -21,6 +21,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/runnames"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -42,6 +44,7 @@ func (c *call) explain(ctx context.Context, run *weirv1.Run, brief bool) (respon
 	facts.Progress = c.progress.Reports(run.Id)
 	if run.State == weirv1.RunState_RUN_STATE_FAILED {
 		facts.Failed, facts.Path = c.originOfFailure(ctx, run)
+		facts.Moved = c.movedNames(run)
 		err = c.addLog(ctx, &facts, brief)
 	}
 	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
@@ -63,6 +66,26 @@ func (c *call) explain(ctx context.Context, run *weirv1.Run, brief bool) (respon
 		response.Cause.Lines, response.Cause.Guilty = nil, -1
 	}
 	return response, err
+}
+
+// movedNames returns the names of a top-level run for which its team would get another version now.
+func (c *call) movedNames(run *weirv1.Run) (moved []explain.Moved) {
+	if run.Parent != "" || len(run.Names) == 0 {
+		return nil
+	}
+	c.ForTeam(access.TeamName(run.Team)).View(func(m *state.Machine) {
+		for _, use := range run.Names {
+			if !runnames.IsMoving(use) {
+				continue
+			}
+			// A model that the run has exported itself is no newer input.
+			now := runnames.Current(m, use)
+			if now != nil && now.Version != use.Version && (use.Kind != access.KindModel || m.ModelVersion(now.Name, now.Version).GetRunId() != run.Id) {
+				moved = append(moved, explain.Moved{Use: use, Version: now.Version})
+			}
+		}
+	})
+	return moved
 }
 
 // originOfFailure returns the run that failed first, which is run or one of its descendants, and the steps that lead to

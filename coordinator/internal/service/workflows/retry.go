@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/runnames"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
@@ -109,6 +110,9 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 			}
 		}
 		maps.Copy(other.Inputs, request.Inputs)
+		other.Names = slices.DeleteFunc(other.Names, func(use *weirv1.NameUse) bool { // A name that is given again is resolved again.
+			return runnames.IsIn(use, request.Inputs) || runnames.IsIn(use, request.Settings)
+		})
 		// The run gains access through its names, so they must be visible to its team, and not only to the caller.
 		changed, used, err := c.forTeam(access.OwnerOfRun(run).Team).recompile(other)
 		if err == nil {
@@ -130,6 +134,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		}
 		retry.Files = mergeFiles(retry.Inputs, run.Inputs, previousFiles, request.Files)
 		retry.Changed, retry.Steps = workflow.Changed(compiled, changed, previousFiles, retry.Files), c.dropMemoryGrowth(changed.Steps())
+		retry.Changed = append(retry.Changed, runnames.LoopsOfMoved(run, used, retry.Steps)...)
 		retry.Fresh = c.Has(rules.Flow) && len(unverifiedReaders(changed, retry.Files)) > 0
 		if len(request.Inputs) == 0 && !slices.ContainsFunc(slices.Collect(maps.Keys(request.Settings)), workflow.ChangesWork) {
 			retry.Changed = nil // Only resources or limits changed, so successful steps stay valid.

@@ -108,13 +108,15 @@ steps run again. A training job resumes from its last checkpoint, and a loop rer
 items that did not succeed. In a successful run, the items that max_failures tolerated run again.
 
 Use -p to change an input of the run, or --set to change a setting in the workflow.
-Steps that use the changed value run again even if they succeeded. A retry uses the code and
-workflow that were submitted with the run. After editing either, use
+Steps that use the changed value run again even if they succeeded. A retry keeps the versions
+of datasets and models, unless a name such as clicks@latest is given again. It uses the code
+and workflow that were submitted with the run. After editing either, use
 'weir submit FILE --from-run RUN'.
 
 ` + cmdline.RunHelp,
 		Example: `  weir run retry 12 --watch
   weir run retry 12 -p epochs=20  # change an input
+  weir run retry 12 -p data=clicks@latest  # read the newest version
   weir run retry 12 --without 14h.csv  # retrain a stream without a bad file
   weir run retry 12 --set train.resources.memory=8GiB
   weir run retry 12 --step evaluate  # also rerun evaluate and the steps that depend on it`,
