@@ -54,6 +54,7 @@ func (c change) startBackfill(s *weirv1.Schedule, b *weirv1.Backfill) error {
 	}
 	s.Backfill = &weirv1.Backfill{
 		Id: c.index, First: b.First, Last: b.Last, Concurrency: b.Concurrency, Rerun: b.Rerun, Total: b.Total, User: b.User, StartedAt: c.timestamp(),
+		Outdated: b.Outdated && c.Has(rules.OutdatedIntervals),
 	}
 	c.extendPeriod(s, b.First)
 	c.flushDrops(s) // An alert after the backfill would be outdated.

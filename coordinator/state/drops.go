@@ -7,6 +7,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
@@ -61,6 +62,15 @@ func (c change) flushDrops(s *weirv1.Schedule) {
 	if s.GetUnreported() != nil {
 		c.editOutboxes().Enqueue(s.Notify, intervals.Notification(s, s.Unreported))
 		s.Unreported = nil
+	}
+}
+
+// reportReplaced notifies if a run is about to be canceled while a later trigger is waiting to replace it.
+func (c change) reportReplaced(run *weirv1.Run) {
+	s := c.schedule(run.Schedule)
+	if c.Has(rules.ReplacedRuns) && s.GetRunId() == run.Id && s.Overlap == workflow.OverlapReplace && !run.Cancelling &&
+		c.HasCurrentRun(s) && slices.ContainsFunc(s.Waiting, c.IsCurrentFiring) {
+		c.editOutboxes().Enqueue(s.Notify, intervals.ReplacedNotification(s, run))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,6 +29,8 @@ type scheduleHistory struct {
 	runs                  map[string][]*weirv1.LogicalTime
 	backfilled, succeeded []*weirv1.LogicalTime
 	active                []*weirv1.Run
+	// replaced has the runs that a later trigger has canceled.
+	replaced []*weirv1.Run
 }
 
 func pick[T any](h *scheduleHistory, choices ...T) T { return choices[h.random.IntN(len(choices))] }
@@ -80,6 +83,7 @@ func (h *scheduleHistory) lead() {
 		for _, due := range stateview.DueFirings(h.Machine) {
 			if due.Replaces != "" {
 				h.mustApply(h.t, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: due.Replaces}})
+				h.replaced = append(h.replaced, h.run(h.t, due.Replaces))
 				h.active = slices.DeleteFunc(h.active, func(run *weirv1.Run) bool { return run.Id == due.Replaces })
 				continue
 			}
@@ -188,7 +192,8 @@ func TestEveryIntervalHasOneRunOrOneAlert(t *testing.T) {
 	}
 }
 
-// checkAccounts checks that each of the times is either run or dropped, and that the alerts cover exactly the drops.
+// checkAccounts checks that each of the times is either run or dropped, and that the alerts cover exactly the drops and
+// the replaced runs.
 func (h *scheduleHistory) checkAccounts(name string, times []time.Time) {
 	unaccounted, s := make(map[int64]int), h.Schedule(name)
 	for _, at := range times {
@@ -202,6 +207,16 @@ func (h *scheduleHistory) checkAccounts(name string, times []time.Time) {
 	var dropped, alerted uint64
 	for _, alert := range alerts {
 		alerted += alert.Dropped
+	}
+	for _, run := range h.replaced {
+		if run.Schedule != name {
+			continue
+		}
+		if alerted--; !slices.ContainsFunc(alerts, func(n *weirv1.Notification) bool {
+			return n.ScheduledAt.AsTime().Equal(timetable.Instant(run.LogicalTime)) && strings.Contains(n.Title, fmt.Sprintf("run %d,", run.Number))
+		}) {
+			h.t.Errorf("%s: no alert covers the replaced run %d", name, run.Number)
+		}
 	}
 	for _, drop := range s.Drops {
 		inDrop := []time.Time{drop.First.AsTime()}

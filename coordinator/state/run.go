@@ -114,6 +114,7 @@ func (c change) cancel(id string) error {
 	if workflow.RunEnded(run.State) {
 		return nil // Cancellation is idempotent.
 	}
+	c.reportReplaced(run)
 	return c.update(run, func() error { return workflow.Cancel(run, c.now) })
 }
 

@@ -158,3 +158,21 @@ func Notification(s *weirv1.Schedule, drop *weirv1.Drop) *weirv1.Notification {
 		ScheduledAt: drop.First, Dropped: drop.Count, DroppedThrough: drop.Last,
 	}
 }
+
+// ReplacedNotification returns the alert about a run that "overlap: replace" cancels.
+func ReplacedNotification(s *weirv1.Schedule, run *weirv1.Run) *weirv1.Notification {
+	at := run.FiredAt.AsTime()
+	if run.LogicalTime != nil {
+		at = timetable.Instant(run.LogicalTime)
+	}
+	command := "weir schedule trigger %s --time %s"
+	if run.Cause == "" { // a scheduled time
+		command = "weir schedule backfill %s --from %s --to %[2]s"
+	}
+	command = fmt.Sprintf(command, s.Name, at.UTC().Format(time.RFC3339))
+	return &weirv1.Notification{
+		Event: notify.StartFailure, Title: fmt.Sprintf("Schedule %s canceled run %d, so 1 interval has no result", s.Name, run.Number),
+		Cause: "a later trigger arrived while it was active, and 'overlap' is 'replace'; run '" + command + "'",
+		Team:  s.Team, Workflow: s.Name, Schedule: s.Name, ScheduledAt: timestamppb.New(at), Dropped: 1, DroppedThrough: timestamppb.New(at),
+	}
+}

@@ -252,4 +252,8 @@ const (
 const (
 	// ServeURL: the endpoint that a deploy step outputs is the URL that operators have set for the gateways, if any.
 	ServeURL Rule = 8
+	// OutdatedIntervals: a backfill can be limited to outdated intervals. It added Backfill.outdated.
+	OutdatedIntervals Rule = 8
+	// ReplacedRuns: a schedule notifies when "overlap: replace" cancels its run.
+	ReplacedRuns Rule = 8
 )
