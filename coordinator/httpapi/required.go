@@ -20,14 +20,15 @@ var requiredFields = map[string][]string{
 	"SearchLog":       {"text"},
 	"SetPriority":     {"priority"},
 	"SetSecret":       {"value"},
-	"StartBackfill":   {"from"},
+	"StartBackfill":   {}, // See conditionalFields.
 	"SubmitJob":       {"spec"},
 	"SubmitRun":       {}, // See conditionalFields.
 }
 
 // conditionalFields describes, by RPC, requirements that a list of fields cannot express.
 var conditionalFields = map[string]string{
-	"CreateToken": "`person` is required if the caller uses the cluster secret.",
-	"ScaleRun":    "Set `workers`, `servers` or both. `step` is required if the run has several unfinished training jobs.",
-	"SubmitRun":   "One of `spec`, `base` or `like` is required.",
+	"CreateToken":   "`person` is required if the caller uses the cluster secret.",
+	"ScaleRun":      "Set `workers`, `servers` or both. `step` is required if the run has several unfinished training jobs.",
+	"StartBackfill": "`from` is required unless `outdated` is set.",
+	"SubmitRun":     "One of `spec`, `base` or `like` is required.",
 }

@@ -64,7 +64,7 @@ type archive struct {
 }
 
 // schemaVersion identifies the format of the tables and summaries. An index with another version is rebuilt.
-const schemaVersion = 12
+const schemaVersion = 13
 
 // Open opens the index at path, or an in-memory index if path is empty. An unreadable index is deleted, and Follow
 // rebuilds it.

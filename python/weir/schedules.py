@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import datetime as dt
 import warnings
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from time import sleep
 from typing import Any
@@ -30,6 +30,7 @@ class Interval:
         steps: The state of each step, by name.
         failure: Why the run failed.
         dropped: Why the schedule started no run for this time, such as `"overlap"` or `"paused"`; otherwise empty.
+        outdated: Which input files were replaced, added or removed after the run read them; otherwise empty.
     """
 
     logical_time: LogicalTime
@@ -38,6 +39,7 @@ class Interval:
     steps: dict[str, str]
     failure: str
     dropped: str = ""
+    outdated: str = ""
 
 
 @dataclass(frozen=True)
@@ -49,11 +51,12 @@ class Backfill:
         succeeded: Those whose run succeeded.
         failed: Those whose run failed.
         cancelled: Those whose run was canceled.
-        skipped: Those that had succeeded or were active.
+        skipped: Those that had succeeded or were active, or that were not outdated.
         running: Those whose run is active.
         ended: Whether the backfill has ended.
         stopped: Why the backfill did not reach the end of its range.
         planned: In a dry run, the first 1,000 intervals that would run.
+        outdated: In a dry run, the first 1,000 outdated intervals of the range, whether or not they would run.
     """
 
     total: int
@@ -65,12 +68,20 @@ class Backfill:
     ended: bool
     stopped: str
     planned: tuple[LogicalTime, ...] = ()
+    outdated: tuple[Interval, ...] = ()
 
 
-def _backfill(content: dict[str, Any], planned: tuple[LogicalTime, ...] = ()) -> Backfill:
+def _interval(row: dict[str, Any], steps: Iterable[str]) -> Interval:
+    state = row["state"] if row.get("runs") else "queued" if row.get("queued") else "no run"
+    states = {name: row["steps"][name] for name in steps if name in row.get("steps", {})}
+    time, dropped = logical.parse(row["logical_time"]), row.get("dropped", "").replace("unspecified", "")
+    return Interval(time, row.get("run_number") or None, state, states, row.get("failure", ""), dropped, row.get("outdated", ""))
+
+
+def _backfill(content: dict[str, Any], planned: tuple[LogicalTime, ...] = (), outdated: tuple[Interval, ...] = ()) -> Backfill:
     counts: dict[str, Any] = {name: content.get(name, 0) for name in ("total", "succeeded", "failed", "cancelled", "skipped")}
     running, ended = len(content.get("active", ())), bool(content.get("ended_at"))
-    return Backfill(**counts, running=running, ended=ended, stopped=content.get("stopped", ""), planned=planned)
+    return Backfill(**counts, running=running, ended=ended, stopped=content.get("stopped", ""), planned=planned, outdated=outdated)
 
 
 class Schedule:
@@ -111,22 +122,32 @@ class Schedule:
         self._cluster.call("POST", f"{self._path}/remove")
 
     def backfill(
-        self, first: str | dt.date, last: str | dt.date | None = None, *, concurrency: int = 1, rerun: bool = False, dry_run: bool = False
+        self,
+        first: str | dt.date | None = None,
+        last: str | dt.date | None = None,
+        *,
+        concurrency: int = 1,
+        rerun: bool = False,
+        outdated: bool = False,
+        dry_run: bool = False,
     ) -> Backfill:
         """Start one run for each scheduled time in a range, oldest first. Call `wait_for_backfill` for the outcome.
 
         Args:
-            first: The first date or time.
+            first: The first date or time. Required unless `outdated` is set.
             last: The last date or time, which is included. Defaults to now.
             concurrency: The maximum number of concurrent runs, up to 100.
             rerun: Whether to also run intervals that have succeeded or are active, and to bypass the step cache.
+            outdated: Whether to run only the intervals whose input files have changed since their run. If there are
+                none, no backfill starts, and the result has a `total` of 0.
             dry_run: Whether to return the plan without starting anything.
         """
         request = {"from": format_time(first), "to": format_time(last), "concurrency": concurrency, "rerun": rerun, "dry_run": dry_run}
-        response = self._cluster.call("POST", f"{self._path}/backfill", request)
+        response = self._cluster.call("POST", f"{self._path}/backfill", request | ({"outdated": True} if outdated else {}))
         for warning in response.get("warnings", ()):
             warnings.warn(f"{self.name}: {warning}", stacklevel=2)
-        return _backfill(response["backfill"], tuple(map(logical.parse, response.get("planned", ()))))
+        rows = tuple(_interval(row, row.get("steps", ())) for row in response.get("outdated", ()))
+        return _backfill(response["backfill"], tuple(map(logical.parse, response.get("planned", ()))), rows)
 
     def wait_for_backfill(self) -> Backfill:
         """Block until the current backfill has ended, and return its outcome. Failed runs raise no exception."""
@@ -150,11 +171,9 @@ class Schedule:
         query: dict[str, Any] = {"from": format_time(first), "to": format_time(last), "limit": PAGE_INTERVALS}
         while True:
             page = self._cluster.call("GET", f"{self._path}/intervals", **query)
-            for row in page.get("intervals", ()):
-                state = row["state"] if row.get("runs") else "queued" if row.get("queued") else "no run"
-                steps = {name: row["steps"][name] for name in page.get("steps", ()) if name in row.get("steps", {})}
-                time, dropped = logical.parse(row["logical_time"]), row.get("dropped", "").replace("unspecified", "")
-                yield Interval(time, row.get("run_number") or None, state, steps, row.get("failure", ""), dropped)
+            for warning in page.get("warnings", ()):
+                warnings.warn(f"{self.name}: {warning}", stacklevel=2)
+            yield from (_interval(row, page.get("steps", ())) for row in page.get("intervals", ()))
             if not page.get("next_to"):
                 return
             query["to"] = page["next_to"]

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/runnames"
 )
 
 // addSchedule adds what the list of a schedule's intervals shows, so that it needs no archived records.
@@ -14,6 +16,14 @@ func addSchedule(s *weirv1.RunSummary, run *weirv1.Run) {
 	s.Schedule, s.LogicalTime = run.Schedule, run.LogicalTime
 	if s.LogicalTime == nil { // An earlier release started the run.
 		s.LogicalTime = &weirv1.LogicalTime{Time: run.FiredAt.AsTime().Format(time.RFC3339)}
+	}
+	// Only a scheduled time can be outdated. A run for an event is about the versions of that moment.
+	if t := s.LogicalTime; t.Time == t.IntervalEnd && t.IntervalStart != t.IntervalEnd {
+		for _, use := range run.Names {
+			if use.Kind == access.KindData && runnames.IsMoving(use) {
+				s.Datasets = append(s.Datasets, &weirv1.NameUse{Kind: use.Kind, Name: use.Name, Version: use.Version, Written: use.Written})
+			}
+		}
 	}
 	for _, step := range run.Steps {
 		s.StepNames, s.StepStates = append(s.StepNames, step.Name), append(s.StepStates, step.State)

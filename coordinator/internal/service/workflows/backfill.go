@@ -46,6 +46,12 @@ func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfil
 	if err != nil {
 		return nil, err
 	}
+	if request.Outdated {
+		if request, err = c.narrowToOutdated(ctx, s, table, request); request == nil {
+			nothing := &weirv1.Backfill{Outdated: true, EndedAt: timestamppb.Now()}
+			return &weirv1.StartBackfillResponse{Backfill: nothing, Zone: table.Zone().String()}, err
+		}
+	}
 	times, warnings, err := backfillTimes(s, table, request, time.Now())
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
@@ -62,19 +68,11 @@ func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfil
 	})
 	b := &weirv1.Backfill{
 		First: timestamppb.New(times[0]), Last: timestamppb.New(times[len(times)-1]), Total: uint32(len(times)),
-		Concurrency: max(request.Concurrency, 1), Rerun: request.Rerun, User: auth.CallOf(ctx).User,
+		Concurrency: max(request.Concurrency, 1), Rerun: request.Rerun, Outdated: request.Outdated, User: auth.CallOf(ctx).User,
 	}
 	response := &weirv1.StartBackfillResponse{Backfill: b, Warnings: warnings, Zone: table.Zone().String()}
 	if request.DryRun {
-		covered, err := c.coveredTimes(ctx, s, b, times)
-		for _, t := range times {
-			if covered[t.Unix()] {
-				b.Skipped++
-			} else if len(response.Planned) < maxPlanned {
-				response.Planned = append(response.Planned, intervals.Resolve(table, timeToBackfill(s, table, t)))
-			}
-		}
-		return response, err
+		return response, c.planBackfill(ctx, s, table, times, response)
 	}
 	if err := c.retention.CheckQuota(ctx, s.Team, request.RequestId); err != nil {
 		return nil, err
@@ -82,6 +80,26 @@ func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfil
 	change := &weirv1.BackfillChange{Schedule: s.Name, CreatedAt: s.CreatedAt, Change: &weirv1.BackfillChange_Start{Start: b}}
 	response.Backfill, err = c.changeBackfill(ctx, request.RequestId, change)
 	return response, err
+}
+
+// planBackfill completes the response to a dry run.
+func (c *call) planBackfill(ctx context.Context, s *weirv1.Schedule, table timetable.Timetable, times []time.Time, plan *weirv1.StartBackfillResponse) error {
+	outdated, warning, err := c.outdatedIntervals(ctx, s, table, times[0], times[len(times)-1], planPatience)
+	if err != nil {
+		return err
+	}
+	if plan.Outdated = outdated[:min(len(outdated), maxPlanned)]; warning != "" {
+		plan.Warnings = append(plan.Warnings, warning)
+	}
+	covered, err := c.coveredTimes(ctx, s, table, plan.Backfill, times)
+	for _, t := range times {
+		if covered[t.Unix()] {
+			plan.Backfill.Skipped++
+		} else if len(plan.Planned) < maxPlanned {
+			plan.Planned = append(plan.Planned, intervals.Resolve(table, timeToBackfill(s, table, t)))
+		}
+	}
+	return err
 }
 
 // backfillAction is operatorAction without the top-level steps that every run of a backfill skips.
@@ -184,7 +202,10 @@ func parseRange(table timetable.Timetable, from, to string, end time.Time) (firs
 
 // coveredTimes returns the Unix times that a backfill skips among times, which are sorted and not empty. s must have
 // been read before the call, so that a firing that has become a run since is in the index.
-func (c *call) coveredTimes(ctx context.Context, s *weirv1.Schedule, b *weirv1.Backfill, times []time.Time) (map[int64]bool, error) {
+func (c *call) coveredTimes(ctx context.Context, s *weirv1.Schedule, table timetable.Timetable, b *weirv1.Backfill, times []time.Time) (map[int64]bool, error) {
+	if b.Outdated {
+		return c.allButOutdated(ctx, s, table, times)
+	}
 	if b.Rerun {
 		return nil, nil
 	}
@@ -257,7 +278,7 @@ func (c *call) advanceBackfill(ctx context.Context, s *weirv1.Schedule) error {
 	if len(times) == 0 { // A newer time zone database has moved the last time.
 		return skip(b.Last.AsTime(), 0)
 	}
-	covered, err := c.coveredTimes(ctx, s, b, times)
+	covered, err := c.coveredTimes(ctx, s, table, b, times)
 	if err != nil {
 		return err
 	}

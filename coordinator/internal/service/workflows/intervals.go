@@ -73,11 +73,16 @@ func (h Handler) ListIntervals(ctx context.Context, request *weirv1.ListInterval
 		}
 	}
 	addScheduled(first.Add(-time.Second), last)
+	reasons, warning := c.outdatedReasons(ctx, s, withRuns[:min(len(withRuns), limit)], listPatience)
 	for _, found := range withRuns {
-		rows[found.Time.Unix()] = intervalOf(found, table)
+		row := intervalOf(found, table)
+		rows[found.Time.Unix()], row.Outdated = row, reasons[row.RunNumber]
 	}
 
 	response, bytes := new(weirv1.ListIntervalsResponse), 0
+	if warning != "" {
+		response.Warnings = []string{warning}
+	}
 	for _, at := range slices.Backward(slices.Sorted(maps.Keys(rows))) {
 		row := rows[at]
 		if len(response.Intervals) == limit || bytes > lookup.PageBytes {
@@ -125,5 +130,8 @@ func isQueued(s *weirv1.Schedule, row *weirv1.Interval, at time.Time) bool {
 		return false
 	}
 	needsRun := row.Runs == 0 || row.State == weirv1.RunState_RUN_STATE_FAILED || row.State == weirv1.RunState_RUN_STATE_CANCELLED
+	if b.Outdated {
+		needsRun = row.Outdated != ""
+	}
 	return (row.LogicalTime.Time == row.LogicalTime.IntervalEnd || intervals.ReasonAt(s, at) != 0) && (b.Rerun || needsRun)
 }

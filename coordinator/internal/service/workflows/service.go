@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/broker"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
+	"github.com/weir-ml/weir/coordinator/internal/outdated"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/coordinator/internal/retention"
 	"github.com/weir-ml/weir/internal/blob/cas"
@@ -41,6 +42,7 @@ type Service struct {
 	jobs      Jobs
 
 	inspector *inspector
+	outdated  *outdated.Checker
 }
 
 // New returns the service for a term.
@@ -50,7 +52,7 @@ func New(
 ) *Service {
 	return &Service{
 		finder: finder, owners: owners, retention: retentionManager, auditor: auditor, files: files, lister: lister, jobs: jobs,
-		inspector: newInspector(),
+		inspector: newInspector(), outdated: outdated.New(),
 	}
 }
 
@@ -88,10 +90,11 @@ type Runner struct{ c *call }
 // NewRunner returns the runner of s for a term.
 func NewRunner(t *leader.Term, s *Service) Runner { return Runner{&call{t, s}} }
 
-// Run starts child runs and scheduled runs, enforces timeouts and inspects datasets until ctx is canceled.
+// Run starts child runs and scheduled runs, enforces timeouts, and inspects and compares datasets until ctx is canceled.
 func (r Runner) Run(ctx context.Context) {
 	wait.All(ctx, r.c.startChildren, r.c.advanceLoops, r.c.driveSearches, r.c.enforceTimeouts, r.c.runSchedules,
-		r.c.runBackfills, r.c.migrateSchedules, func(ctx context.Context) { r.c.inspector.run(ctx, r.c.inspect) })
+		r.c.runBackfills, r.c.migrateSchedules, func(ctx context.Context) { r.c.inspector.run(ctx, r.c.inspect) },
+		func(ctx context.Context) { r.c.outdated.Run(ctx, r.c.Term, r.c.finder) })
 }
 
 // FindNeeds lists the local files that a workflow reads, so that a client in any language can upload them.

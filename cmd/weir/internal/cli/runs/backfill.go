@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,10 +21,10 @@ import (
 )
 
 type backfillOptions struct {
-	from, to                      string
-	concurrency                   uint32
-	rerun, dryRun, detach, cancel bool
-	format                        output.Format
+	from, to                                string
+	concurrency                             uint32
+	rerun, outdated, dryRun, detach, cancel bool
+	format                                  output.Format
 }
 
 func newBackfillCommand() *cobra.Command {
@@ -39,12 +40,16 @@ has dropped in that range run too, even if it has no cron trigger.
 that have succeeded or are active are skipped, so repeating the command runs only the failed
 and missing ones. A failed run does not stop the backfill.
 
+--outdated runs only the intervals whose input files were replaced, added or removed after
+their run read them. It needs no range.
+
 The backfill runs on the cluster, beside the schedule's current runs and at a lower priority.
 The command shows its progress, and exits with 0 if all runs succeeded, 1 if any did not, or
 3 if the backfill was cancelled. Interrupting the command does not stop the backfill. Without
 flags, the command shows the current or last backfill.`,
 		Example: `  weir schedule backfill nightly --from 2026-03-01 --to 2026-03-07 --dry-run
   weir schedule backfill nightly --from 2026-03-01 --to 2026-03-07 --concurrency 4
+  weir schedule backfill nightly --outdated
   weir schedule backfill nightly --cancel`,
 		Args: cobra.ExactArgs(1),
 		RunE: cmdline.Connected(opts.run),
@@ -54,6 +59,7 @@ flags, the command shows the current or last backfill.`,
 	flags.StringVar(&opts.to, "to", "", "last `date` or time (default: now)")
 	flags.Uint32Var(&opts.concurrency, "concurrency", 1, "maximum number of concurrent runs, up to "+strconv.Itoa(intervals.MaxBackfillConcurrency))
 	flags.BoolVar(&opts.rerun, "rerun", false, "also run the intervals that have succeeded or are active, and bypass the step cache")
+	flags.BoolVar(&opts.outdated, "outdated", false, "run only the intervals whose input files have changed since their run")
 	flags.BoolVar(&opts.dryRun, "dry-run", false, "list the intervals that would run, without starting them")
 	flags.BoolVar(&opts.detach, "detach", false, "return without waiting for the runs")
 	flags.BoolVar(&opts.cancel, "cancel", false, "stop the backfill and cancel its active runs")
@@ -66,7 +72,7 @@ func (opts *backfillOptions) run(ctx context.Context, cmd *cobra.Command, client
 	if err := opts.format.Validate(); err != nil {
 		return err
 	}
-	starts := opts.from != "" || opts.to != "" || opts.rerun || opts.dryRun || cmd.Flags().Changed("concurrency")
+	starts := opts.from != "" || opts.to != "" || opts.rerun || opts.outdated || opts.dryRun || cmd.Flags().Changed("concurrency")
 	switch {
 	case starts && opts.cancel:
 		return exitcode.Usagef("--cancel stops the whole backfill, so it takes no range or options")
@@ -83,15 +89,27 @@ func (opts *backfillOptions) run(ctx context.Context, cmd *cobra.Command, client
 	case !starts:
 		return opts.follow(ctx, out, client, name, 0)
 	}
-	response, err := client.StartBackfill(ctx, &weirv1.StartBackfillRequest{
-		RequestId: cmdline.NewRequestID(), Name: name, From: opts.from, To: opts.to, Concurrency: opts.concurrency, Rerun: opts.rerun, DryRun: opts.dryRun,
-	})
+	request := &weirv1.StartBackfillRequest{
+		Name: name, From: opts.from, To: opts.to, Concurrency: opts.concurrency, Rerun: opts.rerun, Outdated: opts.outdated, DryRun: true,
+	}
+	if opts.outdated { // An earlier release would ignore the field, and run other intervals.
+		if plan, err := client.StartBackfill(ctx, request); err != nil {
+			return err
+		} else if !plan.Backfill.GetOutdated() {
+			return exitcode.Usagef("--outdated: the cluster does not support it; upgrade the coordinators")
+		}
+	}
+	request.RequestId, request.DryRun = cmdline.NewRequestID(), opts.dryRun
+	response, err := client.StartBackfill(ctx, request)
 	if err != nil {
 		return err
 	}
 	output.Warnings(cmd.ErrOrStderr(), response.Warnings)
 	if opts.dryRun {
-		return opts.format.Write(out, response, func(w io.Writer) error { return printBackfillPlan(w, response) })
+		return opts.format.Write(out, response, func(w io.Writer) error { return printBackfillPlan(w, name, response) })
+	}
+	if response.Backfill.GetTotal() == 0 {
+		return opts.format.Write(out, response.Backfill, func(w io.Writer) error { return output.Printf(w, "no interval is outdated\n") })
 	}
 	if opts.format == "text" {
 		fmt.Fprintf(out, "backfilling %s of %s (%s), %d at a time\n  runs    weir schedule runs %[2]s\n"+
@@ -101,12 +119,24 @@ func (opts *backfillOptions) run(ctx context.Context, cmd *cobra.Command, client
 	return opts.follow(ctx, out, client, name, response.Backfill.GetId())
 }
 
-func printBackfillPlan(w io.Writer, plan *weirv1.StartBackfillResponse) error {
-	rows := [][]string{{"TIME", "INTERVAL START", "INTERVAL END"}}
-	for _, t := range plan.Planned {
-		rows = append(rows, []string{t.Time, t.IntervalStart, t.IntervalEnd})
-	}
+func printBackfillPlan(w io.Writer, name string, plan *weirv1.StartBackfillResponse) error {
 	b := plan.Backfill
+	if b.Total == 0 {
+		return output.Printf(w, "no interval is outdated\n")
+	}
+	reasons := make(map[string]string)
+	for _, interval := range plan.Outdated {
+		reasons[interval.LogicalTime.GetTime()] = interval.Outdated
+	}
+	rows := [][]string{{"TIME", "INTERVAL START", "INTERVAL END", "OUTDATED"}}
+	for _, t := range plan.Planned {
+		rows = append(rows, []string{t.Time, t.IntervalStart, t.IntervalEnd, output.OrDash(reasons[t.Time])})
+	}
+	if !slices.ContainsFunc(plan.Planned, func(t *weirv1.LogicalTime) bool { return reasons[t.Time] != "" }) {
+		for i := range rows {
+			rows[i] = rows[i][:len(rows[i])-1]
+		}
+	}
 	if len(plan.Planned) > 0 {
 		if err := output.Table(w, rows); err != nil {
 			return err
@@ -115,8 +145,29 @@ func printBackfillPlan(w io.Writer, plan *weirv1.StartBackfillResponse) error {
 	if more := int(b.Total-b.Skipped) - len(plan.Planned); more > 0 {
 		fmt.Fprintf(w, "and %d more\n", more)
 	}
-	return output.Printf(w, "would run %d of %s, and skip %d that succeeded or are active\n",
-		b.Total-b.Skipped, humanize.Amount(int(b.Total), "interval"), b.Skipped)
+	skipped := "succeeded or are active"
+	if b.Outdated {
+		skipped = "are not outdated"
+	}
+	fmt.Fprintf(w, "would run %d of %s, and skip %d that %s\n", b.Total-b.Skipped, humanize.Amount(int(b.Total), "interval"), b.Skipped, skipped)
+	rows = [][]string{{"SKIPPED", "OUTDATED"}}
+	for _, interval := range plan.Outdated {
+		if !b.Outdated && !b.Rerun && interval.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
+			rows = append(rows, []string{interval.LogicalTime.GetTime(), interval.Outdated})
+		}
+	}
+	if len(rows) == 1 {
+		return nil
+	}
+	fmt.Fprintln(w)
+	if err := output.Table(w, rows); err != nil {
+		return err
+	}
+	return output.Printf(w, "%s\n", outdatedHint(name))
+}
+
+func outdatedHint(schedule string) string {
+	return fmt.Sprintf("run the outdated intervals with 'weir schedule backfill %s --outdated'", schedule)
 }
 
 // backfillPollInterval is the time between two progress reports.
@@ -207,12 +258,17 @@ func newScheduleRunsCommand() *cobra.Command {
 			if response.GetNextTo() != "" {
 				fmt.Fprintf(cmd.ErrOrStderr(), "showing the newest %d intervals; list earlier ones with --to %s\n", len(response.Intervals), response.NextTo)
 			}
+			output.Warnings(cmd.ErrOrStderr(), response.GetWarnings())
+			if slices.ContainsFunc(response.GetIntervals(), isOutdated) {
+				fmt.Fprintln(cmd.ErrOrStderr(), outdatedHint(request.Name))
+			}
 			return listIntervals(response), err
 		})
 	cmd.Long = `List the logical times of a schedule, newest first, including dropped triggers and
 scheduled times that have no run. Times from before the schedule was added are listed only
 with --from. If a time has several runs, the row shows an active one, or else the one that
-ended last.`
+ended last. An interval is outdated if its input files were replaced, added or removed after
+that run read them.`
 	cmd.Example = "  weir schedule runs nightly\n  weir schedule runs nightly --from 2026-03-01 --to 2026-03-31 -o wide"
 	cmd.Flags().StringVar(&request.From, "from", "", "first `date` or time, in the schedule's zone")
 	cmd.Flags().StringVar(&request.To, "to", "", "last `date` or time")
@@ -220,10 +276,16 @@ ended last.`
 	return cmd
 }
 
+func isOutdated(interval *weirv1.Interval) bool { return interval.Outdated != "" }
+
 func listIntervals(response *weirv1.ListIntervalsResponse) output.List {
 	l := output.List{Value: output.Messages(response.GetIntervals()), EmptyMessage: "no intervals yet", Header: []string{"TIME", "RUN", "STATE"}}
 	for _, step := range response.GetSteps() {
 		l.Header = append(l.Header, strings.ToUpper(step))
+	}
+	anyOutdated := slices.ContainsFunc(response.GetIntervals(), isOutdated)
+	if anyOutdated {
+		l.Header = append(l.Header, "OUTDATED")
 	}
 	l.DefaultColumns = len(l.Header)
 	l.Header = append(l.Header, "INTERVAL START", "INTERVAL END", "RUNS", "FAILURE")
@@ -244,6 +306,9 @@ func listIntervals(response *weirv1.ListIntervalsResponse) output.List {
 			} else {
 				row = append(row, "-")
 			}
+		}
+		if anyOutdated {
+			row = append(row, output.OrDash(interval.Outdated))
 		}
 		l.Rows = append(l.Rows, append(row, t.GetIntervalStart(), t.GetIntervalEnd(),
 			strconv.Itoa(int(interval.Runs)), output.OrDash(output.Excerpt(interval.Failure))))

@@ -1,0 +1,111 @@
+package workflows
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/runs"
+	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/intervals"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/text/datetime/timetable"
+)
+
+// How long a request waits for the comparison of changed datasets. The loop of all backfills waits as long as a list.
+const listPatience, planPatience = 3 * time.Second, 30 * time.Second
+
+// outdatedReasons returns why the current runs of intervals are outdated, by run number. The warning is set if that is
+// not known for all of them yet.
+func (c *call) outdatedReasons(
+	ctx context.Context, s *weirv1.Schedule, found []runs.Interval, patience time.Duration,
+) (reasons map[uint64]string, warning string) {
+	current := make([]*weirv1.RunSummary, len(found))
+	for i, interval := range found {
+		current[i] = interval.Current
+	}
+	reasons, unknown := c.outdated.Check(ctx, c.ForTeam(access.TeamName(s.Team)), current, patience)
+	if unknown > 0 {
+		warning = fmt.Sprintf("%s may be outdated: the changed datasets have not been compared yet; try again shortly",
+			humanize.Amount(unknown, "more interval"))
+	}
+	return reasons, warning
+}
+
+// outdatedIntervals returns the outdated intervals in [first, last] for which no firing waits, oldest first.
+func (c *call) outdatedIntervals(
+	ctx context.Context, s *weirv1.Schedule, table timetable.Timetable, first, last time.Time, patience time.Duration,
+) (rows []*weirv1.Interval, warning string, err error) {
+	if err := c.syncIndex(ctx); err != nil {
+		return nil, "", err
+	}
+	found, err := c.Archive().Intervals(ctx, spanOf(s, first, last), maxBackfillIntervals)
+	if err != nil {
+		return nil, "", err
+	}
+	reasons, warning := c.outdatedReasons(ctx, s, found, patience)
+	for _, interval := range slices.Backward(found) {
+		isQueued := func(f *weirv1.Firing) bool { return intervals.TimeOf(f).Equal(interval.Time) }
+		if reason := reasons[interval.Current.Number]; reason != "" && !slices.ContainsFunc(s.Waiting, isQueued) {
+			row := intervalOf(interval, table)
+			row.Outdated = reason
+			rows = append(rows, row)
+		}
+	}
+	return rows, warning, nil
+}
+
+// allButOutdated is coveredTimes for a backfill of outdated intervals.
+func (c *call) allButOutdated(ctx context.Context, s *weirv1.Schedule, table timetable.Timetable, times []time.Time) (map[int64]bool, error) {
+	rows, warning, err := c.outdatedIntervals(ctx, s, table, times[0], times[len(times)-1], listPatience)
+	if err == nil && warning != "" {
+		err = status.Error(codes.FailedPrecondition, warning)
+	}
+	return allBut(times, rows), err
+}
+
+// allBut returns the Unix times that are not those of rows.
+func allBut(times []time.Time, rows []*weirv1.Interval) map[int64]bool {
+	others := make(map[int64]bool, len(times))
+	for _, t := range times {
+		others[t.Unix()] = true
+	}
+	for _, row := range rows {
+		delete(others, timetable.Instant(row.LogicalTime).Unix())
+	}
+	return others
+}
+
+// narrowToOutdated returns a request whose range is from the first to the last outdated interval in that of request, or
+// nil if there is none.
+func (c *call) narrowToOutdated(
+	ctx context.Context, s *weirv1.Schedule, table timetable.Timetable, request *weirv1.StartBackfillRequest,
+) (*weirv1.StartBackfillRequest, error) {
+	if request.Rerun {
+		return nil, status.Error(codes.InvalidArgument, "outdated: it selects some intervals, and rerun selects all; set only one of them")
+	}
+	if err := c.RequireRule(ctx, rules.OutdatedIntervals); err != nil {
+		return nil, err
+	}
+	first, last, err := parseRange(table, request.From, request.To, time.Now())
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	rows, warning, err := c.outdatedIntervals(ctx, s, table, first, last, planPatience)
+	if err == nil && warning != "" {
+		err = status.Error(codes.FailedPrecondition, warning)
+	}
+	if err != nil || len(rows) == 0 {
+		return nil, err
+	}
+	narrowed := proto.CloneOf(request)
+	narrowed.From, narrowed.To = rows[0].LogicalTime.Time, rows[len(rows)-1].LogicalTime.Time
+	return narrowed, nil
+}
