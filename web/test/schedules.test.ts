@@ -63,6 +63,38 @@ steps:
   await weir('schedule', 'rm', 'daily')
 })
 
+test('a corrected file outdates its interval until a backfill has run it', async ({ page, weir }) => {
+  const dir = mkdtempSync(join(tmpdir(), 'weir-'))
+  const [file, table] = [join(dir, 'sales.yaml'), join(dir, 'march.csv')]
+  const addSales = (amount: number) => {
+    writeFileSync(table, `day,amount\n2025-03-01,1\n2025-03-02,${amount}\n`)
+    return weir('data', 'add', 'corrected-sales', table, '--append')
+  }
+  writeFileSync(
+    file,
+    `apiVersion: weir/v1
+kind: Workflow
+name: sales
+start: [{cron: "0 0 * * *"}]
+steps: {filled: {operator: check, with: {data: corrected-sales@latest, expect: [count() > 0]}}}
+`,
+  )
+  await addSales(1)
+  await weir('schedule', 'add', file)
+  await weir('schedule', 'backfill', 'sales', '--from', '2025-03-02', '--to', '2025-03-03')
+  await addSales(2)
+  rmSync(dir, { recursive: true })
+  await page.goto('/schedules/sales?to=2025-03-04')
+  await expect(page.getByRole('row', { name: /2025-03-03 00:00/ })).toContainText('march.csv was replaced')
+  await page.getByRole('button', { name: 'Backfill…' }).click()
+  await page.getByLabel('Only outdated intervals').check()
+  await page.getByRole('button', { name: 'Preview' }).click()
+  await page.getByRole('button', { name: 'Start backfill' }).click()
+  await expect(page.getByText('Last backfill: 1 of 1 done (1 succeeded)')).toBeVisible()
+  await expect(page.getByText('march.csv was replaced')).toHaveCount(0)
+  await weir('schedule', 'rm', 'sales')
+})
+
 test('a narrow window shows every link of the navigation', async ({ page }) => {
   await page.setViewportSize({ width: 400, height: 800 })
   await page.goto('/schedules')

@@ -51,6 +51,7 @@ const rules: Record<string, Rule> = {
 export function invalidates(changes: Changes, path: string, parameters: Record<string, unknown> = {}): boolean {
   if (changes.all) return true
   if (path === '/models/{model}/report') return nonEmpty(changes.runs) // Any run may evaluate the version.
+  if (path === '/schedules/{name}/intervals' && changes.versions) return true // A new dataset version may outdate some.
   if (path.endsWith('/usage') && !path.startsWith('/runs/')) return false // These histories are polled.
   if (path === '/runs/{run}/usage') return runsRule({ ...changes, progressed: [] }, parameters, path)
   const rule = rules[path.split('/')[1] ?? '']

@@ -253,7 +253,8 @@ export interface paths {
         get?: never;
         /** Uploads a file as a new version of a dataset. */
         put: operations["addData"];
-        post?: never;
+        /** Appends a file to a dataset. The new version also has the files of the latest one, except a file with the same name. */
+        post: operations["appendData"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1772,12 +1773,16 @@ export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
         AddVersionRequest: {
+            /** @description A stored file or directory, as JSON. The new version of the dataset has its files, and those of the latest version that have other names. Only kind and name are set in version then. */
+            append?: string;
             /** @description Idempotency key. */
             request_id?: string;
             /** @description Only kind, name, value, digest and bytes are used. */
             version?: components["schemas"]["NamedVersion"];
         };
         AddVersionResponse: {
+            /** @description After an append, the names that the previous version had too. */
+            replaced?: string[];
             version?: components["schemas"]["NamedVersion"];
         };
         /** @description Advice is a suggested action: a command, plus an equivalent request or something to inspect. */
@@ -1921,6 +1926,8 @@ export interface components {
             id?: number;
             /** Format: date-time */
             last?: string;
+            /** @description All intervals are skipped except the outdated ones; see Interval.outdated. Since log format 8. */
+            outdated?: boolean;
             /** @description No interval is skipped, and the step cache is bypassed. */
             rerun?: boolean;
             skipped?: number;
@@ -3243,6 +3250,8 @@ export interface components {
             /** @description Why the run failed. */
             failure?: string;
             logical_time?: components["schemas"]["LogicalTime"];
+            /** @description Why the run is outdated: which files of its datasets were replaced, added or removed after it read them. Empty if no such change can affect this interval. */
+            outdated?: string;
             /** @description A run for this time has yet to start: it waits for the previous run, or a backfill has not reached it. */
             queued?: boolean;
             run_number?: number;
@@ -3730,6 +3739,8 @@ export interface components {
             next_to?: string;
             /** @description The names of the steps of these runs, in the order of the newest run that has them. */
             steps?: string[];
+            /** @description For example, that some intervals have not been checked for changed files yet. */
+            warnings?: string[];
         };
         ListJobsResponse: {
             /** @description Sorted by id. */
@@ -4849,7 +4860,7 @@ export interface components {
         RetryRunRequest: {
             /** @description The files that the new inputs reference. */
             files?: components["schemas"]["InputFile"][];
-            /** @description New input values as JSON. Steps that use a changed input run again, even if they succeeded. */
+            /** @description New input values as JSON. Steps that use a changed input run again, even if they succeeded. A name such as clicks@latest is resolved again, here and in settings. */
             inputs?: {
                 [key: string]: unknown;
             };
@@ -5051,6 +5062,8 @@ export interface components {
         RunSummary: {
             /** @description Number of child runs, such as the runs of a loop. */
             children?: number;
+            /** @description The datasets that a scheduled run read under an alias or as the latest version, without their values. */
+            datasets?: components["schemas"]["NameUse"][];
             deleted?: boolean;
             /** Format: date-time */
             ended_at?: string;
@@ -5545,10 +5558,12 @@ export interface components {
             concurrency?: number;
             /** @description Returns the plan and starts nothing. */
             dry_run?: boolean;
-            /** @description The range of scheduled times, including both ends. Each is a date (2026-03-01) or a time (2026-03-01T03:00) in the schedule's zone, or an RFC 3339 time. A date includes the whole day. */
+            /** @description The range of scheduled times, including both ends. Each is a date (2026-03-01) or a time (2026-03-01T03:00) in the schedule's zone, or an RFC 3339 time. A date includes the whole day. Required unless outdated is set. */
             from?: string;
             /** @description Schedule name. */
             name?: string;
+            /** @description Runs only the outdated intervals of the range, which then defaults to all times; see Interval.outdated. */
+            outdated?: boolean;
             /** @description Idempotency key. */
             request_id?: string;
             /** @description Also runs the intervals that have succeeded or are active, and bypasses the step cache. */
@@ -5559,6 +5574,8 @@ export interface components {
         StartBackfillResponse: {
             /** @description In a dry run, skipped is the number of intervals that would be skipped. */
             backfill?: components["schemas"]["Backfill"];
+            /** @description In a dry run, the first 1,000 outdated intervals of the range, whether or not they would run. */
+            outdated?: components["schemas"]["Interval"][];
             /** @description In a dry run, the first 1,000 intervals that would run. */
             planned?: components["schemas"]["LogicalTime"][];
             warnings?: string[];
@@ -6748,6 +6765,44 @@ export interface operations {
         };
     };
     addData: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description File name. The extension determines the format, as in clicks.csv. */
+                file: string;
+                /** @description Dataset name. */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/octet-stream": unknown;
+            };
+        };
+        responses: {
+            /** @description The new version, or the latest version if its content is identical. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AddVersionResponse"];
+                };
+            };
+            /** @description An error: 4xx if the request is invalid or not permitted, 5xx if the cluster cannot serve it. */
+            default: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Error"];
+                };
+            };
+        };
+    };
+    appendData: {
         parameters: {
             query?: never;
             header?: never;
@@ -9650,6 +9705,7 @@ export interface operations {
             };
             cookie?: never;
         };
+        /** @description `from` is required unless `outdated` is set. */
         requestBody: {
             content: {
                 "application/json": components["schemas"]["StartBackfillRequest"];

@@ -40,14 +40,24 @@ export function BackfillButton({ name }: { name: string }) {
 /** BackfillDialog starts a backfill after it has shown the result of a dry run with the same values. */
 function BackfillDialog({ name, onClose }: { name: string; onClose: () => void }) {
   const request = usePost('/schedules/{name}/backfill')
-  const [values, setValues] = useState({ from: '', to: '', concurrency: 1, rerun: false })
+  const [values, setValues] = useState({ from: '', to: '', concurrency: 1, rerun: false, outdated: false })
   const change = (changed: Partial<typeof values>) => {
     setValues({ ...values, ...changed })
     request.reset()
   }
   const plan = request.data?.backfill
   const count = (plan?.total ?? 0) - (plan?.skipped ?? 0)
-  const flags = `--from ${values.from} --to ${values.to} --concurrency ${values.concurrency}${values.rerun ? ' --rerun' : ''}`
+  const flags = [
+    values.from && `--from ${values.from}`,
+    values.to && `--to ${values.to}`,
+    `--concurrency ${values.concurrency}`,
+    values.rerun && '--rerun',
+    values.outdated && '--outdated',
+  ]
+    .filter(Boolean)
+    .join(' ')
+  const whySkipped = values.outdated ? 'are not outdated' : 'succeeded or are active'
+  const skipsOutdated = values.outdated || values.rerun ? 0 : request.data?.outdated?.filter(({ state }) => state === 'succeeded').length
   return (
     <Dialog title={`Backfill ${name}`} onClose={onClose}>
       <form
@@ -58,10 +68,12 @@ function BackfillDialog({ name, onClose }: { name: string; onClose: () => void }
         }}
       >
         <label>
-          First date <input type="date" required value={values.from} onChange={(event) => change({ from: event.target.value })} />
+          First date{' '}
+          <input type="date" required={!values.outdated} value={values.from} onChange={(event) => change({ from: event.target.value })} />
         </label>
         <label>
-          Last date <input type="date" required value={values.to} onChange={(event) => change({ to: event.target.value })} />
+          Last date{' '}
+          <input type="date" required={!values.outdated} value={values.to} onChange={(event) => change({ to: event.target.value })} />
         </label>
         <label>
           Concurrent runs{' '}
@@ -76,7 +88,11 @@ function BackfillDialog({ name, onClose }: { name: string; onClose: () => void }
         </label>
         <label>
           Rerun succeeded intervals{' '}
-          <input type="checkbox" checked={values.rerun} onChange={(event) => change({ rerun: event.target.checked })} />
+          <input type="checkbox" checked={values.rerun} onChange={(event) => change({ rerun: event.target.checked, outdated: false })} />
+        </label>
+        <label>
+          Only outdated intervals{' '}
+          <input type="checkbox" checked={values.outdated} onChange={(event) => change({ outdated: event.target.checked, rerun: false })} />
         </label>
         {request.error && <Notice kind="error">{request.error.message}</Notice>}
         {request.data?.warnings?.map((warning) => (
@@ -84,7 +100,10 @@ function BackfillDialog({ name, onClose }: { name: string; onClose: () => void }
         ))}
         {plan && (
           <>
-            <p>{`Intervals to run: ${count}. Skipped because they succeeded or are active: ${plan.skipped ?? 0}.`}</p>
+            <p>{`Intervals to run: ${count}. Skipped because they ${whySkipped}: ${plan.skipped ?? 0}.`}</p>
+            {Boolean(skipsOutdated) && (
+              <Notice>{`Skipped although outdated: ${skipsOutdated}. To run them, select "Only outdated intervals".`}</Notice>
+            )}
             <Command line={`weir schedule backfill ${name} ${flags}`} />
           </>
         )}

@@ -1,6 +1,6 @@
 import { Link, useParams } from 'wouter'
 import { type Schemas, useGet } from '../../api'
-import { Button, type DataColumn, DataTable, Duration, Empty, Page, QueryView, StateMark, stateLabel, useParameter } from '../../ui'
+import { Button, type DataColumn, DataTable, Duration, Empty, Notice, Page, QueryView, StateMark, stateLabel, useParameter } from '../../ui'
 import { BackfillButton, BackfillProgress } from './backfill'
 import './schedule.css'
 
@@ -15,7 +15,12 @@ function summarize(schedule: Schemas['Schedule'] | undefined, intervals: Interva
   if (!schedule) return ''
   const failed = intervals.filter((interval) => interval.state === 'failed').length
   const missing = intervals.filter((interval) => !interval.runs && !interval.queued).length
-  const problems = [failed && `${failed} failed`, missing && `${missing} ${missing === 1 ? 'has' : 'have'} no run`].filter(Boolean)
+  const outdated = intervals.filter((interval) => interval.outdated).length
+  const problems = [
+    failed && `${failed} failed`,
+    missing && `${missing} ${missing === 1 ? 'has' : 'have'} no run`,
+    outdated && `${outdated} ${outdated === 1 ? 'is' : 'are'} outdated`,
+  ].filter(Boolean)
   const triggers = `${schedule.paused ? 'Paused. Triggers' : 'Triggers'}: ${schedule.described?.join('; ')}.`
   return problems.length > 0 ? `${triggers} Of the intervals shown, ${problems.join(' and ')}.` : triggers
 }
@@ -30,6 +35,9 @@ export default function Schedule() {
   return (
     <Page title={name} sentence={summarize(schedule, query.data?.intervals ?? [])} actions={canBackfill && <BackfillButton name={name} />}>
       {schedule?.backfill && <BackfillProgress name={name} backfill={schedule.backfill} />}
+      {query.data?.warnings?.map((warning) => (
+        <Notice key={warning}>{warning}</Notice>
+      ))}
       <QueryView query={query}>
         {({ intervals = [], steps = [], next_to: older }) =>
           intervals.length === 0 ? (
@@ -58,6 +66,7 @@ function columnsFor(intervals: Interval[], steps: string[]): DataColumn<Interval
     ...steps.map((step) => ({ head: step, cell: (interval: Interval) => <StepCell interval={interval} step={step} /> })),
     { head: 'Duration', align: 'right', cell: ({ started_at: from, ended_at: to }) => from && <Duration from={from} to={to} /> },
     { head: 'Failure', cell: (interval) => interval.failure },
+    ...(intervals.some((interval) => interval.outdated) ? [{ head: 'Outdated', cell: (interval: Interval) => interval.outdated }] : []),
   ]
 }
 
@@ -72,7 +81,7 @@ const dropReasons: Partial<Record<NonNullable<Interval['dropped']>, string>> = {
   start_failure: 'the run could not start',
 }
 
-function RunCell({ interval: { runs = 0, run_number: number, state, queued, dropped } }: { interval: Interval }) {
+function RunCell({ interval: { runs = 0, run_number: number, state, queued, dropped, outdated } }: { interval: Interval }) {
   const reason = dropped && dropReasons[dropped]
   if (!runs && !queued && reason) {
     return (
@@ -85,6 +94,7 @@ function RunCell({ interval: { runs = 0, run_number: number, state, queued, drop
   return (
     <>
       <StateMark state={state} /> <Link href={`/runs/${number}`}>run {number}</Link>
+      {outdated && <strong title={outdated}> outdated</strong>}
       {runs > 1 && <span className="faint"> ({runs} runs)</span>}
       {queued && <span className="faint"> (queued again)</span>}
     </>
