@@ -130,17 +130,41 @@ func Tracing(dir string) []string {
 	return TracingVariables(strings.Split(string(content), "\x00"))
 }
 
-// Socket returns an address for the Unix socket name in dir. On Linux it works even if the full path exceeds the length
-// limit for socket addresses. The address is valid until release is called.
+// Socket returns an address for the Unix socket name in dir. It works even if the full path exceeds the length limit for
+// socket addresses. The address is valid until release is called.
 func Socket(dir, name string) (address string, release func(), err error) {
 	if runtime.GOOS != "linux" {
-		return filepath.Join(dir, name), func() {}, nil
+		return linkSocket(dir, name)
 	}
 	directory, err := os.Open(dir)
 	if err != nil {
 		return "", nil, err
 	}
 	return fmt.Sprintf("/proc/self/fd/%d/%s", directory.Fd(), name), func() { _ = directory.Close() }, nil // Nothing was written.
+}
+
+// maxSocketBytes is the length limit of a socket's address on macOS.
+const maxSocketBytes = 103
+
+// linkSocket is Socket without /proc. It shortens a long path with a link in a private directory. A relative path would
+// need a change of the working directory, which all goroutines share.
+func linkSocket(dir, name string) (address string, release func(), err error) {
+	if address = filepath.Join(dir, name); len(address) <= maxSocketBytes {
+		return address, func() {}, nil
+	}
+	if dir, err = filepath.Abs(dir); err != nil {
+		return "", nil, err
+	}
+	private, err := os.MkdirTemp("/tmp", "weir-socket-") // $TMPDIR may be too long itself.
+	if err != nil {
+		return "", nil, err
+	}
+	release = func() { _ = os.RemoveAll(private) } // It holds only the link.
+	if err := os.Symlink(dir, filepath.Join(private, "dir")); err != nil {
+		release()
+		return "", nil, err
+	}
+	return filepath.Join(private, "dir", name), release, nil
 }
 
 // replaceFile writes a file atomically: concurrent readers see either the old or the new content.

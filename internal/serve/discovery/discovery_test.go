@@ -52,22 +52,29 @@ func TestProgramOfAGateway(t *testing.T) {
 }
 
 func TestSocketInLongPath(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), strings.Repeat("deep/", 30))
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	address, release, err := Socket(dir, SocketFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer release()
-	listener, err := net.Listen("unix", address)
-	if err != nil {
-		t.Skip(err) // Not every system has a workaround for the length limit.
-	}
-	defer listener.Close()
-	if _, err := os.Stat(filepath.Join(dir, SocketFile)); err != nil {
-		t.Error(err)
+	for name, socket := range map[string]func(dir, name string) (string, func(), error){"this platform": Socket, "without /proc": linkSocket} {
+		t.Run(name, func(t *testing.T) {
+			dir := filepath.Join(t.TempDir(), strings.Repeat("deep/", 30))
+			if err := os.MkdirAll(dir, 0o700); err != nil {
+				t.Fatal(err)
+			}
+			address, release, err := socket(dir, SocketFile)
+			if err != nil {
+				t.Fatal(err)
+			}
+			listener, err := net.Listen("unix", address)
+			release()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer listener.Close()
+			if _, err := os.Stat(filepath.Join(dir, SocketFile)); err != nil {
+				t.Error(err)
+			}
+			if _, err := os.Stat(address); err == nil {
+				t.Errorf("%s exists after its release", address)
+			}
+		})
 	}
 }
 
