@@ -2,8 +2,10 @@ package plugin
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -17,16 +19,47 @@ import (
 // Interpreter returns the Python interpreter that runs user programs on this machine.
 func Interpreter() string { return cmp.Or(os.Getenv("WEIR_PYTHON"), "python3") }
 
-// PythonPackage returns shared memory that holds this release's weir Python package. Python can import from its Path
-// while it is open.
-func PythonPackage() (*shm.Memory, error) {
+// Package is a copy of this release's weir Python package. Python can import from its Path until it is closed.
+type Package struct {
+	path  string
+	close func() error
+}
+
+// Path returns the entry for PYTHONPATH.
+func (p *Package) Path() string { return p.path }
+
+// Close deletes the copy. p may be nil.
+func (p *Package) Close() error {
+	if p == nil {
+		return nil
+	}
+	return p.close()
+}
+
+// PythonPackage copies the package to shared memory, or to a temporary file on a platform without that.
+func PythonPackage() (*Package, error) {
 	content := python.Archive()
 	memory, err := shm.New(len(content))
-	if err != nil {
+	if errors.Is(err, shm.ErrUnsupported) {
+		return writePackage(content)
+	} else if err != nil {
 		return nil, fmt.Errorf("allocate memory for the weir Python package: %w", err)
 	}
 	copy(memory.Bytes(), content)
-	return memory, nil
+	return &Package{memory.Path(), memory.Close}, nil
+}
+
+func writePackage(archive []byte) (*Package, error) {
+	dir, lock, err := NewTempDir("", "weir-package-*")
+	if err != nil {
+		return nil, fmt.Errorf("write the weir Python package: %w", err)
+	}
+	// Package explain recognizes Weir's frames in a traceback by the name "python".
+	p := &Package{filepath.Join(dir, "python"), func() error { return errors.Join(os.RemoveAll(dir), lock.Close()) }}
+	if err := os.WriteFile(p.path, archive, 0o600); err != nil {
+		return nil, errors.Join(fmt.Errorf("write the weir Python package: %w", err), p.Close())
+	}
+	return p, nil
 }
 
 // Environment variables through which an agent configures the programs that its workers start.
@@ -39,7 +72,7 @@ const (
 )
 
 // PackagePath returns the path from which programs import the package returned by PythonPackage.
-func PackagePath(source *shm.Memory) string { return cmp.Or(os.Getenv(PackageVariable), source.Path()) }
+func PackagePath(source *Package) string { return cmp.Or(os.Getenv(PackageVariable), source.Path()) }
 
 // The variables of a node that specify where pretrained models come from. Commands inherit them too.
 var (

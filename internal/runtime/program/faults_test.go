@@ -61,7 +61,7 @@ func TestPythonModuleErrorsAreReported(t *testing.T) {
 			}
 			all := err.Error() + "\n" + output.String()
 			for _, part := range c.want {
-				if !strings.Contains(all, part) {
+				if !strings.Contains(strings.ToLower(all), strings.ToLower(part)) { // Only the fork server capitalizes a signal's name.
 					t.Errorf("the output lacks %q", part)
 				}
 			}

@@ -2,63 +2,20 @@ package program_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"os/exec"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/test/python"
 )
-
-// parent is a fork server with PyTorch imported, shared by all tests. TestMain stops it.
-var parent struct {
-	once    sync.Once
-	address string
-	end     func()
-}
-
-func openParent(t *testing.T, interpreter string) (address string) {
-	t.Helper()
-	parent.once.Do(func() {
-		source, err := plugin.PythonPackage()
-		if err != nil {
-			t.Fatal(err)
-		}
-		dir, err := os.MkdirTemp("", "weir-parent-")
-		if err != nil {
-			t.Fatal(err)
-		}
-		server, err := plugin.OpenForkServer(plugin.ForkServerConfig{
-			Dir: dir, Command: []string{interpreter, "-m", "weir.training.parent"},
-			Environment: plugin.Environment(os.Environ(), source.Path(), plugin.Capability()),
-			Logger:      slog.New(slog.NewTextHandler(os.Stderr, nil)),
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		ctx, cancel := context.WithCancel(context.Background())
-		var running sync.WaitGroup
-		running.Go(func() { server.Run(ctx) })
-		parent.address = server.Address()
-		parent.end = func() {
-			cancel()
-			running.Wait()
-			_ = errors.Join(source.Close(), os.RemoveAll(dir)) // Best-effort cleanup.
-		}
-	})
-	return parent.address
-}
 
 // Forked programs compute the same results as freshly started ones, including replacements for killed programs.
 func TestPythonForkedProgramsMatchFreshOnes(t *testing.T) {

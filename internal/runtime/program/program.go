@@ -65,7 +65,7 @@ type Config struct {
 type Program struct {
 	cfg        Config
 	process    *plugin.Process
-	source     *shm.Memory // holds the Python package
+	source     *plugin.Package
 	memory     *shm.Memory // scratch memory, passed to the process at startup
 	usedBytes  int         // bytes of memory allocated to the current request
 	shared     *shm.Memory // see Share
@@ -97,7 +97,7 @@ func Start(_ context.Context, cfg Config) (*Program, error) {
 }
 
 func (p *Program) start() (err error) {
-	if p.memory, err = shm.New(memoryBytes); err != nil {
+	if p.memory, err = shm.NewInherited(memoryBytes); err != nil {
 		return fmt.Errorf("memory for %s: %w", p.cfg.Program.Title(), err)
 	}
 	capability := capabilityOf(p.cfg.Numerics)

@@ -15,7 +15,7 @@ var ErrUnsupported = errors.New("shared memory is not supported on this platform
 // Memory is a shared memory segment, mapped into this process until Close.
 type Memory struct {
 	bytes []byte
-	file  *os.File // the memfd; nil in the receiving process
+	file  *os.File // nil in the receiving process
 }
 
 // Bytes returns the mapped memory, which must not be accessed after Close. Pages are allocated on first write, so the
@@ -26,5 +26,5 @@ func (m *Memory) Bytes() []byte { return m.bytes }
 func (m *Memory) File() *os.File { return m.file }
 
 // Path returns a path that other processes of the same user can open to map the memory, while this process keeps it
-// open.
+// open. It works only on Linux.
 func (m *Memory) Path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), m.file.Fd()) }

@@ -26,6 +26,9 @@ func New(size int) (*Memory, error) {
 	return m, nil
 }
 
+// NewInherited creates a segment for a child process, which inherits its File. Unlike New, it works on every platform.
+func NewInherited(size int) (*Memory, error) { return New(size) }
+
 // Renew replaces the segment with a new one that has the same addresses and content. Processes that mapped the old
 // segment keep it, and no longer share writes with this process. The memory must not be written during the call. On
 // error, nothing has changed.

@@ -7,6 +7,7 @@ import mmap
 import os
 import resource
 import struct
+import sys
 import traceback
 from collections.abc import Callable
 from pathlib import Path
@@ -63,7 +64,7 @@ def serve(load: Callable[[Path, dict[str, str]], Model]) -> None:
                     case "unload":
                         model = None
                     case "stats":
-                        response = {"bytes": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024}
+                        response = {"bytes": resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * (1 if sys.platform == "darwin" else 1024)}
                     case verb:
                         response = {"error": f"cannot handle the request {verb!r}: no model is loaded, or the request type is unknown"}
             except Refusal as refusal:

@@ -100,10 +100,9 @@ def main() -> None:
 
 def _enable_stack_dumps() -> None:
     """Dump the stack to the end of the shared memory on a crash, or when a waiting worker sends SIGUSR1."""
-    stack = os.open(f"/proc/self/fd/{MEMORY}", os.O_WRONLY | os.O_CLOEXEC)
-    os.lseek(stack, os.fstat(MEMORY).st_size - STACK_BYTES, os.SEEK_SET)
-    faulthandler.enable(stack, all_threads=False)
-    faulthandler.register(signal.SIGUSR1, stack, all_threads=False)
+    os.lseek(MEMORY, -STACK_BYTES, os.SEEK_END)  # Nothing else uses the file's position, in this process or the worker.
+    faulthandler.enable(MEMORY, all_threads=False)
+    faulthandler.register(signal.SIGUSR1, MEMORY, all_threads=False)
 
 
 def serve(requests: IO[bytes], responses: IO[bytes]) -> None:
