@@ -140,6 +140,8 @@ func (w *metricWriter) collect(o *objective, client *paramserver.Client) error {
 		return err
 	}
 	w.faults.At(fault.PointsCollected, collected)
+	scripts, _ := o.external.(*scriptPool)
+	hasLoss := !scripts.omitsLoss()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range points {
@@ -147,7 +149,7 @@ func (w *metricWriter) collect(o *objective, client *paramserver.Client) error {
 		if rate, known := w.rateAt(o.stepOf(p.Version)); known {
 			point.Values["rate"] = shortestFloat(rate)
 		}
-		if p.Records > 0 {
+		if p.Records > 0 && (p.Loss != 0 || hasLoss) {
 			point.Values["loss"] = shortestFloat(float32(p.Loss / float64(p.Records)))
 		}
 		if w.lastTimed.Time.IsZero() {

@@ -87,9 +87,11 @@ func (p *progressReporter) recordVersion(client *paramserver.Client, version uin
 	if !p.isDue(version >= total) {
 		return nil
 	}
-	return p.send(client, &weirv1.Progress{
-		Version: version, TotalVersions: total, Epoch: uint32(p.objective.plan.Epoch((version-1)*p.objective.perVersion())) + 1,
-	})
+	report := &weirv1.Progress{Version: version, TotalVersions: total}
+	if _, isScript := p.objective.external.(*scriptPool); !isScript { // Only the script knows its epochs.
+		report.Epoch = uint32(p.objective.plan.Epoch((version-1)*p.objective.perVersion())) + 1
+	}
+	return p.send(client, report)
 }
 
 func (p *progressReporter) isDue(isLast bool) bool {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
@@ -30,8 +31,8 @@ type script struct {
 	// If hasGradient is set, the shared memory holds the gradient of this training step.
 	step        uint64
 	hasGradient bool
-	hasLoss     bool // The latest gradient came with a loss.
-	done        bool // The script has left its last training loop.
+	hasLoss     atomic.Bool // The latest gradient came with a loss.
+	done        bool        // The script has left its last training loop.
 }
 
 // scriptRequest is one JSON line sent by a script.
@@ -62,7 +63,7 @@ type scriptRequest struct {
 const scriptMemory = 64 << 30
 
 func (s *scriptPool) start(replica int) (*script, error) {
-	memory, err := shm.New(scriptMemory)
+	memory, err := shm.NewInherited(scriptMemory)
 	if err != nil {
 		return nil, fmt.Errorf("allocate shared memory for the script: %w", err)
 	}
@@ -86,6 +87,16 @@ func (s *scriptPool) start(replica int) (*script, error) {
 		return nil, errors.Join(Permanent(fmt.Errorf("start %s: %w", strings.Join(s.config.Command, " "), err)), memory.Close())
 	}
 	return p, nil
+}
+
+// omitsLoss reports whether the script of replica 0 has sent its latest gradient without a loss. s may be nil.
+func (s *scriptPool) omitsLoss() bool {
+	if s == nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.running[0] != nil && !s.running[0].hasLoss.Load()
 }
 
 // leastUsedGPU returns the GPU with the fewest running scripts. s.mu must be held.

@@ -22,7 +22,6 @@ import (
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/runtime/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/runtime/warmstart"
-	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -40,8 +39,8 @@ type scriptPool struct {
 	config       workflow.ReplicateConfig
 	dir          string
 	environment  []string
-	source       *shm.Memory // holds the Python package
-	cleanup      func()      // deletes dir
+	source       *plugin.Package
+	cleanup      func() // deletes dir
 	user         *uid.User
 	edition      edition.Edition
 	gpus         int // among which the scripts are distributed
@@ -293,7 +292,7 @@ func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) error 
 	if r.index == 0 {
 		s.rates.record(t+1, r.control)
 	}
-	if p.hasLoss {
+	if p.hasLoss.Load() {
 		r.loss = *p.request.Loss
 	}
 	return nil
@@ -370,7 +369,8 @@ func (s *scriptPool) fetchGradient(replica int, t uint64, parameters []float32) 
 	if err := s.takeControl(p); err != nil {
 		return nil, Permanent(fmt.Errorf("%s: invalid optimizer control in training step %d: %w", p.title(), t, err))
 	}
-	p.step, p.hasGradient, p.hasLoss = t, true, p.request.Loss != nil
+	p.step, p.hasGradient = t, true
+	p.hasLoss.Store(p.request.Loss != nil)
 	s.loadTime.Add(int64(p.request.Loading * float64(time.Second)))
 	return p, nil
 }
@@ -473,11 +473,9 @@ func (s *scriptPool) mergeOutputs(scriptOutputs, outputs map[string]any) {
 	}
 	delete(outputs, "lost")
 	delete(outputs, "rows")
-	s.mu.Lock()
-	if p := s.running[0]; p != nil && !p.hasLoss && outputs["loss"] == 0.0 { // A nonzero loss came from another replica.
+	if outputs["loss"] == 0.0 && s.omitsLoss() { // A nonzero loss came from another replica.
 		delete(outputs, "loss")
 	}
-	s.mu.Unlock()
 	for name, value := range scriptOutputs {
 		if _, exists := outputs[name]; !exists {
 			outputs[name] = value

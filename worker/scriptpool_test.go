@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
+	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -80,7 +82,11 @@ func fakeScript(failure string) {
 		}
 		_, err = memory.WriteAt(raw.Bytes(values), second)
 		must(err)
-		must(lines.Encode(map[string]any{"verb": "step", "records": 1, "loss": values[0] * values[0]}))
+		request := map[string]any{"verb": "step", "records": 1, "loss": values[0] * values[0]}
+		if failure == "no loss" {
+			delete(request, "loss")
+		}
+		must(lines.Encode(request))
 	}
 }
 
@@ -125,9 +131,30 @@ func TestScriptsAreDeterministicUnderFaults(t *testing.T) {
 				if want.Digest != "" && got != want {
 					t.Errorf("%s, %s: got %+v, want %+v", form, name, got, want)
 				}
+				if g.progress.GetVersion() == 0 || g.progress.GetEpoch() != 0 {
+					t.Errorf("%s, %s: got the progress %v, want steps without an epoch", form, name, g.progress)
+				}
 				want = got
 			})
 		}
+	}
+}
+
+func TestScriptWithoutLossHasNoLossMetric(t *testing.T) {
+	for form, want := range map[string]bool{"one loop": true, "no loss": false} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newScriptGang(t, form)
+			g.begin(2, 2)
+			g.wait()
+			stored, err := series.Read(t.Context(), g.store, "01TEST", "train")
+			if err != nil {
+				t.Fatal(err)
+			}
+			points, _ := stored.Points(0, 0)
+			if got := slices.ContainsFunc(points, func(p series.Point) bool { _, ok := p.Values["loss"]; return ok }); got != want {
+				t.Errorf("%s: got the points %v", form, points)
+			}
+		})
 	}
 }
 

@@ -3805,8 +3805,9 @@ type Progress struct {
 	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	// Total number of training steps.
 	TotalVersions uint64 `protobuf:"varint,3,opt,name=total_versions,json=totalVersions,proto3" json:"total_versions,omitempty"`
-	Epoch         uint32 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	// Mean loss of the last training step.
+	// The epoch, counted from 1. It is 0 for a custom loop.
+	Epoch uint32 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// Mean loss of the last training step. It is 0 for a custom loop that passes no loss.
 	Loss float64 `protobuf:"fixed64,5,opt,name=loss,proto3" json:"loss,omitempty"`
 	// Throughput.
 	ExamplesPerSecond float64 `protobuf:"fixed64,6,opt,name=examples_per_second,json=examplesPerSecond,proto3" json:"examples_per_second,omitempty"`

@@ -140,6 +140,9 @@ func TestActiveRunReportsProgress(t *testing.T) {
 	if r.Sentence != "train is at step 4,810 of 10,000, about 8 min 39 s left" || r.Headway[0].GetLoss() != 0.5 || len(r.Waits) != 1 {
 		t.Errorf("got %v", r)
 	}
+	if r := Explain(Facts{Run: run, Progress: []*weirv1.Progress{{Step: "train", Version: 1, TotalVersions: 2}}, Now: noon}); r.Headway[0].Loss != nil {
+		t.Errorf("a custom loop without a loss has the progress %v", r.Headway[0])
+	}
 	run.Steps = run.Steps[1:]
 	if r := Explain(Facts{Run: run, Now: noon}); r.Sentence != "other is waiting: needs 2 CPU: run 3 has them" || r.Step != "other" || r.Advice[0].Run != 3 {
 		t.Errorf("got %v", r)

@@ -37,6 +37,11 @@ func (f Facts) waits() []*weirv1.Wait {
 	return list
 }
 
+// HasLoss reports whether a job has measured its loss. A custom loop, which reports neither epochs nor rounds, need not.
+func HasLoss(p *weirv1.Progress) bool {
+	return p.GetLoss() != 0 || p.GetEpoch() > 0 || p.GetTotalRounds() > 0
+}
+
 // progress returns the progress of the running steps.
 func (f Facts) progress() []*weirv1.Headway {
 	var list []*weirv1.Headway
@@ -56,7 +61,7 @@ func (f Facts) progress() []*weirv1.Headway {
 				}
 				h.Speed, h.SpeedUnit = p.GetExamplesPerSecond(), workflow.ThroughputUnit(step)
 				h.ScoreName, h.Score, h.BestScore = p.GetScoreName(), p.GetScore(), p.GetBestScore()
-				if h.Done > 0 {
+				if h.Done > 0 && HasLoss(p) {
 					h.Loss = proto.Float64(p.GetLoss())
 				}
 			}

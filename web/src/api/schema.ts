@@ -4516,13 +4516,14 @@ export interface components {
             contributions?: {
                 [key: string]: number;
             };
+            /** @description The epoch, counted from 1. It is 0 for a custom loop. */
             epoch?: number;
             /** @description Throughput. */
             examples_per_second?: number | string;
             fence?: components["schemas"]["Fence"];
             /** @description How the training job has spent its time so far. */
             ledger?: components["schemas"]["Ledger"];
-            /** @description Mean loss of the last training step. */
+            /** @description Mean loss of the last training step. It is 0 for a custom loop that passes no loss. */
             loss?: number | string;
             /** @description For trees: the finished boosting rounds, and their limit. A round takes a varying number of training steps, so total_versions is an estimate, and epoch is not set. */
             round?: number;

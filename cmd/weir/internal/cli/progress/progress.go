@@ -11,6 +11,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/explain"
 )
 
 // Duration formats a duration with a precision that suits its length.
@@ -51,7 +52,10 @@ func Round(value string) string {
 // Training describes a running training job, most important facts first, because a narrow terminal cuts off the end of
 // the line. unit is that of the throughput. eta is zero if it is unknown.
 func Training(p *weirv1.Progress, unit string, eta time.Duration) string {
-	parts := []string{fmt.Sprintf("step %d/%d", p.GetVersion(), p.GetTotalVersions()), fmt.Sprintf("loss %.4f", p.GetLoss())}
+	parts := []string{fmt.Sprintf("step %d/%d", p.GetVersion(), p.GetTotalVersions())}
+	if explain.HasLoss(p) {
+		parts = append(parts, fmt.Sprintf("loss %.4f", p.GetLoss()))
+	}
 	if p.GetTotalRounds() > 0 {
 		parts[0] = fmt.Sprintf("round %d/%d", p.GetRound(), p.GetTotalRounds())
 	}
@@ -64,7 +68,7 @@ func Training(p *weirv1.Progress, unit string, eta time.Duration) string {
 	if rate := p.GetExamplesPerSecond(); rate > 0 {
 		parts = append(parts, formatThroughput(rate)+" "+unit)
 	}
-	if p.GetTotalRounds() == 0 {
+	if p.GetEpoch() > 0 {
 		parts = append(parts, fmt.Sprintf("epoch %d", p.GetEpoch()))
 	}
 	if p.GetScoreName() != "" && p.GetBestScore() != p.GetScore() {

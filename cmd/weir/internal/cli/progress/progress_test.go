@@ -30,6 +30,8 @@ func TestTraining(t *testing.T) {
 		bar, want string
 	}{
 		{&weirv1.Progress{Version: 1, TotalVersions: 144, Epoch: 1, Loss: 2.3}, 0, "░░░░░░░░", "step 1/144  loss 2.3000  epoch 1"},
+		{&weirv1.Progress{Version: 1, TotalVersions: 144}, 0, "░░░░░░░░", "step 1/144"},
+		{&weirv1.Progress{Version: 1, TotalVersions: 144, Loss: 2.3}, 0, "░░░░░░░░", "step 1/144  loss 2.3000"},
 		{
 			&weirv1.Progress{Version: 72, TotalVersions: 144, Epoch: 6, Loss: 0.25, ExamplesPerSecond: 70_400}, 90 * time.Second,
 			"████░░░░", "step 72/144  loss 0.2500  ETA 1m30s  70k examples/s  epoch 6",
