@@ -5,7 +5,7 @@ func e2e(names string) map[string]string { return map[string]string{"test/e2e": 
 
 func kubernetes(names string) map[string]string { return map[string]string{"test/kubernetes": names} }
 
-// jobs is the soak. A job takes at most eight minutes, and all together at most 125. If one outgrows its time, split it
+// jobs is the soak. A job takes at most eight minutes, and all together at most 130. If one outgrows its time, split it
 // or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 1, contents: "the training protocol with fresh seeds", tests: map[string]string{
@@ -95,6 +95,7 @@ var jobs = []job{
 		"test/e2e": "TestPythonDrillOfTheDDPExample TestPythonModuleTrainsDeterministically",
 		"worker":   "TestPythonLoopPatterns",
 	}},
+	{name: "portable", minutes: 4, contents: "the tutorials with the code for macOS, and without /proc", tests: e2e("TestPythonTutorialsOnPortablePaths")},
 	{name: "torch-gangs", minutes: 5, contents: "Accelerate, FSDP, Lightning and Transformers with kills", tests: e2e(`
 		TestPythonFrameworksEndWithTheSameWeightsAfterKills`)},
 	{name: "fine-tuning", minutes: 4, contents: "pretrained models, which it downloads", tests: e2e(`TestPythonExamplesFineTune
