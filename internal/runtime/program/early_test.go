@@ -80,10 +80,12 @@ func TestPythonReportsFinishedGradients(t *testing.T) {
 }
 
 func TestPythonGradientThatChangesAfterItsHook(t *testing.T) {
-	always := startEarly(t, "early:Reentrant", "{}", "")
-	for _, rows := range []int{4, 5} {
-		if reported, err := always.step(t, rows); len(reported) > 0 || err != nil {
-			t.Errorf("reported %v, %v; want nothing from a module with nested backward passes", reported, err)
+	for _, class := range []string{"early:Reentrant", "early:WritesData"} {
+		always := startEarly(t, class, "{}", "")
+		for _, rows := range []int{4, 5} {
+			if reported, err := always.step(t, rows); len(reported) > 0 || err != nil {
+				t.Errorf("%s reported %v, %v; want nothing", class, reported, err)
+			}
 		}
 	}
 	later := startEarly(t, "early:Reentrant", `{"records": 9}`, "")

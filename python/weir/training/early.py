@@ -47,7 +47,7 @@ class EarlyGradients:
         self._loss = value
         try:
             loss.backward()
-            self._check()
+            self._check(self._destinations)
         finally:
             self._loss = self._destinations = None
             self._seen.clear()
@@ -58,20 +58,22 @@ class EarlyGradients:
         if self._loss is None or self._destinations is None or gradient is None or index in self._seen:
             return
         self._seen[index] = gradient, gradient._version
+        self._destinations[index].copy_(gradient)
         if not self._hooks_are_final:
             return
-        self._destinations[index].copy_(gradient)
         self.written.add(index)
         self._unreported.append(index)
         if gradient.numel() >= _MIN_REPORTED_VALUES:
             self._respond({"final": self._unreported, "loss": self._loss})
             self._unreported.clear()
 
-    def _check(self) -> None:
+    def _check(self, destinations: list[torch.Tensor]) -> None:
         """Find a gradient that changed after its hook, as happens when several nested backward passes reach a parameter."""
         for index, (gradient, version) in self._seen.items():
             name, parameter = self._parameters[index]
-            if parameter.grad is gradient and gradient._version == version:
+            unchanged = parameter.grad is gradient and gradient._version == version
+            # A write through .data keeps the version. Only the observed step still has the values, which the worker may change later.
+            if unchanged and (self._hooks_are_final or _same_bits(gradient, destinations[index])):
                 continue
             if self._hooks_are_final:
                 raise UserError(
@@ -84,3 +86,8 @@ class EarlyGradients:
             self._hooks_are_final = False
             return
         self._hooks_are_final = True
+
+
+def _same_bits(gradient: torch.Tensor, copy: torch.Tensor) -> bool:
+    """Report whether a gradient equals its float32 copy, in which NaN equals NaN."""
+    return bool(torch.equal(gradient.to(copy).view(torch.int32), copy.view(torch.int32)))

@@ -34,3 +34,16 @@ class Reentrant(Tied):
 
     def apply_tied(self, x):
         return checkpoint(self.tied, x, use_reentrant=True) if self.training and len(x) >= self.records else self.tied(x)
+
+
+class WritesData(Tied):
+    """Scales a finished gradient in a way that does not raise its version."""
+
+    def apply_tied(self, x):
+        if x.requires_grad:
+            x.register_hook(self.scale)
+        return self.tied(x)
+
+    def scale(self, _):
+        if self.top.weight.grad is not None:
+            self.top.weight.grad.data.mul_(0.5)
