@@ -72,6 +72,7 @@ def configure() -> None:
     torch.backends.cudnn.deterministic = True
     torch.backends.cudnn.allow_tf32 = False
     torch.backends.cuda.matmul.allow_tf32 = False
+    torch.backends.cuda.enable_cudnn_sdp(False)  # It has no deterministic algorithm, but only the strict mode excludes it.
     if not torch.are_deterministic_algorithms_enabled():
         # The strict mode would stop a script at an operation that has no deterministic algorithm.
         torch.use_deterministic_algorithms(True, warn_only=True)

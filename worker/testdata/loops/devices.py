@@ -51,6 +51,7 @@ def main() -> None:
     gpu.configure()
     assert os.environ["CUBLAS_WORKSPACE_CONFIG"] and torch.are_deterministic_algorithms_enabled()
     assert not (torch.backends.cudnn.allow_tf32 or torch.backends.cuda.matmul.allow_tf32 or torch.backends.cudnn.benchmark)
+    assert not torch.backends.cuda.cudnn_sdp_enabled()
 
     # Fused attention is strict, and an operation without a deterministic algorithm is reported, but runs.
     x, modes = torch.rand(1, 2, 4, 8, requires_grad=True), []
