@@ -2,12 +2,14 @@ package front_test
 
 import (
 	"bufio"
+	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -79,6 +81,52 @@ func TestShedRequestKeepsItsConnection(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestShedRequestOverHTTP2IsNotRead(t *testing.T) {
+	address, _ := start(t, front.Config{Handler: handler(echo), Shed: shedBusy})
+	var dials atomic.Int32
+	transport := &http.Transport{Protocols: new(http.Protocols), ExpectContinueTimeout: testTimeout}
+	transport.Protocols.SetUnencryptedHTTP2(true)
+	transport.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
+		dials.Add(1)
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	defer transport.CloseIdleConnections()
+	const size = 15 << 20 // more than the flow control window
+	for _, test := range []struct {
+		deployment, expect string
+		code, maxSent      int64
+	}{{"busy", "100-continue", 429, 0}, {"busy", "", 429, size - 1}, {"idle", "100-continue", 200, size}} {
+		body := &countingReader{Reader: strings.NewReader(strings.Repeat("x", size))}
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+address+"/v2/models/"+test.deployment+"/infer", body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if request.ContentLength = size; test.expect != "" {
+			request.Header.Set("Expect", test.expect)
+		}
+		response, err := transport.RoundTrip(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = io.Copy(io.Discard, response.Body)
+		response.Body.Close()
+		if err != nil || response.ProtoMajor != 2 || int64(response.StatusCode) != test.code || body.count.Load() > test.maxSent || dials.Load() != 1 {
+			t.Errorf("%+v: %s %s after %d bytes and %d connections, %v", test, response.Proto, response.Status, body.count.Load(), dials.Load(), err)
+		}
+	}
+}
+
+type countingReader struct {
+	io.Reader
+	count atomic.Int64
+}
+
+func (r *countingReader) Read(b []byte) (int, error) {
+	n, err := r.Reader.Read(b)
+	r.count.Add(int64(n))
+	return n, err
 }
 
 func TestRejectionsBeforeTheBody(t *testing.T) {
