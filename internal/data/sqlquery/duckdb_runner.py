@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -129,6 +130,19 @@ def run(db: Connection, request: dict[str, Any]) -> dict[str, Any]:
     return {"columns": names, "records": records, "spilled": Path(SPILL_DIRECTORY).is_dir()}
 
 
+def with_time_advice(message: str, variables: dict[str, str]) -> str:
+    """Add the remedy to an error that comes from comparing a text column with a parameter that is a date or a time."""
+    problem, newline, rest = message.partition("\n")
+    if not re.search("Cannot (compare|mix|deduce)", problem) or "VARCHAR" not in message:
+        return message
+    for value in variables.values():
+        kind = re.match(r"\[?(DATE|TIMESTAMPTZ|TIMESTAMP) ", value)
+        if kind and kind[1].removesuffix("TZ") in message:
+            remedy = f"a parameter in ISO 8601 format is a {kind[1]}, so cast the text column, as in day::{kind[1]}"
+            return f"{problem}; {remedy}{newline}{rest}"
+    return message
+
+
 def respond(request: dict[str, Any]) -> dict[str, Any]:
     remedy = f"add duckdb=={request['version']} to the step's 'python', or remove that setting"
     try:
@@ -161,7 +175,7 @@ def respond(request: dict[str, Any]) -> dict[str, Any]:
         if isinstance(error, duckdb.CatalogException) and "Table with name" in str(error):
             tables = ", ".join(request["names"] or ["none"])
             raise RefusedError(f"query: {str(error).splitlines()[0].rstrip('!')}; the step's tables are: {tables}") from None
-        raise RefusedError(f"query: {error}") from None
+        raise RefusedError(f"query: {with_time_advice(str(error), request['variables'])}") from None
 
 
 def main() -> None:

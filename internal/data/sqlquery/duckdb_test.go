@@ -97,6 +97,8 @@ func TestPythonDuckDBEngine(t *testing.T) {
 	tables = append(tables, declared)
 	values := maps.Clone(parameters)
 	values["names"], values["half"] = json.RawMessage(`["b", "c"]`), json.RawMessage(`0.5`)
+	values["n"], values["days"], values["odd"] = json.RawMessage(`2`), json.RawMessage(`["2026-03-29"]`), json.RawMessage(`["b", "') --", "a"]`)
+	const textDays = "FROM (SELECT '2026-03-29' AS d) WHERE "
 	outside := filepath.Join(dir, "costs.parquet")
 	for _, c := range []struct{ name, query, declared, want string }{
 		{
@@ -118,6 +120,16 @@ func TestPythonDuckDBEngine(t *testing.T) {
 		},
 		{"lists", "SELECT id FROM orders WHERE id IN :ids AND customer IN (SELECT value FROM json_each(:names))", "", "integer 2"},
 		{"a parameter in a pivot", `PIVOT (FROM orders WHERE "at" < :end) ON customer USING count(*) GROUP BY day ORDER BY day`, "", "date,integer 2026-03-28,1;2026-03-29,1"},
+		{"a list in a pivot", "PIVOT (SELECT 'a' AS s) ON s IN :odd USING count(*)", "", "integer,integer,integer 0,0,1"},
+		{"a list in a standard pivot", "FROM (SELECT 4 AS k) PIVOT (count(*) FOR k IN :ids)", "", "integer,integer 0,1"},
+		{
+			"constants", `SELECT count(*), :half::DECIMAL(9, :n)::VARCHAR, (SELECT count(*) FROM (FROM range(100) LIMIT :n PERCENT)) AS few
+				FROM range(9) TABLESAMPLE reservoir(:n ROWS) REPEATABLE (:n), range(9) USING SAMPLE :n ROWS (reservoir, :n)`, "", "integer,text,integer 2,0.50,2",
+		},
+		{"text and a date", textDays + "d >= :day", "", "as in day::DATE"},
+		{"text and a list of dates", textDays + "d IN :days", "", "as in day::DATE"},
+		{"text and an instant", textDays + "d BETWEEN :end AND :end", "", "as in day::TIMESTAMPTZ"},
+		{"text that is cast", textDays + "d::DATE >= :day AND d::DATE IN :days", "", "text 2026-03-29"},
 		{"a sum is exact", "SELECT sum(id) FROM orders", "", "integer 9007199254741002"},
 		{"a sum overflows", "SELECT sum(id) * 10000 AS v FROM orders", "", "result column v: 90071992547410020000 exceeds 64 bits"},
 		{"a declared type", "SELECT 1 AS v", "boolean", "boolean true"},
@@ -207,6 +219,9 @@ func TestCheckDuckDB(t *testing.T) {
 		"SELECT age(a) FROM t":                   "current time",
 		"FROM t USING SAMPLE 10% (bernoulli), t": "no seed",
 		"FROM t TABLESAMPLE reservoir(5 ROWS) REPEATABLE (1) USING SAMPLE 0.5% (system, 1)": "",
+		"FROM t USING SAMPLE :name ROWS (reservoir, 1)":                                     "set it to a number",
+		"FROM t USING SAMPLE 1% (system, :ids)":                                             "set it to a number",
+		"SELECT (FROM t USING SAMPLE 1% (system, :big)), :name":                             "",
 		"SELECT uuid()":          "must be reproducible",
 		"FROM duckdb_settings()": "must be reproducible",
 	} {

@@ -165,7 +165,8 @@ func (d *database) mayDefine(name string) bool {
 }
 
 // replaceParameters returns the query with a session variable in the place of each parameter, and adds their values to
-// variables. Unlike DuckDB's own parameters, variables also work in PIVOT. No value becomes part of the query's text.
+// variables. Unlike DuckDB's own parameters, variables also work in PIVOT. Only numbers become part of the query's text,
+// where the grammar requires a constant.
 func (d *database) replaceParameters(variables map[string]string) (string, error) {
 	var text strings.Builder
 	names, end := slices.Sorted(maps.Keys(d.query.Parameters)), 0
@@ -186,10 +187,27 @@ func (d *database) replaceParameters(variables map[string]string) (string, error
 		variable := fmt.Sprintf("%s_%d", t.text, index) // The names of variables ignore case.
 		variables[variable] = literalOf(value)
 		replacement := "getvariable('" + variable + "')"
-		if _, isList := value.([]any); isList && d.tokens.at(i-2).is("json_each") && d.tokens.at(i-1).is("(") && d.tokens.at(i+1).is(")") {
+		items, isList := value.([]any)
+		switch {
+		case d.tokens.needsConstant(i):
+			if number, ok := value.(json.Number); ok && number[0] != '-' {
+				replacement = " " + number.String() + " "
+			} else if reference, _ := value.(string); !strings.Contains(reference, "${") { // Otherwise it is not resolved yet.
+				return "", d.errorAt(t, "the parameter %s is %s; set it to a number that is not negative", t.text, d.query.Parameters[t.text])
+			}
+		case isList && d.tokens.listsPivotValues(i):
+			if len(items) == 0 {
+				return "", d.errorAt(t, "the parameter %s is empty; list at least one value for the PIVOT", t.text)
+			}
+			elements := make([]string, len(items))
+			for n := range items {
+				elements[n] = fmt.Sprintf("%s[%d]", replacement, n+1)
+			}
+			replacement = "(" + strings.Join(elements, ", ") + ")"
+		case isList && d.tokens.at(i-2).is("json_each") && d.tokens.at(i-1).is("(") && d.tokens.at(i+1).is(")"):
 			// DuckDB's json_each returns JSON, in which a string keeps its quotes.
 			t.start, t.end, replacement = d.tokens[i-2].start, d.tokens[i+1].end, "(SELECT unnest("+replacement+") AS value)"
-		} else if d.tokens.at(i - 1).is("INTERVAL") {
+		case d.tokens.at(i - 1).is("INTERVAL"):
 			replacement = "(" + replacement + ")"
 		}
 		text.WriteString(d.query.Text[end:t.start] + replacement)
@@ -200,6 +218,41 @@ func (d *database) replaceParameters(variables map[string]string) (string, error
 		last = d.tokens[i].start // DuckDB nests the query, and would not remove a semicolon that precedes a comment.
 	}
 	return text.String() + d.query.Text[end:last], nil
+}
+
+// needsConstant reports whether the token at i is where DuckDB accepts only a literal number: in a sampling clause, before
+// PERCENT, or in a type such as DECIMAL(9, 2).
+func (list tokens) needsConstant(i int) bool {
+	opener := list[i].opener
+	if list.at(i+1).is("PERCENT") || list.at(opener-1).is("DECIMAL", "NUMERIC", "VARCHAR", "REPEATABLE") {
+		return true
+	}
+	for j := i - 1; j >= 0; j-- {
+		switch t := list[j]; {
+		case t.is("TABLESAMPLE") || t.is("SAMPLE") && list.at(j-1).is("USING"):
+			return t.opener == opener || t.opener == list.at(opener).opener
+		case t.is(",") && t.opener == opener && opener >= 0 && j == opener+2: // (bernoulli, 42)
+		case t.kind != numberToken && t.kind != parameterToken && !t.is("(", ".", "%", "PERCENT", "ROWS", "system", "bernoulli", "reservoir"):
+			return false
+		}
+	}
+	return false
+}
+
+// listsPivotValues reports whether the token at i follows "PIVOT t ON a IN" or "PIVOT (sum(x) FOR a IN".
+func (list tokens) listsPivotValues(i int) bool {
+	opener := list[i].opener
+	var clauses []string
+	for _, t := range list[opener+1 : i] {
+		if t.opener == opener && t.is("PIVOT", "ON", "FOR", "JOIN", "USING", "SELECT", "WHERE", "BY") {
+			clauses = append(clauses, fold(t.text))
+		}
+	}
+	n := len(clauses)
+	if n == 0 || !list.at(i-1).is("IN") {
+		return false
+	}
+	return clauses[n-1] == "for" && list.at(opener-1).is("PIVOT") || clauses[n-1] == "on" && slices.Contains(clauses, "pivot") && clauses[n-2] != "join"
 }
 
 func (d *database) unknownParameter(t token) error {
