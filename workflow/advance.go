@@ -352,6 +352,9 @@ func (p *planner) queue(i int, failed bool) bool {
 	var missing *missingValueError
 	if step.When != "" {
 		holds, explanation, err := expression.EvaluateCondition(step.When, failed, inlineValues{p})
+		if nonFinite, ok := errors.AsType[*expression.NonFiniteError](err); ok && p.run.GetLogFormat() >= nonFiniteFormat {
+			err = errors.New(nonFinite.Advice)
+		}
 		switch {
 		case errors.As(err, &missing):
 			return p.skip(i, missing.Error())
@@ -461,6 +464,9 @@ func (p *planner) outputs() (map[string]string, error) {
 func (p *planner) index(name string) int {
 	return slices.IndexFunc(p.run.Steps, func(s *weirv1.Step) bool { return s.Name == name })
 }
+
+// nonFiniteFormat is the log format of rules.NonFiniteConditions.
+const nonFiniteFormat = 8
 
 // flowFormat is the log format of rules.Flow.
 const flowFormat = 6

@@ -39,6 +39,25 @@ func simulateAt(t *testing.T, format uint32, steps string, mutators ...func(*wei
 	return run, executed
 }
 
+func TestConditionNamesNonFiniteValue(t *testing.T) {
+	for _, test := range []struct {
+		format                 uint32
+		value, condition, want string
+	}{
+		{8, `"NaN"`, "steps.a.value < 1", "steps.a.value is NaN; fix the step that computes it, or write float(steps.a.value) to compare it anyway"},
+		{8, `{"x": ["-Infinity"]}`, "abs(steps.a.value.x[0]) < 1", "steps.a.value.x[0] is -Infinity; fix"},
+		{8, `"NaN"`, "float(steps.a.value) < 1", "is false"},
+		{8, `{"x": "NaN", "y": "low"}`, "steps.a.value.y < 1", "invalid operation"},
+		{7, `"NaN"`, "steps.a.value < 1", "invalid operation: string < integer"},
+	} {
+		run, _ := simulateAt(t, test.format, "  a: {operator: command, with: {command: [output, '"+test.value+"']}}\n"+
+			"  b: {operator: command, when: '"+test.condition+"', with: {command: [b]}}\n")
+		if got := run.Steps[1].GetReason(); !strings.Contains(got, test.want) {
+			t.Errorf("%+v: got the reason %q", test, got)
+		}
+	}
+}
+
 func TestTransitionsFollowTheFormatOfTheRun(t *testing.T) {
 	const (
 		empty  = "  list: {operator: command, with: {command: [output, '[]']}}\n"

@@ -250,6 +250,9 @@ const (
 
 // Rules introduced by format 8.
 const (
+	// NonFiniteConditions: a step whose condition uses NaN or an infinity as a number fails with a reason that names the
+	// value. Without the rule, the reason is a mismatch of types.
+	NonFiniteConditions Rule = 8
 	// ServeURL: the endpoint that a deploy step outputs is the URL that operators have set for the gateways, if any.
 	ServeURL Rule = 8
 )

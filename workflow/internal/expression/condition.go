@@ -268,15 +268,21 @@ func EvaluateCondition(source string, failed bool, values Environment) (holds bo
 		end = r.End
 	}
 	text.WriteString(string(runes[end:]))
+	if holds, err = evaluateIn(source, env); err != nil {
+		return false, "", blameNonFinite(err, source, env)
+	}
+	if situation != "" {
+		return holds, situation + ", '" + text.String() + "'", nil
+	}
+	return holds, text.String(), nil
+}
+
+func evaluateIn(source string, env map[string]any) (bool, error) {
 	evaluate, err := CompileCondition(source, env)
 	if err != nil {
-		return false, "", err
+		return false, err
 	}
-	holds, err = evaluate(env)
-	if situation != "" {
-		return holds, situation + ", '" + text.String() + "'", err
-	}
-	return holds, text.String(), err
+	return evaluate(env)
 }
 
 // SetPath stores value at path in the nested maps of env.
