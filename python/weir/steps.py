@@ -445,13 +445,15 @@ def workflow(name: str, /, **inputs: Any) -> graph.Outputs:
 class Split(graph.Outputs):
     """Outputs of split."""
 
-    _kinds = {"train": "dataset", "validation": "dataset", "test": "dataset", "records": "integer", "bad_records": "integer", "merged_values": "integer"}
+    _kinds = {"train": "dataset", "validation": "dataset", "test": "dataset", "all": "dataset", "records": "integer", "bad_records": "integer", "merged_values": "integer"}
     train: Dataset
     """Training set."""
     validation: Dataset
     """Validation set."""
     test: Dataset
     """Test set."""
+    all: Dataset
+    """The records of all three sets, with normalization and imputation computed from all of them. Use it to refit an evaluated model."""
     records: int
     """Total number of records in all sets."""
     bad_records: int
@@ -477,6 +479,7 @@ def split(
     holdout_rows: Literal["random", "last"] | None = None,
     hold_out: Literal["random", "last"] | None = None,
     validation: float | None = None,
+    all: bool | None = None,
     stratify: bool | None = None,
     folds: int | None = None,
     fold: int | None = None,
@@ -513,6 +516,7 @@ def split(
     holdout_rows: Which records to hold out: 'random' takes a random sample, and 'last' takes the last records, which suits data that is sorted by time. Default: "random".
     hold_out: Same as holdout_rows, which is the preferred name.
     validation: Fraction of the records to use as a validation set, for early stopping and model selection without using the test set. These records are taken from the training set; with 'holdout_rows: last', they are the records immediately before the test set. Default: no validation set.
+    all: Compute the output 'all', which takes another pass over the data. Default: true if the workflow references that output.
     stratify: Give each class its exact share of the training, validation and test sets. A numeric label is stratified by its deciles. See docs/guides/splits.md.
     folds: Number of folds for cross-validation. The records are divided into that many disjoint parts of equal size, and 'fold' selects the one that is the test set. 'holdout' and 'test' must be omitted.
     fold: Fold that is the test set, from 1 to 'folds'. To run all folds, put the steps in a loop and set this to ${each.fold}.
@@ -574,6 +578,7 @@ def train(
     from_: Model | str | None = None,
     optimizer_state: bool | None = None,
     again: bool | None = None,
+    refit: Model | str | None = None,
     model: TrainModel | type[Any] | None = None,
     catalog: TrainCatalog | None = None,
     negatives: TrainNegatives | None = None,
@@ -613,6 +618,7 @@ def train(
     from_: Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same. A PyTorch module cannot gain classes or lose columns.
     optimizer_state: For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned.
     again: For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected.
+    refit: Model of another train step to train again from the start on more data, usually ${steps.split.all}. The step gets all settings and resources of that step, so it takes only 'data' besides. It keeps the rounds or epochs that validation selected, and a decision threshold. In the registry, the new model carries the evaluation of the earlier one.
     model: Model architecture. Without 'layers', the model is linear: softmax, logistic or linear regression, depending on the label.
     catalog: Train a retrieval model, which finds the best items of a catalog for a query. The data has no label: each record is a query and the item that it chose. See docs/guides/retrieval.md.
     negatives: For 'catalog': the items with which the chosen item of a record is compared.
@@ -716,6 +722,7 @@ def evaluate(
     weight: str | None = None,
     group: str | None = None,
     label: str | None = None,
+    zero_as_missing: bool | None = None,
     **options: Unpack[Options],
 ) -> Evaluate:
     """Compute metrics and an evaluation report for a model on held-out data.
@@ -730,6 +737,7 @@ def evaluate(
     weight: Column or formula that gives the weight of each record, if the data is a table. Default: the weight that Weir trained the model with, if the table has its columns.
     group: Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it.
     label: For a model with several labels: the label that the outputs and the report describe. Default: the first.
+    zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
     """
     return _add(Evaluate, "evaluate", locals())
 
@@ -737,9 +745,11 @@ def evaluate(
 class Export(graph.Outputs):
     """Outputs of export."""
 
-    _kinds = {"model": "exported model"}
+    _kinds = {"model": "exported model", "refit_of": "string"}
     model: Model
     """Registered model version."""
+    refit_of: str
+    """For a refitted model: digest of the model whose evaluation it carries."""
 
 
 def export(
@@ -873,7 +883,7 @@ def command(
 class Compare(graph.Outputs):
     """Outputs of compare."""
 
-    _kinds = {"better": "boolean", "difference": "number", "low": "number", "high": "number", "score": "number", "score_against": "number", "metric": "string", "records": "integer"}
+    _kinds = {"better": "boolean", "difference": "number", "low": "number", "high": "number", "score": "number", "score_against": "number", "metric": "string", "records": "integer", "left_out": "integer"}
     better: bool
     """Whether the new model should replace the baseline."""
     difference: float
@@ -889,7 +899,9 @@ class Compare(graph.Outputs):
     metric: str
     """Name of the metric."""
     records: int
-    """Number of records."""
+    """Number of records that were scored."""
+    left_out: int
+    """Number of records that were left out, because a model was trained on them."""
 
 
 def compare(
@@ -902,11 +914,12 @@ def compare(
     at_least: float | None = None,
     tolerance: float | None = None,
     label: str | None = None,
+    zero_as_missing: bool | None = None,
     **options: Unpack[Options],
 ) -> Compare:
     """Test whether a model is significantly better than a baseline. Both models are scored on the same records.
 
-    data: Data to compare on: the test set of a split step, or a table such as clicks-exam@1. Neither model should have been trained on it.
+    data: Data to compare on: the test set of a split step, or a table such as clicks-exam@1. Records that Weir trained either model on are left out.
     model: New model.
     against: Baseline model. If there is no baseline yet, the new model counts as better.
     metric: Metric to compare. Default: the metric that matches the model's objective, which is log_loss for classification, rmse for regression, pinball_loss, poisson_deviance or tweedie_deviance for the quantile, poisson or tweedie loss, and auc or group_auc for ranking.
@@ -914,6 +927,7 @@ def compare(
     at_least: Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement.
     tolerance: Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily.
     label: For a model with several labels: the label by which the models are compared. Default: the first.
+    zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
     """
     return _add(Compare, "compare", locals())
 
@@ -940,6 +954,7 @@ def predict(
     top: int | None = None,
     exclude: str | None = None,
     to: str | None = None,
+    zero_as_missing: bool | None = None,
     **options: Unpack[Options],
 ) -> Predict:
     """Run batch inference on a table, with the same results as online requests. The output table keeps the order of the records and adds a 'prediction' column and, for classification, one probability column per class, such as probability_yes. An interrupted step resumes where it stopped.
@@ -952,6 +967,7 @@ def predict(
     top: For a model with a catalog: number of items to retrieve for each record. They are written to the columns prediction_1, score_1, prediction_2 and so on, best first.
     exclude: With 'top': column that lists the items to omit for each record, separated by |.
     to: Name of the output file. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst. Default: "predictions.csv".
+    zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
     """
     return _add(Predict, "predict", locals())
 
@@ -1120,6 +1136,7 @@ def decision_threshold(
     min_recall: float | None = None,
     value: float | None = None,
     positive: str | None = None,
+    zero_as_missing: bool | None = None,
     **options: Unpack[Options],
 ) -> DecisionThreshold:
     """Choose the probability from which a binary classifier predicts its positive class. By default, the threshold maximizes F1.
@@ -1130,6 +1147,7 @@ def decision_threshold(
     min_recall: Maximize precision, with at least this recall.
     value: Use this threshold, and only measure its precision and recall.
     positive: Class to detect. Default: the class of the threshold that the model already has, or else the second class.
+    zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
     """
     return _add(DecisionThreshold, "decision_threshold", locals())
 

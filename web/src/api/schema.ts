@@ -3150,6 +3150,8 @@ export interface components {
             evaluated_at?: string;
             /** @description The version that the request's model resolved to; unset for a request by run. */
             model?: string;
+            /** @description Set if the version was refitted on more data and has no report of its own: the digest of the model that was evaluated in its place. */
+            refit_of?: string;
             /** @description The report as JSON. The evaluation guide describes its fields. */
             report?: unknown;
             /** @description Number of the run, and name of the step, that produced the report. */
@@ -4149,6 +4151,8 @@ export interface components {
             model?: string;
             /** @description Directory of the exported files in the blob store. */
             prefix?: string;
+            /** @description Output only, and set together with run. If the version was refitted on more data, the digest of the model that was evaluated in its place, and to which score belongs. */
+            refit_of?: string;
             /** @description Number of the run that produced the version. run, metric, score and lower_is_better are set only in responses about a single model, and only if the run is known. */
             run?: number;
             run_id?: string;
