@@ -4,7 +4,10 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"math"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -12,17 +15,33 @@ import (
 )
 
 // Fingerprints passes a hash of each record to visit, in the order of Open. It covers the inputs and the label as the
-// schema reads them, so it depends neither on the format of the files nor on their other columns. The hashes are stored,
-// so they must not change.
-func (d Dataset) Fingerprints(ctx context.Context, open Opener, visit func(fingerprint uint64)) error {
+// schema reads them, except the ignored numeric columns, so it depends neither on the format of the files nor on their
+// other columns. The hashes are stored, so they must not change.
+func (d Dataset) Fingerprints(ctx context.Context, open Opener, ignored []string, visit func(fingerprint uint64)) error {
 	b, err := newBuilder(d)
 	if err != nil {
 		return err
 	}
 	var decoded []uint64 // Raw values take a second pass.
-	b.onBlock = func(block *tabular.Block) { block.Hash(visit) }
+	onHash, numeric := visit, d.Schema.Numeric()
 	if len(d.Schema.Raw) > 0 {
-		b.onBlock = func(block *tabular.Block) { block.Hash(func(hash uint64) { decoded = append(decoded, hash) }) }
+		onHash = func(hash uint64) { decoded = append(decoded, hash) }
+	}
+	isIgnored := make([]bool, len(numeric)+d.Schema.NumTargets()+1)
+	for i, f := range numeric {
+		isIgnored[i] = slices.Contains(ignored, f.Name)
+	}
+	b.onBlock = func(block *tabular.Block) {
+		for row := range slices.Chunk(block.Features, max(len(block.Features)/max(block.Rows, 1), 1)) {
+			for i, x := range row {
+				if x == 0 || isIgnored[i] { // Tools differ in whether they keep the sign of a zero, and the bits of a NaN.
+					row[i] = 0
+				} else if x != x {
+					row[i] = float32(math.NaN())
+				}
+			}
+		}
+		block.Hash(onHash)
 	}
 	if err := b.readFiles(ctx, open); err != nil || len(d.Schema.Raw) == 0 {
 		return err
@@ -36,6 +55,34 @@ func (d Dataset) Fingerprints(ctx context.Context, open Opener, visit func(finge
 		visit(xxhash.Sum64(encoded))
 		return nil
 	})
+}
+
+// RowCounters returns the numeric columns that number the first records from 0 or 1. Such a column starts again in every
+// export of a table, so the same record has another value there.
+func (d Dataset) RowCounters(ctx context.Context, open Opener) (names []string, err error) {
+	const minRecords = 20
+	b, err := newBuilder(d)
+	if err != nil || len(d.Files) == 0 {
+		return nil, err
+	}
+	open, f := withoutContent(open, d.Files[0])
+	_, err = scan(ctx, open, f, d.rules(), b.binder(&tabular.BadRecords{Allowed: d.BadRecords}), func(block *tabular.Block) error {
+		width := len(block.Features) / max(block.Rows, 1)
+		for i, feature := range d.Schema.Numeric() {
+			counts := block.Rows >= minRecords && (block.Features[i] == 0 || block.Features[i] == 1)
+			for row := 1; counts && row < minRecords; row++ {
+				counts = block.Features[row*width+i] == block.Features[i]+float32(row)
+			}
+			if counts {
+				names = append(names, feature.Name)
+			}
+		}
+		return errEnough
+	})
+	if errors.Is(err, errEnough) {
+		return names, nil
+	}
+	return nil, err
 }
 
 // FingerprintColumns identifies the columns that Fingerprints covers.

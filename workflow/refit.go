@@ -102,8 +102,13 @@ func inherit(own, from *syntax.Node, except []string) *syntax.Node {
 func (c *compiler) markAllRecords(section *syntax.Node) *syntax.Node {
 	for _, f := range section.Fields {
 		with := f.Value.Get("with")
-		if operator.OfStep(f.Value).Splits && with.FieldsOrNil() != nil && with.Get("all") == nil && c.root.Mentions("steps."+f.Name+".all") {
+		if !operator.OfStep(f.Value).Splits || with.FieldsOrNil() == nil || !c.root.Mentions("steps."+f.Name+".all") {
+			continue
+		}
+		if all := with.Get("all"); all == nil {
 			section = withSetting(section, f, "all", syntax.Node{Form: syntax.FormBoolean, Value: true, Text: "true"})
+		} else if all.Value == false && section.Mentions("steps."+f.Name+".all") {
+			c.Report(all.At, "'all' is false, but a step uses that output; remove the setting, or remove the refit and export the evaluated model")
 		}
 	}
 	return section

@@ -55,6 +55,7 @@ func TestRefitMistakes(t *testing.T) {
 		{`, data: "${steps.split.all}"`, ``, "'refit' requires 'data'"},
 		{`refit: "${steps.train.model}"`, `refit: clicks@latest`, "must be the model of a train step"},
 		{`refit: "${steps.train.model}"`, `refit: "${steps.refit.model}"`, "must be the model of a train step"},
+		{`validation: 0.1`, `validation: 0.1, all: false`, "a step uses that output"},
 		{`validation: 0.1`, `follow: true`, "a stream has no output 'all'"},
 	} {
 		_, err := workflow.Compile("refit.yaml", edit.First(refitSpec, c.old, c.new), workflow.Options{})

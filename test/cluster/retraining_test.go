@@ -235,3 +235,36 @@ func TestCompareReportsRecordsThatItCannotLeaveOut(t *testing.T) {
 		}
 	})
 }
+
+func TestRecordsAreRecognizedInAnotherExport(t *testing.T) {
+	t.Parallel()
+	const night = `
+  split: {operator: split, with: {data: "${inputs.data}", label: cost, predict: number, holdout_rows: last}}
+  train: {operator: train, with: {data: "${steps.split.train}", model: {trees: {rounds: 2}}}}
+  compare: {operator: compare, with: {data: "${steps.split.test}", model: "${steps.train.model}", against: NAME@latest or none}}
+  export: {operator: export, with: {model: "${steps.train.model}", name: NAME}}`
+	// table numbers its records from 0 in the first column. Its test set is the last fifth.
+	table := func(record func(i int) string, first, last int) map[string][]string {
+		var lines []string
+		for i := range 100 {
+			lines = append(lines, fmt.Sprintf("%d,1,%s", i, record(first+(last-first)*i/99)))
+		}
+		return map[string][]string{"data": lines}
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newRetraining(t)
+		steps := strings.ReplaceAll(night, "NAME", "distinct")
+		c.run(steps, table(func(i int) string { return fmt.Sprintf("-0.0,%d", i) }, 0, 99))
+		// The test set has the records 89 down to 70, of which the first model was trained on those below 80.
+		if got, notes := c.run(steps, table(func(i int) string { return fmt.Sprintf("0,%d", i) }, 169, 70)); got["compare.left_out"] != "10" {
+			t.Errorf("with new row numbers and unsigned zeros, %s records are left out, want 10; %s", got["compare.left_out"], notes)
+		}
+
+		steps = strings.ReplaceAll(steps, "distinct", "few")
+		few := func(i int) string { return fmt.Sprintf("%d,%d", i%2, i%3) }
+		c.run(steps, table(few, 0, 99))
+		if _, notes := c.run(steps, table(few, 1, 100)); !strings.Contains(notes, "too few distinct records to detect whether the baseline") {
+			t.Errorf("with six distinct records, the notes are %q", notes)
+		}
+	})
+}

@@ -55,7 +55,7 @@ func TestGeneratedWorkflowDeploysModelOfLatestRecords(t *testing.T) {
 	if rmse := math.Sqrt(squares / later); rmse > 2*noise {
 		t.Errorf("the deployed model has an RMSE of %.1f on the following days", rmse)
 	}
-	c.mustPrint(t, "model show late-trend", "carries the evaluation of model "+evaluated[:12])
+	c.mustPrint(t, "model show late-trend", "records of model "+evaluated[:12])
 	if report := c.weir(t, "model", "report", "late-trend"); report.code != 0 || !strings.Contains(report.stderr, evaluated[:12]) {
 		t.Errorf("the report does not name the evaluated model: %s", report.stderr)
 	}

@@ -22,6 +22,8 @@ type File struct {
 	Team string `json:"team,omitempty"`
 	// Columns identifies what the fingerprints cover. Fingerprints of other columns never match.
 	Columns string `json:"columns"`
+	// Counters are the columns that only number the records, and which the fingerprints leave out.
+	Counters []string `json:"counters,omitempty"`
 	// Split identifies the split whose training set has exactly these records, if there is one.
 	Split string `json:"split,omitempty"`
 	*Set

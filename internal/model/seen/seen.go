@@ -1,8 +1,9 @@
 // Package seen recognizes the records that a model was trained on, by their fingerprints. It is pure. Start with Builder.
 //
 // Equal records are not always the same record: in a table with few distinct values, most new records equal an old one.
-// The share of the training records that occur only once estimates how many new records equal none (Good and Turing), so
-// only matches beyond that count as overlap.
+// The numbers of training records that occur once and twice estimate how often a new record equals none, and how often
+// exactly one (Good and Turing). Only matches beyond that ratio count as overlap. Frequent records are no evidence either
+// way, so their share may drift.
 package seen
 
 import (
@@ -13,8 +14,10 @@ import (
 const (
 	// MaxRecords is the number of distinct records above which a Set holds only a sample.
 	MaxRecords = 1 << 22
-	// repeated marks the fingerprint of several records. It replaces the fingerprint's lowest bit.
-	repeated = 1
+	// frequent is the count at which counting stops. The count replaces the lowest bits of a fingerprint.
+	frequent = 7
+	// minNew is the number of new records below which a table that mostly matches reveals nothing.
+	minNew = 10
 	// deviations is how far the matches must exceed chance, in standard deviations.
 	deviations = 4
 )
@@ -25,18 +28,21 @@ type Set struct {
 	Records int `json:"records"`
 	// Halvings selects the sample: the fingerprints that begin with that many zero bits.
 	Halvings int      `json:"halvings,omitempty"`
-	entries  []uint64 // ascending and distinct, apart from the bit repeated
+	entries  []uint64 // ascending fingerprints with their counts
 }
 
-// IsSample reports whether Has misses some of the records.
+// IsSample reports whether the set lacks some of the records.
 func (s *Set) IsSample() bool { return s.Halvings > 0 }
 
 func (s *Set) samples(fingerprint uint64) bool { return fingerprint <= math.MaxUint64>>s.Halvings }
 
-// Has reports whether a record with the fingerprint is in the set.
-func (s *Set) Has(fingerprint uint64) bool {
-	i, _ := slices.BinarySearch(s.entries, fingerprint&^repeated)
-	return i < len(s.entries) && s.entries[i]|repeated == fingerprint|repeated
+// count returns how many records have a fingerprint, up to frequent.
+func (s *Set) count(fingerprint uint64) uint64 {
+	i, _ := slices.BinarySearch(s.entries, fingerprint&^frequent)
+	if i == len(s.entries) || s.entries[i]|frequent != fingerprint|frequent {
+		return 0
+	}
+	return s.entries[i] & frequent
 }
 
 // Builder collects fingerprints in bounded memory. The result does not depend on their order. The zero value is ready.
@@ -48,7 +54,7 @@ type Builder struct {
 // Add adds a record.
 func (b *Builder) Add(fingerprint uint64) {
 	b.set.Records++
-	b.add(fingerprint &^ repeated)
+	b.add(fingerprint&^frequent | 1)
 }
 
 // AddSet adds all records of a set.
@@ -78,8 +84,8 @@ func (b *Builder) compact() {
 	slices.Sort(s.entries)
 	merged := s.entries[:0]
 	for _, entry := range s.entries {
-		if last := len(merged) - 1; last >= 0 && merged[last]|repeated == entry|repeated {
-			merged[last] |= repeated
+		if last := len(merged) - 1; last >= 0 && merged[last]|frequent == entry|frequent {
+			merged[last] = entry&^frequent | min(merged[last]&frequent+entry&frequent, frequent)
 		} else {
 			merged = append(merged, entry)
 		}
@@ -99,44 +105,51 @@ func (b *Builder) Set() *Set {
 	return &b.set
 }
 
-// Probe counts how many records of a table are in a Set.
+// Probe looks for the records of a table in a Set.
 type Probe struct {
-	set *Set
-	// Records counts all records, and Matches those that the set has.
-	Records, Matches int
-	unmatched        int // within the sample
+	set     *Set
+	records int
+	// byCount has the number of records within the sample, by how many training records they equal.
+	byCount [frequent + 1]int
 }
 
 // Probe returns a probe without records.
 func (s *Set) Probe() *Probe { return &Probe{set: s} }
 
-// Add counts a record, and reports whether the set has it.
-func (p *Probe) Add(fingerprint uint64) bool {
-	p.Records++
-	if p.set.Has(fingerprint) {
-		p.Matches++
-		return true
-	}
+// Add counts a record, and reports whether it equals training records that are too few to be a common value.
+func (p *Probe) Add(fingerprint uint64) (isRare bool) {
+	count := p.set.count(fingerprint)
+	p.records++
 	if p.set.samples(fingerprint) {
-		p.unmatched++
+		p.byCount[count]++
 	}
-	return false
+	return count > 0 && count < frequent
 }
 
 // Overlap estimates how many of the records are training records. It is 0 if chance explains the matches.
 func (p *Probe) Overlap() int {
-	singles := 0
+	var training [frequent + 1]float64
 	for _, entry := range p.set.entries {
-		singles += int(^entry & repeated)
+		training[entry&frequent] += float64(entry & frequent)
 	}
-	n, training := float64(p.Records), float64(max(p.set.Records, 1))
-	share := float64(singles) / training // of new records that are in the sample and match none
-	expected := float64(n * share)
-	variance := float64(expected*(1-share)) * (1 + float64(2*n/training)) // The share is an estimate too.
-	if p.Matches == 0 || expected-float64(p.unmatched) <= float64(deviations*math.Sqrt(variance)) {
+	n, none, one := float64(p.records), float64(p.byCount[0]), float64(p.byCount[1])
+	chance := training[2] / max(training[1]+training[2], 1) // that a new record equals one training record, if not none
+	expected := float64((none + one) * chance)
+	variance := float64(expected*(1-chance)) * (1 + float64(2*n/float64(max(p.set.Records, 1)))) // The chance is an estimate too.
+	if one-expected <= float64(deviations*math.Sqrt(variance)) {
 		return 0
 	}
-	return max(1, int(math.Round(n*(1-float64(p.unmatched)/expected))))
+	old := one - float64(none*training[2]/training[1])
+	return max(1, int(math.Round(n*old/(old+none))))
+}
+
+// IsAllMatched reports whether nearly every record equals a training record. If there is no Overlap, new records would too.
+func (p *Probe) IsAllMatched() bool {
+	sampled := 0
+	for _, records := range p.byCount {
+		sampled += records
+	}
+	return p.byCount[0] < minNew && 2*p.byCount[0] < sampled
 }
 
 // Extend returns the training records of a warm start: those of its base, and those that each passes to add. A record
@@ -155,10 +168,14 @@ func (s *Set) Extend(each func(add func(fingerprint uint64)) error) (*Set, error
 		return nil, err
 	}
 	again := matching.Set()
-	if overlap := probe.Overlap(); overlap > 0 {
-		again.Records = max(again.Records-overlap, 0)
-		again.entries = slices.DeleteFunc(again.entries, func(entry uint64) bool { return entry&repeated == 0 })
+	if probe.Overlap() == 0 {
+		all.AddSet(again)
+		return all.Set(), nil
 	}
-	all.AddSet(again)
+	for _, entry := range again.entries {
+		for count := s.count(entry); count < entry&frequent; count++ {
+			all.Add(entry)
+		}
+	}
 	return all.Set(), nil
 }

@@ -48,6 +48,21 @@ func TestEqualRecordsAreNotOverlap(t *testing.T) {
 	}
 }
 
+// Idle machines report the same record, and their share changes.
+func TestDriftOfACommonValueIsNotOverlap(t *testing.T) {
+	r, idle := rand.New(rand.NewPCG(1, 5)), []uint64{42}
+	training := build(append(draw(r, 1900, 1e15), slices.Repeat(idle, 100)...), 0)
+	p := training.Probe()
+	for _, f := range append(draw(r, 120, 1e15), slices.Repeat(idle, 180)...) {
+		if p.Add(f) {
+			t.Fatalf("record %x would be left out", f)
+		}
+	}
+	if p.Overlap() != 0 || p.IsAllMatched() {
+		t.Errorf("overlap of %d", p.Overlap())
+	}
+}
+
 func TestOverlapIsEstimated(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for _, c := range []struct {
@@ -95,14 +110,14 @@ func TestWarmStartsKeepOverlapVisible(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	file := File{Format: format, Team: "ads", Columns: "c", Split: "s", Set: build([]uint64{7, 2, 2, math.MaxUint64}, 0)}
+	file := File{Format: format, Team: "ads", Columns: "c", Split: "s", Set: build([]uint64{70, 20, 20, math.MaxUint64}, 0)}
 	if parsed, err := Parse(file.Marshal()); err != nil || !reflect.DeepEqual(*parsed, file) {
 		f.Fatalf("got %+v, %v", parsed, err)
 	}
 	f.Add(file.Marshal())
 	f.Fuzz(func(t *testing.T, content []byte) {
 		if parsed, err := Parse(content); err == nil {
-			if got := overlapOf(parsed.Set, []uint64{2, 9}); got < 0 || got > 2 {
+			if got := overlapOf(parsed.Set, []uint64{70, 90}); got < 0 || got > 2 {
 				t.Errorf("overlap of %d with 2 records", got)
 			}
 		}

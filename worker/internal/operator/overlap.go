@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
@@ -34,6 +35,10 @@ func trainingRecords(ctx context.Context, step Step, t model.Trained, schema mod
 		return nil, unknownRecords{errors.New("it was trained on a stream or by an earlier release")}
 	}
 	f := &seen.File{Team: step.Spec.GetTeam(), Columns: data.FingerprintColumns(), Split: data.SplitID(), Set: new(seen.Set)}
+	var err error
+	if f.Counters, err = data.RowCounters(ctx, step.files().Of(data)); err != nil {
+		return nil, asUnknown(err)
+	}
 	if t.Base != nil {
 		f.Split = ""
 		base, err := trainingRecords(ctx, step, *t.Base, schema)
@@ -42,15 +47,19 @@ func trainingRecords(ctx context.Context, step Step, t model.Trained, schema mod
 		} else if err != nil {
 			return nil, err
 		} else {
-			f.Set = base.Set
+			f.Set, f.Counters = base.Set, base.Counters
 		}
 	}
-	var err error
-	f.Set, err = f.Extend(func(add func(uint64)) error { return data.Fingerprints(ctx, step.files().Of(data), add) })
-	if err != nil && IsPermanent(DataError(err)) {
-		return nil, unknownRecords{fmt.Errorf("its training data cannot be read again: %w", err)}
+	f.Set, err = f.Extend(func(add func(uint64)) error { return data.Fingerprints(ctx, step.files().Of(data), f.Counters, add) })
+	return f, asUnknown(err)
+}
+
+// asUnknown turns an error in reading training data into unknownRecords, unless a retry may succeed.
+func asUnknown(err error) error {
+	if IsPermanent(DataError(err)) {
+		return unknownRecords{fmt.Errorf("its training data cannot be read again: %w", err)}
 	}
-	return f, err
+	return err
 }
 
 // trainingSet returns the dataset of a model's training job, if it is known.
@@ -98,8 +107,10 @@ func storeTrainingRecords(ctx context.Context, step Step, t model.Trained, prefi
 type overlap struct {
 	// count is their number, or an estimate if isSeen is nil.
 	count, records int
-	// isSeen marks them. It is nil if there are none, or if they cannot be told from the others.
+	// isSeen marks them. It is nil if there are none, or if only a sample of the training records is known.
 	isSeen []bool
+	// isAllMatched is set if hardly any record differs from the training records, by overlap or by chance.
+	isAllMatched bool
 }
 
 // findOverlap looks for a model's training records in a dataset. The error may be unknownRecords.
@@ -120,15 +131,16 @@ func findOverlap(ctx context.Context, step Step, t model.Trained, data dataloade
 	}
 	probe, data := known.Probe(), data.WithSchema(t.Schema)
 	var isSeen []bool
-	err = data.Fingerprints(ctx, step.files().Of(data), func(fingerprint uint64) { isSeen = append(isSeen, probe.Add(fingerprint)) })
+	err = data.Fingerprints(ctx, step.files().Of(data), known.Counters, func(fingerprint uint64) { isSeen = append(isSeen, probe.Add(fingerprint)) })
 	if IsPermanent(DataError(err)) {
 		return o, nil // Scoring the records reports it.
 	} else if err != nil {
 		return o, err
 	}
-	// Leaving out many records that are equal by chance would leave only the unusual ones.
-	if o.count = probe.Overlap(); o.count > 0 && !known.IsSample() && probe.Matches-o.count <= (o.records-o.count)/2 {
-		o.count, o.isSeen = probe.Matches, isSeen
+	o.count, o.isAllMatched = probe.Overlap(), probe.IsAllMatched()
+	if o.count > 0 && !known.IsSample() {
+		o.isSeen = isSeen
+		o.count = len(slices.DeleteFunc(slices.Clone(isSeen), func(is bool) bool { return !is }))
 	}
 	return o, nil
 }
@@ -186,9 +198,12 @@ func chooseFairRecords(ctx context.Context, step Step, data dataloader.Dataset, 
 			step.Notes.Notef("the training records of %s are unknown, because %v; make sure that the data has none of them", name, err)
 		case err != nil:
 			return fair, fmt.Errorf("%s: %w", []string{"model", "against"}[i], err)
-		case o.count > 0 && (o.isSeen == nil || o.records-o.count < minFairRecords):
-			step.Notes.Notef("%s, which cannot be left out, so the comparison favors it; %s", o.describe(name), newRecordsAdvice)
-			fair.favorsModel = fair.favorsModel || i == 0 && o.isSeen != nil
+		case o.count > 0 && (o.isSeen == nil || o.isAllMatched):
+			step.Notes.Notef("%s, which cannot be left out, so its score is too good; %s", o.describe(name), newRecordsAdvice)
+			fair.favorsModel = fair.favorsModel || i == 0 && o.isAllMatched
+		case o.isAllMatched:
+			step.Notes.Notef("the data has too few distinct records to detect whether %s was trained on some of them; "+
+				"make sure that it was not, as with 'holdout_rows: last' or a table of the latest day", name)
 		case o.count > 0:
 			found = append(found, o.describe(name))
 			for record, isSeen := range o.isSeen {

@@ -39,7 +39,7 @@ func TestInitOnDependentRecords(t *testing.T) {
 			month, city := i/5, i%5
 			price := float64(100+20*city)*math.Pow(1.06, float64(month)/12) + 5*r.NormFloat64()
 			return fmt.Sprintf("%d-%02d-01,c%d,%.1f", 2010+month/12, 1+month%12, city, price)
-		}, "", 0, 16, []string{"- elapsed(date)", "of later times", "holdout_rows: last", "does not learn from them"}},
+		}, "", 0, 16, []string{"- elapsed(date)", "of later times", "holdout_rows: last", "on every record including the latest"}},
 		"a trend of less than two years": {"date,sales", func(i int, r *rand.Rand) string {
 			return fmt.Sprintf("%s,%.2f", time.Date(2024, 1, 1+i*2/3, 0, 0, 0, 0, time.UTC).Format(time.DateOnly), 100+0.6*float64(i)+3*r.NormFloat64())
 		}, "", 0, 4, []string{"without month(date) (chosen)", "- elapsed(date)"}},
