@@ -35,8 +35,9 @@ func verificationErrorf(format string, args ...any) error {
 }
 
 const (
-	differenceAdvice = "check that the model needs no file, global setting or package that is not saved with it, and push it again"
-	batchAdvice      = "remove the step that combines records or infers types from a batch, and push the model again"
+	differenceAdvice = "check that the model needs no environment variable, file, global setting or package that is not saved with it, " +
+		"and push it again"
+	batchAdvice = "remove the step that combines records or infers types from a batch, and push the model again"
 )
 
 // privateKey marks a context in which a runtime process must not print or report anything about its inputs.
@@ -67,10 +68,16 @@ func verify(ctx context.Context, m Model, d *foreign.Description) error {
 	if !CanMerge(m) {
 		return v.require(ctx, v.records, "in a batch", differenceAdvice)
 	}
+	alone := make([][]protocol.Tensor, len(v.records))
 	for i := range v.records {
-		if err := v.require(ctx, v.records[i:i+1], "alone", differenceAdvice); err != nil {
+		results, err := v.run(ctx, v.records[i:i+1], differenceAdvice)
+		if err != nil {
 			return err
 		}
+		alone[i] = recordAt(results, 0)
+	}
+	if err := v.compare(v.records, func(i int) []protocol.Tensor { return alone[i] }, "alone", differenceAdvice); err != nil {
+		return err
 	}
 	// Requests are merged only if their records have the same shapes.
 	batch := slices.DeleteFunc(slices.Clone(v.records), func(r record) bool { return !haveSameShapes(r.inputs, v.records[0].inputs) })
@@ -114,18 +121,31 @@ func newVerifier(m Model, d *foreign.Description) (*verifier, error) {
 
 // require fails unless the model accepts a batch and predicts it correctly.
 func (v *verifier) require(ctx context.Context, batch []record, situation, advice string) error {
+	results, err := v.run(ctx, batch, advice)
+	if err != nil {
+		return err
+	}
+	return v.compare(batch, byRecord(results), situation, advice)
+}
+
+func byRecord(results []protocol.Tensor) func(i int) []protocol.Tensor {
+	return func(i int) []protocol.Tensor { return recordAt(results, i) }
+}
+
+// run returns the results of a batch that the model must accept.
+func (v *verifier) run(ctx context.Context, batch []record, advice string) ([]protocol.Tensor, error) {
 	results, err := v.model.Run(ctx, joinRecords(batch))
 	switch {
 	case ctx.Err() != nil:
-		return ctx.Err()
+		return nil, ctx.Err()
 	case errors.As(err, new(*EndedError)): // The cause may be temporary, such as a lack of memory.
-		return fmt.Errorf("verification: %w", err)
+		return nil, fmt.Errorf("verification: %w", err)
 	case err != nil && len(batch) > 1: // The model's error may quote a value.
-		return verificationErrorf("the model fails on a batch of records that its library predicts; %s", advice)
+		return nil, verificationErrorf("the model fails on a batch of records that its library predicts; %s", advice)
 	case err != nil:
-		return verificationErrorf("record %d: the model fails, although its library predicts the record; %s", batch[0].number, advice)
+		return nil, verificationErrorf("record %d: the model fails, although its library predicts the record; %s", batch[0].number, advice)
 	}
-	return v.compare(batch, results, situation, advice)
+	return results, nil
 }
 
 // tryNeighbors runs a batch between two copies of an unusual record. If the model rejects the one in which all columns
@@ -152,7 +172,7 @@ func (v *verifier) tryNeighbors(ctx context.Context, batch []record, change vari
 		if err != nil {
 			continue
 		}
-		if err := v.compare(mixed, results, "beside a record with "+change.name, batchAdvice); err != nil || i == 0 {
+		if err := v.compare(mixed, byRecord(results), "beside a record with "+change.name, batchAdvice); err != nil || i == 0 {
 			return err
 		}
 	}
@@ -160,13 +180,17 @@ func (v *verifier) tryNeighbors(ctx context.Context, batch []record, change vari
 }
 
 // compare checks the results of a batch. It ignores those of the records without a prediction.
-func (v *verifier) compare(batch []record, results []protocol.Tensor, situation, advice string) error {
+func (v *verifier) compare(batch []record, resultOf func(i int) []protocol.Tensor, situation, advice string) error {
 	name := v.model.Signature().Outputs[v.values].Name
+	var compared, different, worst int
+	var largest float64 // It is relative, so that it does not reveal the prediction.
+	var wrongClasses []int
 	for i, r := range batch {
 		if r.want == nil {
 			continue
 		}
-		result := recordAt(results, i)
+		compared++
+		result := resultOf(i)
 		var got []float64
 		if v.values < len(result) {
 			got, _ = floatsOf(result[v.values]) // Another type has no values, which is reported below.
@@ -178,18 +202,37 @@ func (v *verifier) compare(batch []record, results []protocol.Tensor, situation,
 			return verificationErrorf("record %d: output %q has %d values, but the library's prediction has %d; %s",
 				r.number, name, len(got), len(r.want), advice)
 		}
-		for j, want := range r.want {
-			if size := max(math.Abs(want), v.scale); !(math.Abs(got[j]-want) <= v.tolerance*size) {
-				// The difference is relative, so that it does not reveal the prediction.
-				return verificationErrorf("record %d, %s: output %q differs from the library's prediction by %.3g%%, and the tolerance is %.3g%%; %s",
-					r.number, situation, name, 100*math.Abs(got[j]-want)/size, 100*v.tolerance, advice)
+		if d := v.difference(got, r.want); d > v.tolerance {
+			if different++; d > largest {
+				largest, worst = d, r.number
 			}
-		}
-		if v.outputs != nil && r.class != nil && !v.predictsClass(result, *r.class) {
-			return verificationErrorf("record %d, %s: the predicted class is not the library's; %s", r.number, situation, advice)
+		} else if v.outputs != nil && r.class != nil && !v.predictsClass(result, *r.class) {
+			wrongClasses = append(wrongClasses, r.number)
 		}
 	}
+	switch {
+	case different > 0:
+		return verificationErrorf("record %d, %s: output %q differs from the library's prediction by %.3g%%, "+
+			"the largest difference; %d of %d records exceed the tolerance of %.3g%%; %s",
+			worst, situation, name, 100*largest, different, compared, 100*v.tolerance, advice)
+	case len(wrongClasses) > 0:
+		return verificationErrorf("record %d, %s: the predicted class is not the library's; %d of %d records differ; %s",
+			wrongClasses[0], situation, len(wrongClasses), compared, advice)
+	}
 	return nil
+}
+
+// difference returns the largest relative difference between the values of one record. That of NaN is infinite.
+func (v *verifier) difference(got, want []float64) (largest float64) {
+	for i := range want {
+		if got[i] != want[i] {
+			largest = max(largest, math.Abs(got[i]-want[i])/max(math.Abs(want[i]), v.scale))
+		}
+	}
+	if math.IsNaN(largest) {
+		return math.Inf(1)
+	}
+	return largest
 }
 
 // predictsClass reports whether the result for one record has the given class, or one that is tied with it.

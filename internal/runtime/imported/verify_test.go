@@ -30,9 +30,13 @@ func TestLoadRefusesAModelThatDiffersFromItsRecords(t *testing.T) {
 	// LightGBM predicts 0.880701 for this record.
 	const inputs = `"inputs": [31337, null, null]`
 	for name, c := range map[string]struct{ record, want string }{
-		"both probabilities":   {inputs + `, "prediction": [0.119299, 0.880701], "class": 1`, ""},
-		"second probability":   {inputs + `, "prediction": [0.880701]`, ""},
-		"another prediction":   {inputs + `, "prediction": [0.31337]`, `record 1, alone: output "probabilities" differs`},
+		"both probabilities": {inputs + `, "prediction": [0.119299, 0.880701], "class": 1`, ""},
+		"second probability": {inputs + `, "prediction": [0.880701]`, ""},
+		"another prediction": {inputs + `, "prediction": [0.31337]`, `record 1, alone: output "probabilities" differs`},
+		"largest difference": {
+			inputs + `, "prediction": [0.8]}, {` + inputs + `, "prediction": [0.880701]}, {` + inputs + `, "prediction": [0.1]`,
+			`record 3, alone: output "probabilities" differs from the library's prediction by 132%, the largest difference; 2 of 3 records`,
+		},
 		"another class":        {inputs + `, "prediction": [0.880701], "class": 0`, "record 1, alone: the predicted class"},
 		"class out of range":   {inputs + `, "prediction": [0.880701], "class": 31337`, "record 1, alone: the predicted class"},
 		"too many predictions": {inputs + `, "prediction": [0, 0, 1]`, "has 2 values"},
@@ -124,7 +128,7 @@ func TestPythonVerificationFindsFlawsOfTheServingProcess(t *testing.T) {
 		t.Errorf("got %+v, %v; earlier releases must reject the model", found.Description, err)
 	}
 	for flaw, want := range map[string]string{
-		"strict": "", "raises": "record 1: the model fails", "batch": "record 1, in a batch", "unseen": "beside a record with unseen values",
+		"strict": "", "raises": "record 1: the model fails", "batch": ", in a batch", "unseen": "beside a record with unseen values",
 		"null": "beside a record with missing values", "one column": "beside a record with missing values",
 	} {
 		t.Run(flaw, func(t *testing.T) {
