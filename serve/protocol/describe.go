@@ -36,6 +36,8 @@ type tensorParameters struct {
 	Kind model.Kind `json:"kind,omitempty"`
 	// Catalog marks the input that a request with the parameter top omits to search the model's catalog.
 	Catalog bool `json:"catalog,omitempty"`
+	// Verbatim marks a string input that the model receives unchanged, so a client must not trim or normalize it.
+	Verbatim bool `json:"verbatim,omitempty"`
 }
 
 // inputs describes the most compact request: one tensor for all numeric features, and one for each other column.
@@ -62,6 +64,9 @@ func (m *Model) inputs() []tensorMetadata {
 			if port.Datatype == model.DatatypeFloat && !m.isImported { // A layout has moved it out of the features.
 				t.Parameters.MissingValues = m.markers.InNumbers()
 			}
+		}
+		if m.isImported && port.Datatype == model.DatatypeText {
+			t.Parameters = &tensorParameters{Kind: port.Kind, Verbatim: true}
 		}
 		inputs = append(inputs, t)
 	}

@@ -140,3 +140,13 @@ func TestColumnReadsWhatTheModelIgnores(t *testing.T) {
 		}
 	}
 }
+
+func TestMetadataMarksOnlyTheStringsOfAnImportedModelAsVerbatim(t *testing.T) {
+	for want, m := range map[bool]*Model{true: New(importedHouses(), nil), false: houseModel(t, "city")} {
+		for _, input := range m.inputs() {
+			if got := input.Parameters != nil && input.Parameters.Verbatim; got != (want && input.Name == "city") {
+				t.Errorf("imported %t: input %s has verbatim %t", want, input.Name, got)
+			}
+		}
+	}
+}

@@ -124,7 +124,7 @@ func (r *reference) add(fields []string, at *dataloader.Place) (err error) {
 		}
 	}
 	for i, counts := range r.counts {
-		text := at.Plain(len(r.numbers)+i, fields[len(r.numbers)+i])
+		text := fields[len(r.numbers)+i]
 		if keys[i] = imported.CategoryKey(text); text != "" && (counts[text] > 0 || len(counts) < maxCandidates) {
 			counts[strings.Clone(text)]++
 		}

@@ -23,7 +23,7 @@ func (b *BatchBuilder) Add(fields []string, at *dataloader.Place) error {
 	for i, input := range b.inputs {
 		column, text := &b.batch.Columns[i], fields[first+i]
 		switch input.Type {
-		case Verbatim:
+		case Verbatim, String:
 			column.Strings = append(column.Strings, text)
 		case Category:
 			column.Strings = append(column.Strings, at.Plain(first+i, text))

@@ -26,7 +26,9 @@ func Imported(m imported.Model, s *model.Signature) (Model, error) {
 				p.Name, p.Shape, imported.NamingHint)
 		case p.Kind == model.KindFile, p.Kind == model.KindRawText:
 			input.Type, info.TakesFiles = Verbatim, info.TakesFiles || p.Kind == model.KindFile
-		case p.Datatype == model.DatatypeText, strings.HasSuffix(p.Datatype, "INT64"): // A float64 would round long IDs.
+		case p.Datatype == model.DatatypeText:
+			input.Type = String
+		case strings.HasSuffix(p.Datatype, "INT64"): // A float64 would round long IDs.
 			input.Type = Category
 		}
 		info.Inputs = append(info.Inputs, input)
@@ -39,6 +41,16 @@ func Imported(m imported.Model, s *model.Signature) (Model, error) {
 		info.Classes = s.Classes
 	}
 	return &importedModel{m, s.Inputs, outputs, info}, nil
+}
+
+// StringColumns returns the inputs of an imported model that take strings. A reader must not rewrite them as numbers.
+func StringColumns(s *model.Signature) (names []string) {
+	for _, p := range s.Inputs {
+		if p.Datatype == model.DatatypeText {
+			names = append(names, p.Name)
+		}
+	}
+	return names
 }
 
 type importedModel struct {

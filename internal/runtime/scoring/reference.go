@@ -10,7 +10,6 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/model/drift"
 	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/model"
 )
 
 // InvertedAUC is the AUC below which a classifier's classes are probably named in the wrong order.
@@ -43,12 +42,7 @@ func UseReference(ctx context.Context, found *imported.Found, source dataloader.
 	if err != nil {
 		return fmt.Errorf("the model cannot score this table: %w", err)
 	}
-	var categories []string
-	for _, p := range found.Description.Signature.Inputs {
-		if p.Datatype == model.DatatypeText {
-			categories = append(categories, p.Name)
-		}
-	}
+	categories := StringColumns(found.Description.Signature)
 	found.Description.OutputBaseline = drift.NewOutputs(predictionNames(m.Info()), categories, s.Scored, drift.Scored{})
 	labels := r.classesOf(s.labels)
 	for class, name := range m.Info().Classes {

@@ -1,16 +1,21 @@
 package scoring
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/parquet-go/parquet-go"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/model"
 )
 
 // lightGBM returns a model of age, city and store that predicts its second class in Oslo.
@@ -98,4 +103,54 @@ func TestAdviceNamesTheOrderOfTheModel(t *testing.T) {
 	if advice := ClassOrderAdvice(m); !strings.Contains(advice, "stayed, left") {
 		t.Error(advice)
 	}
+}
+
+func TestImportedModelGetsStringsUnchangedFromEveryFormat(t *testing.T) {
+	const common = " Oslo  "
+	cities := append(slices.Repeat([]string{common}, 300), "12:30:45.678", " ", "007")
+	found := inspect(t, lightGBM(t), imported.Names{})
+	loaded := must(found.Load(t.Context()))
+	defer loaded.Close()
+	info := must(Imported(loaded, found.Description.Signature)).Info()
+	for _, name := range []string{"a.csv", "a.jsonl", "a.parquet"} {
+		path := writeCities(t, name, cities)
+		table, builder := must(dataloader.NewSource([]dataloader.File{{Path: path}}, nil, nil)), NewBatchBuilder(info, model.Markers{})
+		if err := table.Read(t.Context(), source.Open, info.Columns(), builder.Add); err != nil {
+			t.Fatal(err)
+		}
+		if got := builder.Take().Columns[1].Strings; !slices.Equal(got, cities) {
+			t.Errorf("%s: the last values are %q", name, got[len(got)-4:])
+		}
+		if got := must(readReference(t.Context(), found.Description.Signature, table, source.Open)).baseline().Typical["city"]; got != common {
+			t.Errorf("%s: the typical value is %q", name, got)
+		}
+	}
+}
+
+// writeCities writes a table for the model of lightGBM, in the format of its name.
+func writeCities(t *testing.T, name string, cities []string) string {
+	var content bytes.Buffer
+	type row struct {
+		Age   int    `parquet:"age"`
+		City  string `parquet:"city"`
+		Store int    `parquet:"store"`
+	}
+	var rows []row
+	if name == "a.csv" {
+		content.WriteString("age,city,store\n")
+	}
+	for _, city := range cities {
+		switch rows = append(rows, row{30, city, 10}); name {
+		case "a.csv":
+			fmt.Fprintf(&content, "30,%s,10\n", city)
+		case "a.jsonl":
+			fmt.Fprintf(&content, `{"age": 30, "city": %q, "store": 10}`+"\n", city)
+		}
+	}
+	if name == "a.parquet" {
+		if err := parquet.Write(&content, rows); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return writeFile(t, name, content.String())
 }

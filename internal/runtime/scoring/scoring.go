@@ -72,7 +72,8 @@ const (
 	Float32  Type = iota // a number, rounded once to float32
 	Float64              // a number
 	Category             // a string in the canonical form of datasets
-	Verbatim             // a string as it is written, or the content of a file
+	Verbatim             // a text as it is written, or the content of a file; it may be large
+	String               // a short string as it is written
 )
 
 // Batch holds records by column, so that replacing one column does not copy the others.

@@ -13,8 +13,10 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/runtime/scoring"
+	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 )
@@ -59,6 +61,7 @@ func exportCopy(ctx context.Context, step Step, t model.Trained, name string) (m
 	if err := setDecision(d, t.Decision); err != nil {
 		return nil, err
 	}
+	noteHiddenRecords(step, t.Prefix)
 	if d.Verification, err = foreign.ReadVerification(ctx, step.Store, t.Prefix); err != nil {
 		return nil, err
 	}
@@ -128,6 +131,14 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 	return storeImported(ctx, to, config.Name, &found.Description, found.Paths)
 }
 
+// noteHiddenRecords adds a note if the step may not read the verification records of a registered model. It cannot tell
+// whether there are any.
+func noteHiddenRecords(step Step, prefix string) {
+	if s := step.Spec.GetScope(); s != nil && !scope.MayRead(s, prefix+private.Verification) {
+		step.Notes.Notef("the model is not verified in this step, because it belongs to another team, whose verification records are not shared")
+	}
+}
+
 // loadError makes an error permanent if a model failed its verification.
 func loadError(err error) error {
 	if failed, ok := errors.AsType[*imported.VerificationError](err); ok {
@@ -138,7 +149,7 @@ func loadError(err error) error {
 
 // useReference is scoring.UseReference for a table or a set of a split.
 func useReference(ctx context.Context, step Step, found *imported.Found, table string) error {
-	files, err := step.resolve(ctx, table, dataloader.Preparation{})
+	files, err := step.resolve(ctx, table, dataloader.Preparation{Verbatim: scoring.StringColumns(found.Description.Signature)})
 	if err != nil {
 		return err
 	}

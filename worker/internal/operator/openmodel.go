@@ -25,6 +25,7 @@ func openModel(ctx context.Context, step Step, t model.Trained) (m scoring.Model
 	case t.File != "":
 		return openModelFile(ctx, step, t.File, t.Decision)
 	case t.Runtime != "":
+		noteHiddenRecords(step, t.Prefix)
 		return openImported(ctx, step, step.Store, t.Prefix, t.Decision)
 	}
 	bundle, layout, err := readTrained(ctx, step, t)

@@ -91,6 +91,11 @@ func predictionSource(
 ) (source dataloader.Source, open dataloader.Opener, err error) {
 	schema := config.Model.Schema
 	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: verbatimColumns(schema)}
+	for _, input := range info.Inputs {
+		if input.Type == scoring.String {
+			preparation.Verbatim = append(preparation.Verbatim, input.Name)
+		}
+	}
 	if isDataset(config.Data) {
 		data, err := decodeDataset(config.Data, preparation)
 		if err == nil && data.Records == 0 {

@@ -10,7 +10,9 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -129,7 +131,17 @@ func describeExported(ctx context.Context, step Step, t *model.Trained) error {
 // is loaded, the dataset just lists the files; see bindLabel.
 func tableFor(ctx context.Context, step Step, name string, trained model.Trained) (dataloader.Dataset, error) {
 	schema := trained.Schema
-	files, err := step.resolve(ctx, name, dataloader.Preparation{Verbatim: verbatimColumns(schema)})
+	verbatim := verbatimColumns(schema)
+	if trained.File == "" && trained.Runtime != "" {
+		d, err := foreign.Read(ctx, step.Store, trained.Prefix)
+		if err != nil {
+			return dataloader.Dataset{}, CheckpointError(err)
+		}
+		if d.Signature != nil { // A model that cannot be served has none.
+			verbatim = scoring.StringColumns(d.Signature)
+		}
+	}
+	files, err := step.resolve(ctx, name, dataloader.Preparation{Verbatim: verbatim})
 	if err != nil {
 		return dataloader.Dataset{}, DataError(err)
 	}

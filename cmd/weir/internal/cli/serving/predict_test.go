@@ -246,3 +246,20 @@ func TestPredictRefusesJSONAsAnArgument(t *testing.T) {
 		}
 	}
 }
+
+func TestPredictFileTrimsStringsOnlyForANativeModel(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "a.jsonl")
+	if err := os.WriteFile(path, []byte(`{"a": 100, "b": 20, "c": " x  "}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for isImported, want := range map[bool]string{false: "121", true: "124"} {
+		var out strings.Builder
+		p, source := newAdder(t), recordSource{file: path, out: &out, progress: transfer.ReadProgress{Out: io.Discard}}
+		if err := json.Unmarshal(fmt.Appendf(nil, `{"verbatim": %t}`, isImported), &p.inputs[1].Parameters); err != nil {
+			t.Fatal(err)
+		}
+		if err := source.predictAll(t.Context(), p, &predictionWriter{out: &out}); err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("imported %t: got %q, %v, want %s", isImported, &out, err, want)
+		}
+	}
+}

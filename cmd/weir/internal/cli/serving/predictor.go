@@ -51,6 +51,8 @@ type tensorParameters struct {
 	// Columns and MissingValues are set on the input that holds all numeric features.
 	Columns       []string `json:"columns,omitempty"`
 	MissingValues []string `json:"missing_values,omitempty"`
+	// Verbatim is set on the string inputs of an imported model.
+	Verbatim bool `json:"verbatim,omitempty"`
 	// Optional, Kind and Classes are informational.
 	Optional       []string   `json:"optional,omitempty"`
 	Kind           model.Kind `json:"kind,omitempty"`
@@ -153,12 +155,14 @@ func (p *predictor) columns() []string {
 	return names
 }
 
-// rawColumns returns the names of the inputs whose values must be read as they are written.
+// rawColumns returns the names of the columns whose values must be read as they are written.
 func (p *predictor) rawColumns() (names []string) {
+	columns := p.columns()
 	for _, input := range p.inputs {
-		if input.isRaw() {
-			names = append(names, input.Name)
+		if input.isRaw() || input.Parameters.Verbatim {
+			names = append(names, columns[:input.width()]...)
 		}
+		columns = columns[input.width():]
 	}
 	return names
 }
