@@ -53,15 +53,19 @@ type prediction struct {
 // predict requests a prediction for a blank image, dialing from the endpoint's host.
 func (c *cluster) predict(endpoint, model string) prediction {
 	c.t.Helper()
+	return c.infer(endpoint, model, map[string]any{"name": "features", "shape": []int{1, 64}, "datatype": "FP32", "data": make([]float32, 64)})
+}
+
+// infer is predict for any input tensors.
+func (c *cluster) infer(endpoint, model string, inputs ...any) prediction {
+	c.t.Helper()
 	_, address, _ := strings.Cut(endpoint, "://")
 	host, _, _ := strings.Cut(address, ":")
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 		return c.network.Host(host).Dial(ctx, address)
 	}}
 	defer transport.CloseIdleConnections()
-	body, err := json.Marshal(map[string]any{"inputs": []any{map[string]any{
-		"name": "features", "shape": []int{1, 64}, "datatype": "FP32", "data": make([]float32, 64),
-	}}})
+	body, err := json.Marshal(map[string]any{"inputs": inputs})
 	if err != nil {
 		c.t.Fatal(err)
 	}

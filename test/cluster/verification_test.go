@@ -2,12 +2,14 @@ package cluster_test
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
@@ -55,6 +57,9 @@ func TestVerificationRecordsStayWithTheirTeam(t *testing.T) {
 			if strings.Contains(run, "verification: record 1") != (member == s.vision) || strings.Contains(run, "secret") {
 				t.Errorf("run: %s", run)
 			}
+			if strings.Contains(run, "not verified in this step") != (member == s.speech) {
+				t.Errorf("only the other team's step must have a note: %s", run)
+			}
 
 			stream, err := member.Control().ReadFile(t.Context(), &weirv1.ReadFileRequest{Model: "churn@1"})
 			check(err)
@@ -67,6 +72,54 @@ func TestVerificationRecordsStayWithTheirTeam(t *testing.T) {
 			if !errors.Is(err, io.EOF) || !bytes.Contains(archive, []byte("num_leaves")) || bytes.Contains(archive, []byte("secret")) {
 				t.Errorf("the download must have the model but not its records; it ended with %v", err)
 			}
+		}
+	})
+}
+
+func TestVersionThatFailsItsVerificationGetsNoTraffic(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.hasPools = true
+		c.startNode("n1")
+		api := c.client(secret).Control()
+		found := orFatal(imported.Inspect(t.Context(), "../../internal/model/forest/lightgbm/testdata/model.txt", ""))(t)
+		// LightGBM predicts 0.880701 for the record.
+		deploy := func(number int, prediction float64) {
+			found.Description.Source = fmt.Sprint(number) // Equal descriptions would be one version.
+			found.Description.Verification = fmt.Appendf(nil, `{"records": [{"inputs": [31337, null, null], "prediction": [%v]}]}`, prediction)
+			version := orFatal(client.StoreModel(t.Context(), api, found.Description, found.Paths, nil))(t)
+			version.Name = "churn"
+			orFatal(api.AddVersion(t.Context(), &weirv1.AddVersionRequest{Version: version}))(t)
+			settings := fmt.Sprintf(`{"model": "churn@%d", "name": "churn"}`, number)
+			orFatal(api.Deploy(t.Context(), &weirv1.DeployRequest{RequestId: rand.Text(), Deployments: []string{settings}}))(t)
+		}
+		show := func() *weirv1.ShowDeploymentResponse {
+			return orFatal(api.ShowDeployment(t.Context(), &weirv1.ShowDeploymentRequest{Name: "churn"}))(t)
+		}
+		served := func() string {
+			input := func(name, datatype string, value any) any {
+				return map[string]any{"name": name, "shape": []int{1}, "datatype": datatype, "data": []any{value}}
+			}
+			endpoint := "http://" + show().Deployment.Tasks[0].Address
+			return c.infer(endpoint, "churn", input("age", "FP64", 30), input("city", "BYTES", "Oslo"), input("store", "FP64", 10)).Version
+		}
+		deploy(1, 0.880701)
+		time.Sleep(5 * time.Second)
+		deploy(2, 0.01)
+		for range 120 {
+			if version := served(); version != "1" {
+				t.Fatalf("version %s answered", version)
+			}
+			time.Sleep(time.Second / 2)
+		}
+		if shown := show().String(); !strings.Contains(shown, "verification: record 1") {
+			t.Errorf("the deployment does not report the failure: %s", shown)
+		}
+		deploy(3, 0.880701)
+		time.Sleep(5 * time.Second)
+		if version := served(); version != "3" {
+			t.Errorf("version %s answered after a correct one was deployed", version)
 		}
 	})
 }
