@@ -13,8 +13,8 @@ from typing import Any
 import numpy as np
 
 from weir import frames
-from weir.fitted import is_instance
 from weir.fittedpipeline import Column, outputs
+from weir.fittedtypes import is_instance
 
 RECORDS = 500  # the number of synthetic records
 MAX_RECORDS = 10_000  # the size of the sample of a real table
@@ -84,6 +84,7 @@ class Inputs:
         self.categories: dict[int, list[Any]] = {}  # the known values of each categorical column
         self.missing: dict[int, Any] = {}  # None or NaN, for the columns in which that is a category
         self.texts: set[int] = set()  # the columns of text vectorizers, which accept no missing value
+        self.failure: Exception | None = None  # what the model raised for the first real table that has its columns
         self.separate = has_branches and bool(self.names)  # one input per column
         if first is None:
             return
@@ -207,8 +208,12 @@ def real_records(
             pairs = zip(columns, inputs.used, strict=True)
             if any(i in inputs.categories and inputs.is_text(i) != (column.datatype == "BYTES") for column, i in pairs):
                 continue  # The column was converted before the model was fitted.
+        except Exception:  # pandas raises many types.
+            continue
+        try:
             want = outputs(model, given := table if inputs.names else table.to_numpy())
-        except Exception:  # Steps raise many types.
+        except Exception as error:  # Steps raise many types.
+            inputs.failure = inputs.failure or error
             continue
         return Records(columns, [_send(table[name], column) for name, column in zip(names, columns, strict=True)], want, given)
     return None

@@ -15,13 +15,14 @@ import types
 import warnings
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from importlib import metadata
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from weir.fittedtypes import is_instance
 from weir.kinds import class_name
 from weir.source import is_installed
 
@@ -50,6 +51,7 @@ class Column:
     # These are also stored only if they are set.
     local: bool = False  # A time without an offset is in the zone of the dtype, instead of in UTC.
     storage: str = ""  # of a string dtype, if it is not the model's default
+    rebuilt: bool = False  # The column is categorical, with the values of a batch as its categories. `dtype` is theirs.
 
     def variants(self, sent: Any) -> Any:
         """Return a number for each value. Values with different numbers would change each other's type in one array."""
@@ -81,6 +83,8 @@ class Column:
         """Return the column as a pandas series."""
         import pandas
 
+        if self.rebuilt:
+            return replace(self, rebuilt=False).series(sent).astype(pandas.CategoricalDtype(ordered=self.ordered))
         if self.categories is not None:
             return pandas.Series(pandas.Categorical.from_codes(*self._encode(sent), ordered=self.ordered))
         if self.dtype.startswith("datetime64"):
@@ -122,9 +126,16 @@ class Column:
         texts = pandas.Series(sent, dtype=object).str.replace(rf"(\.\d{{{max(FRACTION_DIGITS[unit], 1)}}})\d+", r"\1", regex=True)
         # pandas 2 gives a time without an offset that of an earlier one, so those are parsed first.
         has_offset = texts.str.contains(r"\d[T ].*[Z+-]").to_numpy(bool)
-        utc = (
-            pandas.to_datetime(texts.iloc[np.argsort(has_offset, kind="stable")], format="ISO8601", utc=True).sort_index().dt.as_unit(unit)
-        )
+        utc = pandas.to_datetime(
+            texts.iloc[np.argsort(has_offset, kind="stable")], format="ISO8601", utc=True, errors="coerce"
+        ).sort_index()
+        # pandas reads "now" and "today" from the clock.
+        if (invalid := (utc.isna() | ~texts.str.contains(r"\d")) & ~texts.str.lower().isin(["", "nat", "nan"])).any():
+            raise ValueError(
+                f"column {self.name}: {sent[invalid.argmax()][:40]!r} is not a valid time; "
+                "use ISO 8601, such as 2026-03-01 or 2026-03-01T14:30:00+01:00"
+            )
+        utc = utc.dt.as_unit(unit)
         times = utc.dt.tz_convert(getattr(dtype, "tz", None))
         if not self.local or has_offset.all():
             return times
@@ -165,8 +176,23 @@ class Predictor:
 
 
 def classes_of(model: Any) -> list[str]:
-    """Return the classes of a model that predicts their probabilities. Any other model has none."""
-    return [*map(class_name, getattr(model, "classes_", ()))] if hasattr(model, "predict_proba") else []
+    """Return the classes of a classifier. Any other model has none, even if it computes scores for its `classes_`."""
+    classes = getattr(model, "classes_", ())
+    is_classifier = (
+        hasattr(model, "predict_proba")
+        or (is_instance(model, "sklearn.base", "BaseEstimator") and sys.modules["sklearn.base"].is_classifier(model))
+        or (not is_instance(model, "catboost", "CatBoost") and all(isinstance(value, str) for value in classes))
+    )
+    return [*map(class_name, classes)] if is_classifier else []
+
+
+def lacks_probabilities(model: Any) -> bool:
+    """Report whether a model is a classifier that predicts only a class."""
+    return not hasattr(model, "predict_proba") and bool(classes_of(model))
+
+
+class NotNumbers(ValueError):
+    """A model without classes has predicted something other than numbers."""
 
 
 def outputs(model: Any, table: Any) -> list[Any]:
@@ -175,10 +201,15 @@ def outputs(model: Any, table: Any) -> list[Any]:
         warnings.simplefilter("ignore")  # They would repeat for every request.
         predicted = np.asarray(model.predict(table.copy()))  # A step may modify its input.
         if not (classes := classes_of(model)):
-            return [predicted.astype(float).reshape(len(table), -1)]
+            try:
+                return [predicted.astype(float).reshape(len(table), -1)]
+            except (TypeError, ValueError):
+                raise NotNumbers("predict returns no numbers for each record; if it returns strings, list them in classes_") from None
         labels = np.array([class_name(value) for value in predicted.reshape(len(table))], object)
         if not set(labels) <= set(classes):  # Weir would return the most probable class instead.
             raise ValueError("predict returns values that are not in classes_")
+        if not hasattr(model, "predict_proba"):
+            return [labels, (labels[:, None] == np.array(classes, object)).astype(float)]
         return [labels, np.asarray(model.predict_proba(table.copy()), float).reshape(len(table), len(classes))]
 
 

@@ -12,9 +12,9 @@ from typing import Any
 import numpy as np
 
 from weir import fittedrecords
-from weir.fitted import is_instance
 from weir.fittedinputs import Inputs, Records, real_records
 from weir.fittedpipeline import outputs
+from weir.fittedtypes import is_instance
 
 # Parameters of estimators whose files the runtime trees rejects.
 UNSUPPORTED = (("linear_tree", True), ("booster", "gblinear"), ("objective", "binary:hinge"), ("multi_strategy", "multi_output_tree"))

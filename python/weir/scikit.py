@@ -16,10 +16,10 @@ from typing import Any
 import numpy as np
 
 from weir import fittedpipeline, fittedrecords
-from weir.fitted import has_own_predict, is_instance
 from weir.fittedinputs import MISSING, Inputs, Records, estimators, real_records, steps
-from weir.fittedpipeline import Predictor, classes_of
+from weir.fittedpipeline import Column, NotNumbers, Predictor, classes_of, lacks_probabilities
 from weir.fittedrecords import TOLERANCE, share_different
+from weir.fittedtypes import has_own_predict, is_instance
 
 MIN_RECORDS = 100  # real records that verify a conversion
 # An unverified conversion is kept, for nodes that cannot run the model, unless more records than this are grossly off.
@@ -47,16 +47,22 @@ def save(
     inputs, records = _find_inputs(model, tables, columns, label, title)
     names = [column.name for column in records.columns] if records else [inputs.column(i).name for i in inputs.used]
     names, graph = names if inputs.names else [], b""
+    if lacks_probabilities(model):
+        doubt = "it has no predict_proba; the predicted class gets the probability 1, so metrics such as auc and log_loss mean little"
     form = "as a pickle" if doubt else "by scikit-learn itself"
     try:
         graph, doubt = (b"", doubt) if doubt else _convert(model, inputs, records)
     except _Unfit as error:
         doubt = str(error)
+    if records is None and inputs.failure:  # The note is stored with the model, and the exception's message may quote a record.
+        doubt += f"; its predict method raised {type(inputs.failure).__name__} on the real records, so they were not used"
     if doubt:
         note = f"{type(model).__name__} is served {form}, which needs Python on the nodes, because {doubt}"
         try:
             _save_pipeline(model, inputs, records, directory, {"note": note, "doubt": doubt})
         except _Unfit as error:
+            if not graph and records is None and inputs.failure:
+                raise _failure_error(title, inputs.failure) from inputs.failure
             if not graph:
                 raise ValueError(f"{title} {error}") from None
             warnings.warn(f"{title} is served as ONNX, although {doubt}: the model itself {error}", stacklevel=2)
@@ -76,13 +82,19 @@ def _check_kind(model: Any, title: str) -> None:
         raise ValueError(f"{title} has no predict method; convert it with skl2onnx.to_onnx, and use that result instead")
     if not is_instance(model, "sklearn.base", "BaseEstimator"):
         return
-    from sklearn.base import is_classifier
     from sklearn.utils.validation import check_is_fitted
 
     if not has_own_predict(model):
         check_is_fitted(model)
-    if is_classifier(model) and not hasattr(model, "predict_proba"):
-        raise ValueError(f"{title} predicts no probabilities; wrap it in CalibratedClassifierCV")
+
+
+def _failure_error(title: str, error: Exception) -> ValueError:
+    if isinstance(error, NotNumbers):
+        return ValueError(f"{title}: {error}")
+    return ValueError(
+        f"{title}: predict raised {type(error).__name__} on the real records ({_first_line(error)}); "
+        "correct the model, or give it records with the columns and dtypes that it expects"
+    )
 
 
 def _find_inputs(model: Any, tables: Sequence[Any], columns: Sequence[str], label: str | None, title: str) -> tuple[Inputs, Records | None]:
@@ -96,13 +108,13 @@ def _find_inputs(model: Any, tables: Sequence[Any], columns: Sequence[str], labe
             for given in Inputs(model, ([*map(str, names)], len(names))), Inputs(model, ([], len(names))):
                 if found := real_records(model, given, [table], names):
                     return given, found
+                inputs.failure = inputs.failure or given.failure
     if inputs.count:
         return inputs, records
+    if inputs.failure:
+        raise _failure_error(title, inputs.failure) from inputs.failure
     if has_own_predict(model):
-        raise ValueError(
-            f"{title} does not record its columns, or predicts no numbers for them; list them in its attribute feature_names_in_, "
-            f"and {REFERENCE}; a classifier also needs predict_proba and classes_"
-        )
+        raise ValueError(f"{title} does not record its columns; list them in its attribute feature_names_in_, and {REFERENCE}")
     raise ValueError(
         f"{title} does not record its columns; fit it on a data frame, with FunctionTransformer() as the first step, "
         'or with a text vectorizer inside make_column_transformer((vectorizer, "COLUMN"))'
@@ -273,12 +285,20 @@ def _save_pipeline(model: Any, inputs: Inputs, records: Records | None, director
             fittedrecords.write(directory, model, batch, range(len(rows)) if np.isfinite(want[-1]).all() else ())
     elif records:
         fittedrecords.write(directory, model, records, rows)
+    if records:
+        _drop_categories(dataclasses.replace(predictor, coupled=is_coupled), records, rows)
+    if kept := [column.name for column in columns if column.categories]:
+        manifest["note"] += (
+            f"; its predictions depend on the list of categories of {', '.join(kept)}, so that list is part of the model, "
+            "and anyone who can pull the model can read it"
+        )
     manifest |= _environment(predictor, objects)
     datatypes = {column.datatype for column in columns}
     manifest |= {
         "named": predictor.named,
         "columns": [
-            {key: value for key, value in vars(column).items() if value or key not in ("strict", "local", "storage")} for column in columns
+            {key: value for key, value in vars(column).items() if value or key not in ("strict", "local", "storage", "rebuilt")}
+            for column in columns
         ],
         "coupled": is_coupled,
         # The inputs and outputs are those that a conversion would have, so that clients work with either.
@@ -315,7 +335,8 @@ def _environment(predictor: Predictor, objects: list[Any]) -> dict[str, Any]:
     if output := settings.get("sklearn", {}).get("transform_output"):  # pandas or polars
         modules.append(output)
     manifest: dict[str, Any] = {"python": fittedpipeline.PYTHON, "packages": fittedpipeline.libraries(objects, modules)}
-    if settings or has_own_predict(predictor.model) or any(column.local for column in columns):
+    is_newer = has_own_predict(predictor.model) or lacks_probabilities(predictor.model)
+    if settings or is_newer or any(column.local or column.rebuilt for column in columns):
         manifest |= {"format": FORMAT, "settings": settings}
     return manifest
 
@@ -335,6 +356,48 @@ def _mark_strict(predictor: Predictor, sent: list[Any], want: list[Any]) -> None
         got = _try_predict(dataclasses.replace(predictor, columns=loose), sent)
         for column, other in zip(predictor.columns, loose, strict=True):
             column.strict = column != other and (got is None or share_different(got, want, TOLERANCE) > 0)
+
+
+def _drop_categories(predictor: Predictor, records: Records, chosen: Any) -> None:
+    """Remove the categories of each column whose predictions do not need them, since they are values of the user's table."""
+    original = dataclasses.replace(predictor, columns=list(predictor.columns))
+    for i, column in enumerate(original.columns):
+        if not column.categories:
+            continue
+        import pandas
+
+        rebuilt = dataclasses.replace(column, dtype=str(pandas.Index(column.categories).dtype), categories=None, rebuilt=True)
+        # A batch often has all categories in their fitted order, so also change every code.
+        shifted = dataclasses.replace(column, categories=[*column.categories[1:], column.categories[0]])
+        trials = [
+            dataclasses.replace(predictor, columns=[*predictor.columns[:i], other, *predictor.columns[i + 1 :]])
+            for other in (rebuilt, shifted)
+        ]
+        if all(_agree(original, trials, sent) for sent in _category_batches(records.sent, i, column, chosen)):
+            predictor.columns[i] = rebuilt
+
+
+def _category_batches(sent: list[Any], index: int, column: Column, chosen: Any) -> Iterator[list[Any]]:
+    """Yield the records, every category of one column, single records, and a missing and an unseen value in that column."""
+
+    def with_values(values: list[Any]) -> list[Any]:
+        return [np.array(values, other.dtype) if i == index else np.resize(other, len(values)) for i, other in enumerate(sent)]
+
+    yield sent
+    is_text = column.datatype == "BYTES"
+    yield with_values([str(value) if is_text else value for value in column.categories or ()])
+    for row in chosen:
+        yield [values[[row]] for values in sent]
+    unusual: dict[str, list[Any]] = {"BYTES": ["", "?new?"], "FP64": [np.nan, 54321], "INT64": [54321]}
+    for value in unusual[column.datatype]:
+        yield with_values([value])
+
+
+def _agree(original: Predictor, trials: list[Predictor], sent: list[Any]) -> bool:
+    """Report whether all predictors give the same results for a batch, or all reject it."""
+    want = _try_predict(original, sent)
+    results = (_try_predict(trial, sent) for trial in trials)
+    return all(got is want if got is None or want is None else not share_different(got, want, TOLERANCE) for got in results)
 
 
 def _is_coupled(predictor: Predictor, sent: list[Any], want: list[Any], chosen: Any) -> bool:

@@ -17,10 +17,12 @@ import sklearn
 import xgboost
 from sklearn.compose import make_column_transformer
 from sklearn.impute import SimpleImputer
-from sklearn.linear_model import LogisticRegression, Ridge
+from sklearn.linear_model import LogisticRegression, Ridge, RidgeClassifier
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer, OneHotEncoder
 from weir import fitted
+from weir.runtime import Refusal
+from weir.runtime.sklearn import Pipeline
 
 CITIES = ["İzmir", "Bern", "Oslo"]
 NUMBERS, CATEGORIES, STRINGS = ["area", "store"], ["area", "store", "tier"], ["area", "store", "city"]
@@ -57,6 +59,20 @@ class Tariff:
         return table["at"].dt.hour + 10 * table.city.str.lower().str.len()
 
 
+class Rule:
+    """An object that returns strings."""
+
+    classes_ = ("near", "far")
+
+    def predict(self, table: Any) -> Any:
+        return np.where(table.tier == "b", "far", "near")
+
+
+class Formula:
+    def __init__(self, predict: Any) -> None:
+        self.predict = predict
+
+
 def models(train: pd.DataFrame) -> Iterator[tuple[str, str, Any, list[str]]]:
     """Yield the name, the expected runtime, the model and its columns, under the global settings that it needs."""
     is_dear, few = (train.price > 150_000).astype(int), {"n_estimators": 8, "n_jobs": 1}
@@ -76,6 +92,8 @@ def models(train: pd.DataFrame) -> Iterator[tuple[str, str, Any, list[str]]]:
     yield "xgboost-subclass", "sklearn", Cautious(**few).fit(train[NUMBERS], is_dear), NUMBERS
     yield "catboost-regressor", "sklearn", catboost.CatBoostRegressor(**cat).fit(train[STRINGS], train.price), STRINGS
     yield "catboost-classifier", "sklearn", catboost.CatBoostClassifier(**cat).fit(train[STRINGS], train.grade), STRINGS
+    yield "no-probabilities", "sklearn", pipeline(RidgeClassifier()).fit(train[STRINGS], train.grade), STRINGS
+    yield "strings", "sklearn", Rule(), CATEGORIES
     with sklearn.config_context(transform_output="pandas"):
         by_name = FunctionTransformer(lambda table: table.drop(columns="simpleimputer__store") / 100)
         yield "configured", "sklearn", pipeline(by_name, LogisticRegression()).fit(train[STRINGS], train.grade), STRINGS
@@ -104,6 +122,8 @@ def cases(model: Any, table: pd.DataFrame, random: np.random.Generator) -> Itera
             continue
         if hasattr(model, "predict_proba"):
             yield {"record": record, "want": model.predict_proba(one)[0].tolist(), "label": str(predicted[0])}
+        elif predicted.dtype.kind in "OU":
+            yield {"record": record, "want": [float(name == predicted[0]) for name in model.classes_], "label": str(predicted[0])}
         else:
             yield {"record": record, "want": predicted.tolist()}
 
@@ -127,6 +147,55 @@ def check_saving(train: pd.DataFrame, directory: Path) -> None:
         raise AssertionError("an object without known columns was saved")
 
 
+def check_categories(directory: Path) -> None:
+    """Categories are stored, with a note, if and only if the predictions need them."""
+    names = [f"secret{i:03}" for i in range(60)]
+    table = pd.DataFrame({"who": pd.Categorical(names[:50], names, ordered=True), "id": pd.Categorical(range(7000, 7050))})
+    for name, (predict, needed) in {
+        "values": (lambda t: t.who.astype(object).str.len().fillna(0) + t.id.astype(float), []),
+        "codes": (lambda t: t.id.cat.codes + (t.who == "a"), ["id"]),
+        "unused-code": (lambda t: t.who.cat.codes == 55, ["who"]),
+        "order": (lambda t: t.who > t.who.dtype.categories[0], ["who"]),
+        "count": (lambda t: np.full(len(t), len(t.id.cat.categories)), ["id"]),
+    }.items():
+        text = (fitted.save(Formula(predict), directory / name, [table], ["who", "id"]) / "sklearn.json").read_text()
+        assert ("secret" in text, "7049" in text) == ("who" in needed, "id" in needed), name
+        assert ("is part of the model" in text) == bool(needed), name
+
+
+def check_errors(train: pd.DataFrame, directory: Path) -> None:
+    recorded = Formula(lambda t: t.absent)
+    recorded.feature_names_in_ = ["area"]
+    for i, (model, text, cause) in enumerate(
+        (
+            (Formula(lambda t: t.absent), "raised AttributeError", AttributeError),
+            (recorded, "raised AttributeError", AttributeError),
+            (Formula(lambda t: t.city), "list them in classes_", ValueError),
+        )
+    ):
+        try:
+            fitted.save(model, directory / f"raises-{i}", [train], label="price")
+        except ValueError as error:
+            assert text in str(error) and isinstance(error.__cause__, cause), error
+        else:
+            raise AssertionError(f"model {i} was saved")
+
+    cities = ["Bern"] * 3
+    for name, columns, text in (
+        *(
+            ("plain", [cities, ["2026-01-01", bad, ""]], f"record 2 of 3: column at: '{bad}' is not")
+            for bad in ("now", "today", "1/7/2026")
+        ),
+        ("catboost-regressor", [[50.0] * 3, [7, 7, np.nan], cities], "record 3 of 3: with no value for store"),
+    ):
+        try:
+            Pipeline(directory / name, {}).run([np.array(c, object if isinstance(c[0], str) else float)[:, None] for c in columns])
+        except Refusal as error:
+            assert text in str(error), error
+        else:
+            raise AssertionError(f"{columns} was accepted")
+
+
 def main(random: np.random.Generator, directory: Path) -> None:
     train, test, saved = make_table(random, 200), make_table(random, 16), {}
     for name, runtime, model, columns in models(train):
@@ -134,6 +203,8 @@ def main(random: np.random.Generator, directory: Path) -> None:
         saved[name] = {"runtime": runtime, "cases": list(cases(model, with_storage(test)[columns], random))}
     (directory / "cases.json").write_text(json.dumps(saved))
     check_saving(train, directory)
+    check_categories(directory / "categories")
+    check_errors(train, directory)
 
 
 if __name__ == "__main__":

@@ -31,13 +31,39 @@ class Pipeline:
         return {key: self.manifest[key] for key in ("inputs", "outputs", "classes")}
 
     def run(self, inputs: list[Array]) -> list[Array]:
+        sent = [column for matrix in inputs for column in matrix.T]
         try:
-            with applied(self.settings):
-                return self.predictor.predict([column for matrix in inputs for column in matrix.T])
+            return self._predict(sent)
         except Exception as error:
             if not isinstance(error, (ValueError, TypeError, KeyError)) and type(error).__name__ != "CatBoostError":
                 raise
-            raise Refusal(str(error).strip().partition("\n")[0]) from error
+            raise Refusal(self._explain(sent, error)) from error
+
+    def _predict(self, sent: list[Array]) -> list[Array]:
+        with applied(self.settings):
+            return self.predictor.predict(sent)
+
+    def _rejection(self, sent: list[Array], start: int, stop: int) -> Exception | None:
+        try:
+            self._predict([values[start:stop] for values in sent])
+        except Exception as error:  # Steps raise many types.
+            return error
+        return None
+
+    def _explain(self, sent: list[Array], error: Exception) -> str:
+        """Return the message for a rejected batch. It bisects the batch, since libraries do not name the record."""
+        start, stop, place = 0, len(sent[0]), ""
+        if stop > 1 and not self.predictor.coupled:
+            while stop - start > 1:
+                middle = (start + stop) // 2
+                start, stop = (start, middle) if self._rejection(sent, start, middle) else (middle, stop)
+            if alone := self._rejection(sent, start, stop):
+                error, place = alone, f"record {stop} of {len(sent[0])}: "
+        if type(error).__name__ == "CatBoostError" and (place or len(sent[0]) == 1):  # It names columns only by position.
+            pairs = zip(self.predictor.columns, sent, strict=True)
+            if missing := [column.name for column, values in pairs if values[start] == "" or values[start] != values[start]]:
+                place += f"with no value for {', '.join(missing)}: "
+        return place + str(error).strip().partition("\n")[0]
 
 
 def check_versions(python: str, packages: dict[str, str]) -> None:

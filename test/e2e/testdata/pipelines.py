@@ -169,7 +169,6 @@ def check_refusals(train: pandas.DataFrame, root: Path) -> None:
     for i, (model, table, tables, advice) in enumerate(
         (
             (hours, train[columns], [], "as 'reference'"),
-            (make_pipeline(Hours(), linear_model.RidgeClassifier()), train[columns], [train], "wrap it in CalibratedClassifierCV"),
             (make_pipeline(Hours(), linear_model.Ridge()), train[columns], [train], "FunctionTransformer() as the first step"),
             (make_pipeline(TfidfVectorizer(), linear_model.Ridge()), train.remark, [train], "make_column_transformer"),
             (make_pipeline(noise, linear_model.Ridge()), train[TIES], [train], "use no random step"),
