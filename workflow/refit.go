@@ -62,7 +62,8 @@ func (c *compiler) originalOf(section, with *syntax.Node) *syntax.Node {
 	}
 	for _, f := range with.Fields {
 		if !slices.Contains(refitSettings, f.Name) {
-			c.Report(f.At, "a refit has the settings of the step that it repeats, so that the evaluation applies to it; set '%s' in step %s instead", f.Name, name)
+			c.Report(f.At, "a refit has the settings of the step that it repeats, so that the evaluation applies to it; "+
+				"set '%s' in step %s instead", f.Name, name)
 			return nil
 		}
 	}

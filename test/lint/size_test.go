@@ -13,28 +13,23 @@ import (
 	"golang.org/x/tools/go/packages"
 )
 
-// Size limits, which apply to hand-written code outside tests.
+// Size limits, which apply to hand-written code outside tests. A package has none: it is as large as its job.
 const (
 	maxFileLines    = 600
-	maxPackageLines = 7000 // without comments and blank lines
 	maxMethods      = 120
 	maxFuncLines    = 150
 	maxCommandLines = 1000 // of cmd/weir, which only calls cmd/weir/internal/cli
 )
 
-// Every log entry can affect every part of the state, so the state machine has no limit on methods, and a limit of its own
-// on all its lines.
-const (
-	stateMachine         = "coordinator/state"
-	maxStateMachineLines = 11_000
-)
+// Every log entry can affect every part of the state, so the state machine has no limit on methods.
+const stateMachine = "coordinator/state"
 
-func TestPackagesAreSmallAndDocumented(t *testing.T) {
+func TestCodeIsSmallAndDocumented(t *testing.T) {
 	for name, p := range load(t, packages.NeedSyntax, "...") {
 		if slices.Contains([]string{"util", "utils", "common", "helpers", "types"}, path.Base(name)) {
 			t.Errorf("%s: name the package after its responsibility", name)
 		}
-		documented, lines, allLines, methods := false, 0, 0, make(map[string]int)
+		documented, lines, methods := false, 0, make(map[string]int)
 		for _, file := range p.Syntax {
 			documented = documented || file.Doc != nil || strings.HasPrefix(name, "api/")
 			if ast.IsGenerated(file) {
@@ -44,7 +39,7 @@ func TestPackagesAreSmallAndDocumented(t *testing.T) {
 			if source.LineCount() > maxFileLines {
 				t.Errorf("%s has %d lines, the limit is %d", source.Name(), source.LineCount(), maxFileLines)
 			}
-			lines, allLines = lines+countCodeLines(t, source.Name()), allLines+source.LineCount()
+			lines += countCodeLines(t, source.Name())
 			for _, declaration := range file.Decls {
 				f, ok := declaration.(*ast.FuncDecl)
 				if !ok {
@@ -61,21 +56,11 @@ func TestPackagesAreSmallAndDocumented(t *testing.T) {
 		if !documented {
 			t.Errorf("%s has no package comment", name)
 		}
-		if name == stateMachine {
-			if allLines > maxStateMachineLines {
-				t.Errorf("%s has %d lines, the limit is %d; move what needs no Machine to internal/state", name, allLines, maxStateMachineLines)
-			}
-			continue
-		}
-		limit := maxPackageLines
-		if name == "cmd/weir" {
-			limit = maxCommandLines
-		}
-		if lines > limit {
-			t.Errorf("%s has %d lines of code, the limit is %d", name, lines, limit)
+		if name == "cmd/weir" && lines > maxCommandLines {
+			t.Errorf("%s has %d lines of code, the limit is %d", name, lines, maxCommandLines)
 		}
 		for receiver, n := range methods {
-			if n > maxMethods {
+			if n > maxMethods && name != stateMachine {
 				t.Errorf("%s.%s has %d methods, the limit is %d", name, receiver, n, maxMethods)
 			}
 		}

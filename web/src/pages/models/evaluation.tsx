@@ -47,7 +47,7 @@ export default function Evaluation({ version, versions }: { version: Version; ve
           {data ? (
             <p className="models-source">
               {data.refit_of
-                ? `${name} was refitted on all records. It carries the evaluation of model ${data.refit_of.slice(0, 12)}, which has the same settings and was tested by `
+                ? `${name} is a refit on all records of model ${data.refit_of.slice(0, 12)}, which was evaluated in its place by `
                 : `${name} was evaluated by `}
               <Link href={`/runs/${data.run}?tab=metrics&step=${data.step}`}>run {data.run}</Link>,{' '}
               <Time at={data.evaluated_at} />.
