@@ -18,6 +18,7 @@ type Refit struct {
 
 // String explains to users whose evaluation the model carries.
 func (r *Refit) String() string {
-	return fmt.Sprintf("It is a refit on %s records of model %.12s, which was trained on %s. Until it is evaluated itself, it carries any evaluation of that model.",
+	return fmt.Sprintf("It is a refit on %s records of model %.12s, which was trained on %s. "+
+		"Until it is evaluated itself, it carries any evaluation of that model.",
 		humanize.Count(r.Records), r.Of, humanize.Count(r.EarlierRecords))
 }
