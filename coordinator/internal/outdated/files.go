@@ -21,7 +21,7 @@ import (
 const (
 	// cachePrefix is where the file lists of versions and the calendars of files are cached. An entry may be lost at any
 	// time. Increment the number when the entry for the same content changes.
-	cachePrefix = "profiles/changes-1/"
+	cachePrefix = "profiles/changes-2/"
 	// maxCachedBytes limits an entry. A larger one is computed each time.
 	maxCachedBytes = 64 << 20
 	// maxKept limits each of the maps of a comparer.
@@ -153,8 +153,8 @@ func cached[T any](ctx context.Context, store blob.Store, key string, compute fu
 	return value, nil
 }
 
-// readCalendar reads a file. The key=value directories in its name add columns. If it is not a readable table, it
-// counts as one record that has only those. The error is that of the store.
+// readCalendar reads a file. The key=value directories in its name add columns. If it is not a readable table, or
+// has no records, it counts as one record that has only those. The error is that of the store.
 func readCalendar(ctx context.Context, f file, content *io.SectionReader) (calendar, error) {
 	var keys, values []string
 	for directory := range strings.SplitSeq(f.Name[:strings.LastIndex(f.Name, "/")+1], "/") {
@@ -167,10 +167,14 @@ func readCalendar(ctx context.Context, f file, content *io.SectionReader) (calen
 		return input{io.NewSectionReader(watched, 0, content.Size())}, nil
 	}
 	result, err := readTable(ctx, open, dataloader.File{Path: f.Name, SHA256: f.Digest, Bytes: content.Size()}, keys, values)
-	if err == nil {
+	if err == nil && len(result) > 0 {
 		return result, nil
 	}
-	b := newCalendarBuilder(append(keys, ""))
+	b := newCalendarBuilder(f.Name, append(keys, ""))
+	if err == nil && b.named != always.Last { // A step may count the files, or fail without this one.
+		b.addTo(earliestLocal, b.named, 0)
+		return b.calendar(), nil
+	}
 	b.add(append(values, f.Digest))
 	return b.calendar(), cmp.Or(watched.failure(), ctx.Err())
 }
@@ -194,7 +198,7 @@ func readTable(ctx context.Context, open dataloader.Opener, f dataloader.File, k
 			names, constants = append(names, key), append(constants, values[i])
 		}
 	}
-	b := newCalendarBuilder(names)
+	b := newCalendarBuilder(f.Path, names)
 	var record []string
 	err = table.Read(ctx, open, columns, func(fields []string, _ *dataloader.Place) error {
 		record = append(append(record[:0], fields...), constants...)

@@ -167,9 +167,18 @@ func TestChangesAffectOnlyTheIntervalsThatCanReadThem(t *testing.T) {
 		"no times":              {files{"a.csv": "id\n1\n"}, files{"a.csv": "id\n2\n"}, time.UTC, today, "123456"},
 		"other date format":     {all, with(all, files{"x.csv": "day,amount\n07.03.2026,1\n"}), time.UTC, today, "123456"},
 		"no table":              {with(all, files{"x.bin": "1"}), with(all, files{"x.bin": "2"}), time.UTC, command, "123456"},
-		"path with the day":     {all, with(all, daily(2, 3)), time.UTC, `{"command": ["report", "DATA/DAY.csv"]}`, "3"},
-		"path of another file":  {all, with(all, daily(2, 3)), time.UTC, `{"command": ["report", "DATA/shops.csv"]}`, ""},
-		"path of a partition":   {partitions("1"), partitions("2"), time.UTC, `{"command": ["report", "DATA/day=DAY/"]}`, "3"},
+		"path with the day":     {all, with(all, daily(2, 3)), time.UTC, `{"command": ["report", "DATA/DAY.csv"]}`, "3456"},
+		"path of another file":  {all, with(all, daily(2, 3)), time.UTC, `{"command": ["report", "DATA/shops.csv"]}`, "3456"},
+		"path of a partition":   {partitions("1"), partitions("2"), time.UTC, `{"command": ["report", "DATA/day=DAY/"]}`, "3456"},
+		"path, next day":        {all, with(all, daily(1, 7)), time.UTC, `{"command": ["report", "DATA/DAY.csv"]}`, ""},
+		"operator, day":         {all, with(all, daily(2, 3)), time.UTC, `{"data": "DATA/DAY.csv"}`, "3"},
+		"operator, other file":  {all, with(all, daily(2, 3)), time.UTC, `{"data": "DATA/shops.csv"}`, ""},
+		"operator, partition":   {partitions("1"), partitions("2"), time.UTC, `{"data": "DATA/day=DAY/"}`, "3"},
+		"late due dates, query": {all, with(all, files{"x-2026-03-03.csv": "day\n2026-04-03\n"}), time.UTC, today, ""},
+		"late empty day":        {all, with(all, files{"x-2026-03-03.csv": "day\n"}), time.UTC, command, "3456"},
+		"old records, new name": {all, with(all, files{"2026-03-07.csv": "day\n2026-03-02\n"}), time.UTC, command, "23456"},
+		"no times, new name":    {all, with(all, files{"2026-03-07.csv": "day\n02.03.2026\n"}), time.UTC, command, "123456"},
+		"one file, dated names": {files{"2026-03-04.csv": history("1")}, files{"2026-03-05.csv": history("1") + "2026-03-05,1\n"}, time.UTC, command, "56"},
 		"path with a variable":  {all, with(all, daily(2, 3)), time.UTC, `{"command": ["report", "DATA/$X.csv"]}`, "3456"},
 		"later date as setting": {all, with(all, daily(1, 7)), time.UTC, `{"command": ["report", DATA, "2026-03-07"]}`, "123456"},
 		"not read":              {all, daily(2, 3), time.UTC, `{"command": ["report"]}`, ""},
@@ -177,9 +186,25 @@ func TestChangesAffectOnlyTheIntervalsThatCanReadThem(t *testing.T) {
 		operator := "command"
 		if c.settings == today {
 			operator = "sql"
+		} else if strings.HasPrefix(c.settings, `{"data"`) {
+			operator = "check"
 		}
 		if got := outdatedDays(t, c.before, c.after, c.zone, operator, c.settings); got != c.want {
 			t.Errorf("%s: the outdated days are %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestDateInAPathIsATimeOfItsRecords(t *testing.T) {
+	before := daily(1, 1, 2)
+	for name, want := range map[string]string{
+		"2026-03-03.csv": "3456", "due_20260303.csv": "3456", "2026_03_03T23.csv": "3456", "20260303120000.csv": "3456",
+		"2026/03/03/a.csv": "3456", "year=2026/month=3/day=3/a.csv": "3456", "04.03.2026.csv": "456", "03-05-2026.csv": "56",
+		"2026-03.csv": "123456", "2026-03-05_2026-03-09.csv": "56", "2026-03-07.csv": "", "part-20261399.csv": "", "due.csv": "",
+	} {
+		after := with(before, files{name: "due,amount\n2026-04-03,10\n"})
+		if got := outdatedDays(t, before, after, time.UTC, "command", `{"command": [DATA]}`); got != want {
+			t.Errorf("%s: the outdated days are %q, want %q", name, got, want)
 		}
 	}
 }

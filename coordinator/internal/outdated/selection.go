@@ -74,6 +74,9 @@ func selectionsOf(run *weirv1.Run, use *weirv1.NameUse, digest string) (list []s
 			list = append(list, querySelections(step.Config, digest, whole)...)
 		default:
 			list = append(list, pathSelections([]byte(step.Config), digest, whole)...)
+			if _, runsCode := workflow.CodeOf(step); runsCode || step.Children != nil {
+				list = append(list, whole) // The code gets the whole directory, so it can read the neighbors of a path.
+			}
 		}
 	}
 	return list

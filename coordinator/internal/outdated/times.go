@@ -5,9 +5,13 @@ import (
 	"hash/fnv"
 	"maps"
 	"math"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
+
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 // Times are Unix microseconds. A value without a zone is read as UTC, as both SQL engines do.
@@ -45,8 +49,36 @@ func parseMoment(text string) (m moment, ok bool) {
 	return m, false
 }
 
+// datesInName match the ways to write a date in the path of a file. A missing day is the first of the month.
+var datesInName = []func() *regexp.Regexp{
+	lazyregexp.New(`(?:^|\D)(?P<y>(?:19|20)\d\d)[-_./](?:\w+=)?(?P<m>\d\d?)(?:[-_./](?:\w+=)?(?P<d>\d\d?)(?:(?:T|/hour=)(?P<h>\d\d?))?)?`),
+	lazyregexp.New(`(?:^|\D)(?P<y>(?:19|20)\d\d)(?P<m>\d\d)(?P<d>\d\d)(?:T?(?P<h>\d\d))?`),
+	lazyregexp.New(`(?:^|\D)(?P<d>\d\d)[-.](?P<m>\d\d)[-.](?P<y>(?:19|20)\d\d)`),
+	lazyregexp.New(`(?:^|\D)(?P<m>\d\d)-(?P<d>\d\d)-(?P<y>(?:19|20)\d\d)`),
+}
+
+// timeInName returns the earliest time that the path of a file may state, or always.Last if it has none.
+func timeInName(name string) int64 {
+	earliest := always.Last
+	for _, pattern := range datesInName {
+		for _, found := range pattern().FindAllStringSubmatch(name, -1) {
+			parts := map[string]int{"d": 1}
+			for i, part := range pattern().SubexpNames() {
+				if n, err := strconv.Atoi(found[i]); err == nil {
+					parts[part] = n
+				}
+			}
+			if t := time.Date(parts["y"], time.Month(parts["m"]), parts["d"], parts["h"]%24, 0, 0, 0, time.UTC); int(t.Month()) == parts["m"] {
+				earliest = min(earliest, t.UnixMicro())
+			}
+		}
+	}
+	return earliest
+}
+
 // The keys of calendar that are not columns. They group each record by its earliest time in any column, depending on
-// whether that has a zone. A record without any time precedes all others.
+// whether that has a zone. A record without any time precedes all others. A record is also grouped by the time in the name
+// of its file if that may be earlier, because a step may select files by name.
 const (
 	earliestLocal = " local"
 	earliestZoned = " zoned"
@@ -70,11 +102,13 @@ type calendarBuilder struct {
 	columns []string
 	// hasText marks the columns with a value that is no time, to which a comparison applies other rules.
 	hasText []bool
-	result  calendar
+	// named is the timeInName of the file.
+	named  int64
+	result calendar
 }
 
-func newCalendarBuilder(columns []string) *calendarBuilder {
-	b := &calendarBuilder{hasText: make([]bool, len(columns)), result: make(calendar)}
+func newCalendarBuilder(fileName string, columns []string) *calendarBuilder {
+	b := &calendarBuilder{named: timeInName(fileName), hasText: make([]bool, len(columns)), result: make(calendar)}
 	for _, column := range columns {
 		b.columns = append(b.columns, strings.ToLower(strings.TrimSpace(column)))
 	}
@@ -102,6 +136,9 @@ func (b *calendarBuilder) add(fields []string) {
 		b.addTo(earliestZoned, earliest.at, hash.Sum64())
 	} else {
 		b.addTo(earliestLocal, earliest.at, hash.Sum64())
+	}
+	if b.named < earliest.at || earliest.hasZone && b.named < earliest.at+day { // The schedule's zone is not known here.
+		b.addTo(earliestLocal, b.named, hash.Sum64())
 	}
 }
 
