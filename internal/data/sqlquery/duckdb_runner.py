@@ -133,13 +133,21 @@ def run(db: Connection, request: dict[str, Any]) -> dict[str, Any]:
 def with_time_advice(message: str, variables: dict[str, str]) -> str:
     """Add the remedy to an error that comes from comparing a text column with a parameter that is a date or a time."""
     problem, newline, rest = message.partition("\n")
-    if not re.search("Cannot (compare|mix|deduce)", problem) or "VARCHAR" not in message:
-        return message
-    for value in variables.values():
-        kind = re.match(r"\[?(DATE|TIMESTAMPTZ|TIMESTAMP) ", value)
-        if kind and kind[1].removesuffix("TZ") in message:
-            remedy = f"a parameter in ISO 8601 format is a {kind[1]}, so cast the text column, as in day::{kind[1]}"
-            return f"{problem}; {remedy}{newline}{rest}"
+    is_mismatch = re.search("Cannot (compare|mix|deduce)", problem) and "VARCHAR" in message
+    unparsed = re.search("(date|timestamp) field (format|value)", problem)
+    names: dict[str, list[str]] = {}
+    for variable, value in variables.items():
+        kind = re.match(r"(\[?)(?:NULL, )*(DATE|TIMESTAMPTZ|TIMESTAMP) ", value)
+        if kind and (base := kind[2].removesuffix("TZ")) and (unparsed[1].upper() == base if unparsed else is_mismatch and base in message):
+            name = ":" + variable.rpartition("_")[0]
+            if base == "DATE":
+                as_text = f"{name}::VARCHAR{'[]' if kind[1] else ''}"
+            else:  # A cast would change the format.
+                as_text = f"[strftime(x, FORMAT) FOR x IN {name}]" if kind[1] else f"strftime({name}, FORMAT)"
+            names.setdefault(kind[2], []).append(as_text)
+    for type_name, texts in names.items():
+        remedy = f"a parameter in ISO 8601 format is a {type_name}, so cast the text column, as in day::{type_name}"
+        return f"{problem}; {remedy}, or keep the parameter as text with {' or '.join(texts)}{newline}{rest}"
     return message
 
 

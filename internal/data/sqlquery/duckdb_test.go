@@ -98,6 +98,8 @@ func TestPythonDuckDBEngine(t *testing.T) {
 	values := maps.Clone(parameters)
 	values["names"], values["half"] = json.RawMessage(`["b", "c"]`), json.RawMessage(`0.5`)
 	values["n"], values["days"], values["odd"] = json.RawMessage(`2`), json.RawMessage(`["2026-03-29"]`), json.RawMessage(`["b", "') --", "a"]`)
+	values["mixed"] = json.RawMessage(`["a", "2026-03-29"]`)
+	const shops = "(FROM (VALUES ('a'), ('2026-03-29')) v(s))"
 	const textDays = "FROM (SELECT '2026-03-29' AS d) WHERE "
 	outside := filepath.Join(dir, "costs.parquet")
 	for _, c := range []struct{ name, query, declared, want string }{
@@ -127,8 +129,14 @@ func TestPythonDuckDBEngine(t *testing.T) {
 				FROM range(9) TABLESAMPLE reservoir(:n ROWS) REPEATABLE (:n), range(9) USING SAMPLE :n ROWS (reservoir, :n)`, "", "integer,text,integer 2,0.50,2",
 		},
 		{"text and a date", textDays + "d >= :day", "", "as in day::DATE"},
-		{"text and a list of dates", textDays + "d IN :days", "", "as in day::DATE"},
+		{"text and a list of dates", textDays + "d IN :days", "", "as in day::DATE, or keep the parameter as text with :days::VARCHAR[]"},
 		{"text and an instant", textDays + "d BETWEEN :end AND :end", "", "as in day::TIMESTAMPTZ"},
+		{"a mixed list", "SELECT count(*) FROM " + shops + " WHERE s IN :mixed", "", "integer 2"},
+		{"a mixed list in a pivot", "PIVOT " + shops + " ON s IN :mixed USING count(*)", "", "integer,integer 1,1"},
+		{"other text and a date", "FROM " + shops + " WHERE s = :day", "", "as text with :day::VARCHAR"},
+		{"other text and an instant", "FROM " + shops + " WHERE s = :end", "", "as text with strftime(:end, FORMAT)"},
+		{"other text and dates in a pivot", "PIVOT " + shops + " ON s IN :days USING count(*)", "", "integer 1"},
+		{"dates as text", "FROM " + shops + " WHERE s = :day::VARCHAR AND s IN :days::VARCHAR[] AND s > strftime(:end, '%Y')", "", "text 2026-03-29"},
 		{"text that is cast", textDays + "d::DATE >= :day AND d::DATE IN :days", "", "text 2026-03-29"},
 		{"a sum is exact", "SELECT sum(id) FROM orders", "", "integer 9007199254741002"},
 		{"a sum overflows", "SELECT sum(id) * 10000 AS v FROM orders", "", "result column v: 90071992547410020000 exceeds 64 bits"},

@@ -259,8 +259,21 @@ func (d *database) unknownParameter(t token) error {
 	return d.errorAt(t, "unknown parameter %q%s; set it under 'parameters'", t.text, humanize.Suggest(t.text, slices.Sorted(maps.Keys(d.query.Parameters))))
 }
 
-// literalOf returns a decoded JSON value as an expression for DuckDB. A string that is a date or a time gets that type.
-func literalOf(value any) string {
+// literalOf returns a decoded JSON value as an expression for DuckDB. A string that is a date or a time gets that type,
+// unless it is in a list with another string.
+func literalOf(value any) string { return typedLiteral(value, !hasText(value)) }
+
+// hasText reports whether a value is or contains a string that is no date or time.
+func hasText(value any) bool {
+	if text, ok := value.(string); ok {
+		_, isTime := parseMoment(text)
+		return !isTime
+	}
+	items, _ := value.([]any)
+	return slices.ContainsFunc(items, hasText)
+}
+
+func typedLiteral(value any, convertsTimes bool) string {
 	switch value := value.(type) {
 	case nil:
 		return "NULL"
@@ -270,7 +283,7 @@ func literalOf(value any) string {
 		}
 	case string:
 		switch m, isTime := parseMoment(value); {
-		case !isTime:
+		case !isTime || !convertsTimes:
 			return quoteString(value)
 		case m.isInstant:
 			return "TIMESTAMPTZ " + quoteString(m.at.Format(time.RFC3339Nano))
@@ -281,7 +294,7 @@ func literalOf(value any) string {
 	case []any:
 		items := make([]string, len(value))
 		for i, item := range value {
-			items[i] = literalOf(item)
+			items[i] = typedLiteral(item, convertsTimes)
 		}
 		return "[" + strings.Join(items, ", ") + "]"
 	case map[string]any:
