@@ -5,6 +5,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
@@ -65,12 +66,13 @@ func (c change) flushDrops(s *weirv1.Schedule) {
 	}
 }
 
-// reportReplaced notifies if a run is about to be canceled while a later trigger is waiting to replace it.
+// reportReplaced notifies, and adds an event, if a run is about to be canceled while a later trigger is waiting to replace it.
 func (c change) reportReplaced(run *weirv1.Run) {
 	s := c.schedule(run.Schedule)
 	if c.Has(rules.ReplacedRuns) && s.GetRunId() == run.Id && s.Overlap == workflow.OverlapReplace && !run.Cancelling &&
 		c.HasCurrentRun(s) && slices.ContainsFunc(s.Waiting, c.IsCurrentFiring) {
 		c.editOutboxes().Enqueue(s.Notify, intervals.ReplacedNotification(s, run))
+		c.emitRun(run, c.phrase(wording.RunReplaced))
 	}
 }
 

@@ -52,10 +52,7 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 		}
 		return list
 	}
-	blamesData := c.Kind == kindData || c.Kind == kindExit && workflow.TraitsOf(step.GetOperator()).Validates
-	if blamesData {
-		list = f.adviseMoved()
-	}
+	list = f.adviseMoved() // Any other retry would keep the old versions.
 	switch c.Kind {
 	case kindMemory:
 		setting := "resources.memory"
@@ -102,9 +99,6 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 	}
 	if c.Kind == kindExit && !c.Task.GetExit().GetPermanent() || c.Kind == kindOther {
 		list = append(list, retry)
-	}
-	if !blamesData {
-		list = append(list, f.adviseMoved()...)
 	}
 	if line := f.errorLineNumber(); line > 0 {
 		command := fmt.Sprintf("weir run logs %d --from-line %d", f.Run.GetNumber(), max(line, 11)-10)

@@ -10,6 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/state/proc"
 )
 
@@ -61,6 +62,11 @@ func Explain(f Facts) *weirv1.ExplainRunResponse {
 	case weirv1.RunState_RUN_STATE_CANCELLED:
 		r.Sentence = "Cancelled" + f.durationSuffix()
 		r.Advice = []*weirv1.Advice{f.retry("Resume", nil)}
+		if wasReplaced(f.Run) {
+			_, command := intervals.Repetition(f.Run)
+			r.Sentence += ", because a later trigger arrived and 'overlap' is 'replace'"
+			r.Advice = append([]*weirv1.Advice{{Kind: "command", Text: "Run its time again", Command: command}}, r.Advice...)
+		}
 	default:
 		r.Waits, r.Headway = f.waits(), f.progress()
 		r.Step, r.Sentence = f.describeActive(r.Waits, r.Headway)

@@ -2,8 +2,10 @@ package explain
 
 import (
 	"fmt"
+	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -24,6 +26,22 @@ func (f Facts) rerunInterval() *weirv1.Advice {
 		again.Text, again.Command = "Then backfill the interval", fmt.Sprintf("weir schedule backfill %s --from %s --to %[2]s", f.Run.Schedule, t.Time)
 	}
 	return again
+}
+
+// wasReplaced reports whether "overlap: replace" ended the last attempt of a canceled run.
+func wasReplaced(run *weirv1.Run) bool {
+	states := 0
+	for _, event := range slices.Backward(run.GetEvents()) {
+		if wording.RunReplaced.In(event.Message) {
+			return true
+		}
+		if wording.RunState.In(event.Message) {
+			if states++; states > 1 { // The first is the cancellation.
+				break
+			}
+		}
+	}
+	return false
 }
 
 // maxDataSources limits the steps that adviseNewData suggests.

@@ -9,6 +9,7 @@ var (
 	RunFailure     = define("run.failure", ": step %s: %v", "")
 	RunNotStarted  = define("run.not-started", "^run could not start: %v", "")
 	RunPriority    = define("run.priority", "^run has the priority %s", "run priority was set to %s")
+	RunReplaced    = define("run.replaced", "^run is replaced by a later trigger", "")
 	NeverSatisfied = define("run.never-satisfied", "^its dependency can never be met", "")
 	JobHeld        = define("job.held", "^run was held", "")
 	JobReleased    = define("job.released", "^run was released", "")

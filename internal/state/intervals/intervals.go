@@ -159,17 +159,22 @@ func Notification(s *weirv1.Schedule, drop *weirv1.Drop) *weirv1.Notification {
 	}
 }
 
-// ReplacedNotification returns the alert about a run that "overlap: replace" cancels.
-func ReplacedNotification(s *weirv1.Schedule, run *weirv1.Run) *weirv1.Notification {
-	at := run.FiredAt.AsTime()
+// Repetition returns the time of a schedule's run, and the command that runs that time again.
+func Repetition(run *weirv1.Run) (at time.Time, command string) {
+	at = run.FiredAt.AsTime()
 	if run.LogicalTime != nil {
 		at = timetable.Instant(run.LogicalTime)
 	}
-	command := "weir schedule trigger %s --time %s"
+	command = "weir schedule trigger %s --time %s"
 	if run.Cause == "" { // a scheduled time
 		command = "weir schedule backfill %s --from %s --to %[2]s"
 	}
-	command = fmt.Sprintf(command, s.Name, at.UTC().Format(time.RFC3339))
+	return at, fmt.Sprintf(command, run.Schedule, at.UTC().Format(time.RFC3339))
+}
+
+// ReplacedNotification returns the alert about a run that "overlap: replace" cancels.
+func ReplacedNotification(s *weirv1.Schedule, run *weirv1.Run) *weirv1.Notification {
+	at, command := Repetition(run)
 	return &weirv1.Notification{
 		Event: notify.StartFailure, Title: fmt.Sprintf("Schedule %s canceled run %d, so 1 interval has no result", s.Name, run.Number),
 		Cause: "a later trigger arrived while it was active, and 'overlap' is 'replace'; run '" + command + "'",

@@ -257,6 +257,6 @@ const (
 	ServeURL Rule = 8
 	// OutdatedIntervals: a backfill can be limited to outdated intervals. It added Backfill.outdated.
 	OutdatedIntervals Rule = 8
-	// ReplacedRuns: a schedule notifies when "overlap: replace" cancels its run.
+	// ReplacedRuns: a schedule notifies when "overlap: replace" cancels its run, and adds an event to the run.
 	ReplacedRuns Rule = 8
 )

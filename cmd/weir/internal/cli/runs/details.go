@@ -237,6 +237,9 @@ func PrintExplanation(ctx context.Context, client weirv1.ControlClient, w io.Wri
 	}
 	fmt.Fprintf(w, "\n%s\n", explanation.GetSentence())
 	if explanation.GetCause() == nil {
+		if explanation.GetState() == weirv1.RunState_RUN_STATE_CANCELLED && len(explanation.GetAdvice()) > 1 { // more than to resume it
+			return printAdvice(w, explanation)
+		}
 		return nil
 	}
 	fmt.Fprintln(w, "  "+describeCause(explanation.GetCause()))
@@ -250,6 +253,10 @@ func PrintExplanation(ctx context.Context, client weirv1.ControlClient, w io.Wri
 			fmt.Fprintf(w, "%s %6d  %s\n", mark, line.GetNumber(), line.GetText())
 		}
 	}
+	return printAdvice(w, explanation)
+}
+
+func printAdvice(w io.Writer, explanation *weirv1.ExplainRunResponse) error {
 	fmt.Fprintln(w, "\nnext steps")
 	rows := make([][]string, 0, len(explanation.GetAdvice()))
 	for _, advice := range explanation.GetAdvice() {
