@@ -121,6 +121,13 @@ func TestLateAndCorrectedFilesAreRepaired(t *testing.T) {
 	}
 	add(4, 41)
 	wantOutdated("235")
+	for flags, want := range map[string]string{"--limit 1": "2", "--to 2025-03-04 --limit 1": "3", "--to 2025-03-06": ""} {
+		got := l.expect(0, "schedule runs sales %s", flags)
+		found := regexp.MustCompile(`not shown: (\d+) outdated intervals; list all with 'weir (.+)'`).FindStringSubmatch(got)
+		if (found == nil) != (want == "") || found != nil && (found[1] != want || strings.Count(l.expect(0, "%s", found[2]), "was replaced") != 3) {
+			t.Errorf("weir schedule runs %s should count %q other outdated intervals:\n%s", flags, want, got)
+		}
+	}
 	if got := l.expect(0, "schedule backfill sales --outdated"); !strings.Contains(got, "4/4 done (3 succeeded, 1 skipped)") {
 		t.Errorf("the backfill prints:\n%s", got)
 	}
@@ -133,6 +140,28 @@ func TestLateAndCorrectedFilesAreRepaired(t *testing.T) {
 	}
 }
 
+func TestReplacedRunNamesItsCause(t *testing.T) {
+	t.Parallel()
+	l := lateData{newCluster(t), t, t.TempDir()}
+	l.expect(0, "schedule add %s", l.file("w.yaml", `{apiVersion: weir/v1, kind: Workflow, name: slow, start: [{cron: "0 0 1 1 *"}],
+		overlap: replace, steps: {s: {operator: command, resources: {cpu: 0.1}, with: {code: none, command: [sleep, "600"]}}}}`))
+	l.expect(0, "schedule trigger slow --time 2025-01-01")
+	l.expect(0, "schedule trigger slow --time 2024-01-01")
+	l.expect(3, "run watch 1")
+	shown := l.expect(0, "run show 1")
+	if !strings.Contains(shown, "because a later trigger arrived and 'overlap' is 'replace'") {
+		t.Errorf("the run shows no cause:\n%s", shown)
+	}
+	if got := l.expect(0, "%s", l.advised(shown, "Run its time again")); !strings.Contains(got, "run 3") {
+		t.Errorf("the advised command prints:\n%s", got)
+	}
+	l.expect(0, "run retry 1")
+	l.expect(0, "run cancel 1")
+	if got := l.expect(0, "run show 1"); strings.Contains(got, "Run its time again") {
+		t.Errorf("a user canceled the retry, but the run shows:\n%s", got)
+	}
+}
+
 // A name can also reach a step through a loop, or without an input.
 func TestAdviceUsesTheNewerVersionOfAnyName(t *testing.T) {
 	t.Parallel()
@@ -141,12 +170,18 @@ func TestAdviceUsesTheNewerVersionOfAnyName(t *testing.T) {
 	for i, fields := range []string{
 		`inputs: {name: {type: file, default: NAME@latest}}, steps: {loop: {each: [1, 2], steps: {x: ` + fmt.Sprintf(twoRecords, "${inputs.name}") + `}}}`,
 		`steps: {x: ` + fmt.Sprintf(twoRecords, "NAME@latest") + `}`,
+		`inputs: {d: {type: file, default: NAME@latest}}, steps: {x: {operator: command, with: {code: none, command: [test, -d, "${inputs.d}"]}}}`,
 	} {
 		name := fmt.Sprint("advised-", i)
 		l.expect(0, "data add %s %s", name, l.file("a.csv", "x\n1\n"))
 		l.expect(1, "submit %s --watch", l.file("w.yaml", strings.ReplaceAll("{apiVersion: weir/v1, kind: Workflow, name: NAME, "+fields+"}", "NAME", name)))
 		l.expect(0, "data add %s %s --append", name, l.file("b.csv", "x\n2\n"))
-		l.expect(0, "%s --watch", l.advised(l.expect(0, "run show last"), ".* with "+name+"@2 instead of version 1"))
+		shown := l.expect(0, "run show last")
+		command := l.advised(shown, ".* with "+name+"@2 instead of version 1")
+		if l.advised(shown, "") != command {
+			t.Errorf("other advice comes first:\n%s", shown)
+		}
+		l.expect(0, "%s --watch", command)
 	}
 	// The items of a loop that have succeeded run again if a name in its body gets another version.
 	l.expect(0, "submit %s --watch", l.file("w.yaml", `{apiVersion: weir/v1, kind: Workflow, name: body, steps: {

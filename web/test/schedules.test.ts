@@ -63,7 +63,7 @@ steps:
   await weir('schedule', 'rm', 'daily')
 })
 
-test('a corrected file outdates its interval until a backfill has run it', async ({ page, weir }) => {
+test('a corrected file outdates its interval until a backfill has run it', async ({ page, weir, checkPage }) => {
   const dir = mkdtempSync(join(tmpdir(), 'weir-'))
   const [file, table] = [join(dir, 'sales.yaml'), join(dir, 'march.csv')]
   const addSales = (amount: number) => {
@@ -84,8 +84,13 @@ steps: {filled: {operator: check, with: {data: corrected-sales@latest, expect: [
   await weir('schedule', 'backfill', 'sales', '--from', '2025-03-02', '--to', '2025-03-03')
   await addSales(2)
   rmSync(dir, { recursive: true })
+  await page.goto('/schedules/sales?to=2025-03-02')
+  await expect(page.getByText('1 outdated interval is not on this page.')).toBeVisible()
+  await checkPage('outdated-elsewhere')
   await page.goto('/schedules/sales?to=2025-03-04')
   await expect(page.getByRole('row', { name: /2025-03-03 00:00/ })).toContainText('march.csv was replaced')
+  await expect(page.getByText('not on this page')).toHaveCount(0)
+  await checkPage('outdated')
   await page.getByRole('button', { name: 'Backfill…' }).click()
   await page.getByLabel('Only outdated intervals').check()
   await page.getByRole('button', { name: 'Preview' }).click()

@@ -860,7 +860,9 @@ type ListIntervalsRequest struct {
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	To   string `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
 	// Maximum number of intervals, up to 1,000; 0 means 30.
-	Limit         uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Also check the intervals that are not on the page; see outdated_elsewhere.
+	CountOutdated bool `protobuf:"varint,5,opt,name=count_outdated,json=countOutdated,proto3" json:"count_outdated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -923,6 +925,13 @@ func (x *ListIntervalsRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *ListIntervalsRequest) GetCountOutdated() bool {
+	if x != nil {
+		return x.CountOutdated
+	}
+	return false
+}
+
 type ListIntervalsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Newest first.
@@ -932,9 +941,11 @@ type ListIntervalsResponse struct {
 	// The value of "to" for the next page; empty after the last page.
 	NextTo string `protobuf:"bytes,3,opt,name=next_to,json=nextTo,proto3" json:"next_to,omitempty"`
 	// For example, that some intervals have not been checked for changed files yet.
-	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Warnings []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The number of the schedule's outdated intervals that are not on this page. Requires count_outdated.
+	OutdatedElsewhere uint32 `protobuf:"varint,5,opt,name=outdated_elsewhere,json=outdatedElsewhere,proto3" json:"outdated_elsewhere,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListIntervalsResponse) Reset() {
@@ -993,6 +1004,13 @@ func (x *ListIntervalsResponse) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *ListIntervalsResponse) GetOutdatedElsewhere() uint32 {
+	if x != nil {
+		return x.OutdatedElsewhere
+	}
+	return 0
 }
 
 // Interval is a logical time of a schedule, with its current run: an active one, or else the one that ended last.
@@ -1193,17 +1211,19 @@ const file_weir_v1_backfill_proto_rawDesc = "" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"G\n" +
 	"\x16CancelBackfillResponse\x12-\n" +
-	"\bbackfill\x18\x01 \x01(\v2\x11.weir.v1.BackfillR\bbackfill\"d\n" +
+	"\bbackfill\x18\x01 \x01(\v2\x11.weir.v1.BackfillR\bbackfill\"\x8b\x01\n" +
 	"\x14ListIntervalsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\tR\x02to\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"\x93\x01\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12%\n" +
+	"\x0ecount_outdated\x18\x05 \x01(\bR\rcountOutdated\"\xc2\x01\n" +
 	"\x15ListIntervalsResponse\x12/\n" +
 	"\tintervals\x18\x01 \x03(\v2\x11.weir.v1.IntervalR\tintervals\x12\x14\n" +
 	"\x05steps\x18\x02 \x03(\tR\x05steps\x12\x17\n" +
 	"\anext_to\x18\x03 \x01(\tR\x06nextTo\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\x90\x04\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x12-\n" +
+	"\x12outdated_elsewhere\x18\x05 \x01(\rR\x11outdatedElsewhere\"\x90\x04\n" +
 	"\bInterval\x127\n" +
 	"\flogical_time\x18\x01 \x01(\v2\x14.weir.v1.LogicalTimeR\vlogicalTime\x12\x12\n" +
 	"\x04runs\x18\x02 \x01(\rR\x04runs\x12\x1d\n" +

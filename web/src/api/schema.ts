@@ -3739,6 +3739,8 @@ export interface components {
             intervals?: components["schemas"]["Interval"][];
             /** @description The value of "to" for the next page; empty after the last page. */
             next_to?: string;
+            /** @description The number of the schedule's outdated intervals that are not on this page. Requires count_outdated. */
+            outdated_elsewhere?: number;
             /** @description The names of the steps of these runs, in the order of the newest run that has them. */
             steps?: string[];
             /** @description For example, that some intervals have not been checked for changed files yet. */
@@ -9775,6 +9777,8 @@ export interface operations {
     listIntervalsNAME: {
         parameters: {
             query?: {
+                /** @description Also check the intervals that are not on the page; see outdated_elsewhere. */
+                count_outdated?: boolean;
                 /** @description The range of logical times, as in StartBackfillRequest. By default it begins with the schedule or its earliest run. */
                 from?: string;
                 /** @description Maximum number of intervals, up to 1,000; 0 means 30. */

@@ -80,9 +80,6 @@ func (h Handler) ListIntervals(ctx context.Context, request *weirv1.ListInterval
 	}
 
 	response, bytes := new(weirv1.ListIntervalsResponse), 0
-	if warning != "" {
-		response.Warnings = []string{warning}
-	}
 	for _, at := range slices.Backward(slices.Sorted(maps.Keys(rows))) {
 		row := rows[at]
 		if len(response.Intervals) == limit || bytes > lookup.PageBytes {
@@ -93,6 +90,14 @@ func (h Handler) ListIntervals(ctx context.Context, request *weirv1.ListInterval
 			row.Dropped = intervals.ReasonAt(s, time.Unix(at, 0))
 		}
 		response.Intervals, bytes = append(response.Intervals, row), bytes+proto.Size(row)
+	}
+	if request.CountOutdated && warning == "" {
+		if response.OutdatedElsewhere, warning, err = c.countOutdatedExcept(ctx, s, table, response.Intervals); err != nil {
+			return nil, err
+		}
+	}
+	if warning != "" {
+		response.Warnings = []string{warning}
 	}
 	listed := make(map[string]bool)
 	for _, found := range withRuns[:min(len(withRuns), limit)] {

@@ -62,6 +62,22 @@ func (c *call) outdatedIntervals(
 	return rows, warning, nil
 }
 
+// countOutdatedExcept counts the outdated intervals of a schedule that are not on a page.
+func (c *call) countOutdatedExcept(
+	ctx context.Context, s *weirv1.Schedule, table timetable.Timetable, page []*weirv1.Interval,
+) (count uint32, warning string, err error) {
+	first, last, err := parseRange(table, "", "", time.Now())
+	if err != nil {
+		return 0, "", err
+	}
+	rows, warning, err := c.outdatedIntervals(ctx, s, table, first, last, listPatience)
+	shown := make(map[uint64]bool, len(page))
+	for _, row := range page {
+		shown[row.RunNumber] = true
+	}
+	return uint32(len(slices.DeleteFunc(rows, func(row *weirv1.Interval) bool { return shown[row.RunNumber] }))), warning, err
+}
+
 // allButOutdated is coveredTimes for a backfill of outdated intervals.
 func (c *call) allButOutdated(ctx context.Context, s *weirv1.Schedule, table timetable.Timetable, times []time.Time) (map[int64]bool, error) {
 	rows, warning, err := c.outdatedIntervals(ctx, s, table, times[0], times[len(times)-1], listPatience)

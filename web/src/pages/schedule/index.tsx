@@ -30,7 +30,8 @@ export default function Schedule() {
   const { name = '' } = useParams()
   const [to, setTo] = useParameter('to')
   const schedule = useGet('/schedules/{name}', { name }).data?.schedules?.[0]
-  const query = useGet('/schedules/{name}/intervals', { name, to: to || undefined, limit: pageSize })
+  const query = useGet('/schedules/{name}/intervals', { name, to: to || undefined, limit: pageSize, count_outdated: true })
+  const elsewhere = query.data?.outdated_elsewhere ?? 0
   const canBackfill = schedule?.starts?.some((start) => start.cron) || Boolean(schedule?.drops?.length)
   return (
     <Page title={name} sentence={summarize(schedule, query.data?.intervals ?? [])} actions={canBackfill && <BackfillButton name={name} />}>
@@ -38,6 +39,12 @@ export default function Schedule() {
       {query.data?.warnings?.map((warning) => (
         <Notice key={warning}>{warning}</Notice>
       ))}
+      {elsewhere > 0 && (
+        <Notice>
+          {elsewhere} outdated {elsewhere === 1 ? 'interval is' : 'intervals are'} not on this page. To list or run all of them, choose
+          Backfill and “Only outdated intervals”.
+        </Notice>
+      )}
       <QueryView query={query}>
         {({ intervals = [], steps = [], next_to: older }) =>
           intervals.length === 0 ? (
@@ -104,8 +111,9 @@ function RunCell({ interval: { runs = 0, run_number: number, state, queued, drop
 function StepCell({ interval, step }: { interval: Interval; step: string }) {
   const state = interval.steps?.[step]
   if (!state) return null
+  const shown = interval.outdated && state === 'succeeded' ? 'outdated' : state // Green means current.
   return (
-    <Link className="step" data-state={state} href={`/runs/${interval.run_number}?step=${step}`}>
+    <Link className="step" data-state={shown} href={`/runs/${interval.run_number}?step=${step}`}>
       <StateMark state={state} title={`${step} ${stateLabel(state)}`} />
     </Link>
   )

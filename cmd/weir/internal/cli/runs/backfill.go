@@ -249,7 +249,7 @@ func errNoSchedule(name string) error {
 }
 
 func newScheduleRunsCommand() *cobra.Command {
-	request := new(weirv1.ListIntervalsRequest)
+	request := &weirv1.ListIntervalsRequest{CountOutdated: true}
 	var cmd *cobra.Command
 	cmd = cmdline.NewList("runs NAME", "List the runs of a schedule by interval, with the state of each step", cobra.ExactArgs(1),
 		func(ctx context.Context, client weirv1.ControlClient, args []string) (output.List, error) {
@@ -259,7 +259,12 @@ func newScheduleRunsCommand() *cobra.Command {
 				fmt.Fprintf(cmd.ErrOrStderr(), "showing the newest %d intervals; list earlier ones with --to %s\n", len(response.Intervals), response.NextTo)
 			}
 			output.Warnings(cmd.ErrOrStderr(), response.GetWarnings())
-			if slices.ContainsFunc(response.GetIntervals(), isOutdated) {
+			elsewhere := int(response.GetOutdatedElsewhere())
+			if elsewhere > 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "not shown: %s; list all with 'weir schedule backfill %s --outdated --dry-run'\n",
+					humanize.Amount(elsewhere, "outdated interval"), request.Name)
+			}
+			if elsewhere > 0 || slices.ContainsFunc(response.GetIntervals(), isOutdated) {
 				fmt.Fprintln(cmd.ErrOrStderr(), outdatedHint(request.Name))
 			}
 			return listIntervals(response), err
