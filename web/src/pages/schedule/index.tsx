@@ -63,6 +63,8 @@ export default function Schedule() {
   )
 }
 
+const reasonCell = (interval: Interval) => <span className="reason">{interval.outdated}</span>
+
 function columnsFor(intervals: Interval[], steps: string[]): DataColumn<Interval>[] {
   return [
     {
@@ -73,7 +75,7 @@ function columnsFor(intervals: Interval[], steps: string[]): DataColumn<Interval
     ...steps.map((step) => ({ head: step, cell: (interval: Interval) => <StepCell interval={interval} step={step} /> })),
     { head: 'Duration', align: 'right', cell: ({ started_at: from, ended_at: to }) => from && <Duration from={from} to={to} /> },
     { head: 'Failure', cell: (interval) => interval.failure },
-    ...(intervals.some((interval) => interval.outdated) ? [{ head: 'Outdated', cell: (interval: Interval) => interval.outdated }] : []),
+    ...(intervals.some((interval) => interval.outdated) ? [{ head: 'Outdated', cell: reasonCell }] : []),
   ]
 }
 
