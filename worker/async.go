@@ -4,8 +4,6 @@ import (
 	"context"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/shard"
@@ -32,43 +30,75 @@ func consistencyOf(config *workflow.TrainConfig) consistency {
 	return consistency{}
 }
 
-// resume pulls the version from which this worker continues, and restores the clocks of its replicas.
-func (t *trainer) resume(client *paramserver.Client, s *replicaSet) (version uint64, err error) {
-	version, t.summary, err = client.Join(t.parameters, func(version uint64) []paramserver.Rows {
-		t.cfg.Faults.At(fault.VersionFound, version)
-		return s.prepare(version)
-	}, t.lostUpdates)
-	if err != nil || !t.async {
-		return version, err
+// asyncJob is a job in the mode ssp or async.
+type asyncJob struct {
+	job
+	gradientLoop
+}
+
+// join also restores the clocks of this worker's replicas.
+func (j *asyncJob) join(ctx context.Context) (uint64, error) {
+	version, err := j.job.join(ctx)
+	if err != nil {
+		return 0, err
 	}
-	marks := client.LastMarks()
-	if lost := t.countLost(marks.Lowest); lost > 0 {
-		t.lostUpdates += lost
-		t.cfg.metrics.lost.Add(float64(lost))
-		t.cfg.Logger.Warn("updates lost with a parameter server", "updates", lost, "lineage", t.assignment.GetLineage())
-		if marks, err = client.Marks(t.lostUpdates); err != nil {
+	marks := j.client.LastMarks()
+	if lost := j.countLost(marks.Lowest); lost > 0 {
+		j.lostUpdates += lost
+		j.cfg.metrics.lost.Add(float64(lost))
+		j.cfg.Logger.Warn("updates lost with a parameter server", "updates", lost, "lineage", j.assignment.GetLineage())
+		if marks, err = j.client.Marks(j.lostUpdates); err != nil {
 			return 0, err
 		}
 	}
-	s.coverFrom = 0
-	for _, r := range s.replicas {
+	j.set.coverFrom = 0
+	for _, r := range j.set.replicas {
 		r.clock = marks.Lowest[r.index]
-		s.coverFrom = max(s.coverFrom, marks.Highest[r.index])
-		if t.codec == codec.TopK && r.clock > 0 {
-			t.cfg.metrics.residuals.Inc()
+		j.set.coverFrom = max(j.set.coverFrom, marks.Highest[r.index])
+		if j.codec == codec.TopK && r.clock > 0 {
+			j.cfg.metrics.residuals.Inc()
 		}
 	}
-	t.prevReplicas, t.prevLineage = s.replicas, t.assignment.GetLineage()
+	j.prevReplicas, j.prevLineage = j.set.replicas, j.assignment.GetLineage()
 	return version, nil
 }
 
+// wantsCheckpoint leaves the last version to finish, and that of a preemption to yield. Both wait for all replicas.
+func (j *asyncJob) wantsCheckpoint(version uint64) (bool, error) {
+	return version != j.versions() && j.isCheckpointDue(j.isAtInterval(version)), nil
+}
+
+func (j *asyncJob) published(step *trainingStep) error {
+	for _, r := range j.set.replicas {
+		r.clock = max(r.clock, step.version+1)
+	}
+	step.summary.Frozen = step.summary.Frozen || step.freeze // The servers freeze it once the slowest replica is there.
+	return j.job.published(step)
+}
+
+// finish waits for the slowest replica, and requests the checkpoint of the last version.
+func (j *asyncJob) finish(ctx context.Context) (map[string]any, error) {
+	if _, err := j.client.Last(j.last, j.parameters, j.set.prepare(j.last)...); err != nil {
+		return nil, err
+	}
+	marks, err := j.client.Marks(j.lostUpdates)
+	if err != nil {
+		return nil, err
+	}
+	outputs, err := j.job.finish(ctx)
+	if err == nil {
+		outputs["lost"] = marks.Lost
+	}
+	return outputs, err
+}
+
 // countLost returns how many training steps of this worker's replicas were lost in a rollback to a checkpoint.
-func (t *trainer) countLost(marks []uint64) int {
-	if t.prevLineage == t.assignment.GetLineage() {
+func (j *asyncJob) countLost(marks []uint64) int {
+	if j.prevLineage == j.assignment.GetLineage() {
 		return 0
 	}
 	lost := uint64(0)
-	for _, r := range t.prevReplicas {
+	for _, r := range j.prevReplicas {
 		lost += r.clock - min(r.clock, marks[r.index])
 	}
 	return int(lost)
@@ -90,13 +120,6 @@ func (o *objective) sparsify(r *replica) {
 	for p := range o.partitions {
 		first, end := shard.Range(len(r.gradient), o.partitions, p)
 		r.topK.sparsifier.Sparsify(r.gradient[first:end], r.topK.residual[first:end])
-	}
-}
-
-// advanceClocks records that all partitions have applied the step that produced version.
-func (s *replicaSet) advanceClocks(version uint64) {
-	for _, r := range s.replicas {
-		r.clock = max(r.clock, version)
 	}
 }
 

@@ -67,28 +67,28 @@ func (o *objective) towerGradient(r *replica, parameters []float32) float64 {
 	return r.towers.Gradient(o.model.Towers(), parameters, r.current.pairs, r.gradient, r.workspace.TableGradient())
 }
 
-// rankValidation returns the ranking metrics of the version in t.parameters, once the validator has pulled its rows.
-func (t *trainer) rankValidation(ctx context.Context, client *paramserver.Client, version uint64) (map[string]float64, error) {
-	v, items, d := t.validator, t.sampler.Items(), t.model.Tables()[0].Dimension
+// rankValidation returns the ranking metrics of the version in j.parameters, once the validator has pulled its rows.
+func (j *validatedJob) rankValidation(ctx context.Context, version uint64) (map[string]float64, error) {
+	v, items, d := j.validator, j.sampler.Items(), j.model.Tables()[0].Dimension
 	if v.ranker == nil {
-		v.ranker = retrieval.NewRanker(t.model, t.catalog, v.scorer.Table, t.sampler.History())
+		v.ranker = retrieval.NewRanker(j.model, j.catalog, v.scorer.Table, j.sampler.History())
 	}
-	item := retrieval.Weights{Parameters: t.parameters, Rows: make([]float32, len(items.Keys())*d)}
+	item := retrieval.Weights{Parameters: j.parameters, Rows: make([]float32, len(items.Keys())*d)}
 	initial, rows := make([]float32, d), item.Rows
 	for keys := range slices.Chunk(items.Keys(), pullKeys) {
-		if _, err := client.Pull(version, t.parameters, paramserver.Rows{Keys: keys, Values: rows[:len(keys)*d]}); err != nil {
+		if _, err := j.client.Pull(version, j.parameters, paramserver.Rows{Keys: keys, Values: rows[:len(keys)*d]}); err != nil {
 			return nil, err
 		}
 		for _, key := range keys { // See validator.pull.
-			if t.model.InitializeRow(initial, key, t.plan.Seed); slices.Equal(rows[:d], initial) {
+			if j.model.InitializeRow(initial, key, j.plan.Seed); slices.Equal(rows[:d], initial) {
 				clear(rows[:d])
 			}
 			rows = rows[d:]
 		}
 	}
-	query := retrieval.Weights{Parameters: t.parameters, Rows: v.scorer.Rows}
+	query := retrieval.Weights{Parameters: j.parameters, Rows: v.scorer.Rows}
 	var err error
-	if query.Network, item.Network, err = t.towerNetworks(ctx); err != nil {
+	if query.Network, item.Network, err = j.towerNetworks(ctx); err != nil {
 		return nil, err
 	}
 	vectors, err := items.Vectors(ctx, item)
@@ -106,16 +106,16 @@ func (t *trainer) rankValidation(ctx context.Context, client *paramserver.Client
 	return scores, err
 }
 
-// towerNetworks returns the networks of a module's towers with the parameters in t.parameters. They are nil for
+// towerNetworks returns the networks of a module's towers with the parameters in j.parameters. They are nil for
 // built-in layers.
-func (t *trainer) towerNetworks(ctx context.Context) (query, item model.Network, err error) {
-	p := t.config.Model.Program
+func (j *validatedJob) towerNetworks(ctx context.Context) (query, item model.Network, err error) {
+	p := j.config.Model.Program
 	if p == nil {
 		return nil, nil, nil
 	}
-	b, towers := &model.Bundle{Parameters: t.parameters}, t.model.Towers()
-	if _, query, err = reader.OpenGraph(ctx, t.cfg.Store, "", p.Layout.Network, b, towers.Query.Model); err == nil {
-		_, item, err = reader.OpenGraph(ctx, t.cfg.Store, "", p.Layout.ItemNetwork, b, towers.Item.Model)
+	b, towers := &model.Bundle{Parameters: j.parameters}, j.model.Towers()
+	if _, query, err = reader.OpenGraph(ctx, j.cfg.Store, "", p.Layout.Network, b, towers.Query.Model); err == nil {
+		_, item, err = reader.OpenGraph(ctx, j.cfg.Store, "", p.Layout.ItemNetwork, b, towers.Item.Model)
 	}
 	return query, item, err
 }

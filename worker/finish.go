@@ -16,46 +16,40 @@ import (
 	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
-// finish waits until the last version, which is in t.parameters, is in a committed checkpoint, and returns the job's
+// finish waits until the last version, which is in j.parameters, is in a committed checkpoint, and returns the job's
 // outputs.
-func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *replicaSet) (map[string]any, error) {
-	last := t.last
-	t.cfg.Faults.At(fault.LastVersion, last)
-	tables, err := client.Digests(last)
+func (j *gradientJob) finish(ctx context.Context) (map[string]any, error) {
+	last := j.last
+	j.cfg.Faults.At(fault.LastVersion, last)
+	tables, err := j.client.Digests(last)
 	if err != nil {
 		return nil, err
 	}
-	digest, err := t.digest(client, last, tables)
+	digest, err := j.digest(last, tables)
 	if err != nil {
 		return nil, err
 	}
-	if t.orders.committed() < last {
-		if err := t.reportDigest(ctx, t.assignment, last, digest, false); err != nil {
+	if j.orders.committed() < last {
+		if err := j.reportDigest(ctx, j.assignment, last, digest, false); err != nil {
 			return nil, err
 		}
 	}
-	loss, err := t.finalLoss(client, s)
+	loss, err := j.finalLoss()
 	if err != nil {
 		return nil, err
 	}
-	skipped, err := client.Skipped()
+	skipped, err := j.client.Skipped()
 	if err != nil {
 		return nil, err
 	}
 	if skipped > 0 {
-		t.step.Notes.Notef("%d of %d training steps were skipped because their gradient was not finite; set 'non_finite: fail' to see the cause",
+		j.step.Notes.Notef("%d of %d training steps were skipped because their gradient was not finite; set 'non_finite: fail' to see the cause",
 			skipped, last)
 	}
-	var marks paramserver.Marks
-	if t.async {
-		if marks, err = client.Marks(t.lostUpdates); err != nil {
-			return nil, err
-		}
-	}
-	if err := t.reportCount(client); err != nil {
+	if err := j.reportCount(j.client); err != nil {
 		return nil, err
 	}
-	committed, err := t.orders.awaitCheckpoint(ctx, last)
+	committed, err := j.orders.awaitCheckpoint(ctx, last)
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +57,7 @@ func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *rep
 		return nil, Permanent(fmt.Errorf("model digest mismatch at step %d: the parameter servers have %s, but %s is recorded in checkpoint %s",
 			last, digest, committed.GetModelDigest(), committed.GetManifest()))
 	}
-	if err := t.finishMetrics(ctx, client); err != nil {
+	if err := j.finishMetrics(ctx); err != nil {
 		return nil, err
 	}
 	rows := uint64(0)
@@ -71,28 +65,17 @@ func (t *trainer) finish(ctx context.Context, client *paramserver.Client, s *rep
 		rows += table.Rows
 	}
 	outputs := map[string]any{
-		"model": t.output(model.Trained{
-			Checkpoint: committed.GetManifest(), Version: last, Digest: digest, Parallel: t.config.ModelParallel, History: t.history(last),
+		"model": j.output(model.Trained{
+			Checkpoint: committed.GetManifest(), Version: last, Digest: digest, Parallel: j.config.ModelParallel, History: j.history(last),
 		}, 0),
 		"digest":   digest,
 		"loss":     loss,
 		"versions": last,
 		"skipped":  skipped,
-		"lost":     marks.Lost,
+		"lost":     0,
 		"rows":     rows,
 	}
-	if t.validator != nil {
-		best, rows, err := t.bestModel(ctx)
-		if err != nil {
-			return nil, err
-		}
-		outputs["model"], outputs["digest"], outputs["rows"] = best, best.Digest, rows
-		outputs["score"], outputs["best"] = t.validator.score, t.stepOf(t.validator.best)
-	}
-	if t.feed != nil {
-		t.finishStream(outputs)
-	}
-	t.cfg.Faults.At(fault.OutputsMade, last)
+	j.cfg.Faults.At(fault.OutputsMade, last)
 	return outputs, nil
 }
 
@@ -139,14 +122,14 @@ func (t *trainer) history(version uint64) model.History {
 }
 
 // finishMetrics collects and stores the last points.
-func (t *trainer) finishMetrics(ctx context.Context, client *paramserver.Client) error {
-	if t.series == nil {
+func (j *gradientJob) finishMetrics(ctx context.Context) error {
+	if j.series == nil {
 		return nil
 	}
-	if err := t.series.collect(&t.objective, client); err != nil {
+	if err := j.series.collect(&j.objective, j.client); err != nil {
 		return err
 	}
-	return t.storeMetrics(ctx)
+	return j.storeMetrics(ctx)
 }
 
 // storeMetrics stores the pending points and compacts the series.
@@ -160,30 +143,30 @@ func (t *trainer) storeMetrics(ctx context.Context) error {
 	return nil
 }
 
-// digest returns the model digest of the last version, which is in t.parameters unless the model is sharded.
-func (t *trainer) digest(client *paramserver.Client, last uint64, tables []sparse.Digest) (string, error) {
-	if t.isSharded() {
-		return t.digestSharded(client, last)
+// digest returns the model digest of the last version, which is in j.parameters unless the model is sharded.
+func (j *gradientJob) digest(last uint64, tables []sparse.Digest) (string, error) {
+	if j.isSharded() {
+		return j.digestSharded(j.client, last)
 	}
-	return t.model.Digest(t.parameters, tables...), nil
+	return j.model.Digest(j.parameters, tables...), nil
 }
 
 // finalLoss returns the mean loss of the last training step under the parameters that the step read, as reported by the
 // servers. In the first edition, in modes without a common last step, and if that step was skipped, it recomputes the
 // loss of the step's records under the final parameters. Neither value depends on which worker ran which step.
-func (t *trainer) finalLoss(client *paramserver.Client, s *replicaSet) (float64, error) {
-	if r := t.summary; t.config.Data.Schema.Edition.Has(edition.LossAsRead) && !t.async && r.Records > 0 && kernel.Finite(t.parameters) {
+func (g gradientLoop) finalLoss() (float64, error) {
+	if r := g.summary; g.config.Data.Schema.Edition.Has(edition.LossAsRead) && !g.async && r.Records > 0 && kernel.Finite(g.parameters) {
 		return r.Loss / float64(r.Records), nil
 	}
-	last := t.last
-	for step := t.stepOf(last); step > 0; step-- {
+	last := g.last
+	for step := g.stepOf(last); step > 0; step-- {
 		var loss float64
 		var err error
-		if t.isSharded() {
-			loss, err = s.shardedLoss(last, step-1, t.parameters)
+		if g.isSharded() {
+			loss, err = g.set.shardedLoss(last, step-1, g.parameters)
 		} else {
-			loss, err = t.loss(step-1, t.parameters, func(rows ...paramserver.Rows) error {
-				_, err := client.Pull(last, t.parameters, rows...)
+			loss, err = g.loss(step-1, g.parameters, func(rows ...paramserver.Rows) error {
+				_, err := g.client.Pull(last, g.parameters, rows...)
 				return err
 			})
 		}
@@ -191,68 +174,11 @@ func (t *trainer) finalLoss(client *paramserver.Client, s *replicaSet) (float64,
 		if err != nil || finite {
 			return loss, err
 		}
-		if t.config.NonFinite != "skip" {
+		if g.config.NonFinite != "skip" {
 			break
 		}
 	}
 	return 0, Permanent(errors.New("the loss of the trained model is not finite; the learning rate may be too high, or the data may contain extreme values"))
-}
-
-// digestCheckpoint completes the checkpoint of a version that this worker has just pulled. finish handles the last
-// version.
-func (t *trainer) digestCheckpoint(ctx context.Context, client *paramserver.Client, version uint64, isLead bool) error {
-	if version == t.versions() {
-		return nil
-	}
-	defer t.timeCheckpoint()()
-	if isLead {
-		if err := t.series.collect(&t.objective, client); err != nil {
-			return err
-		}
-	}
-	if t.async || t.isSharded() {
-		t.digestFrozen(ctx, version)
-		return nil
-	}
-	tables, err := client.Digests(version)
-	if errors.Is(err, paramserver.ErrGone) {
-		t.abandonedCheckpoint.Store(version) // Other workers computed this worker's replicas and moved on.
-		return nil
-	}
-	if err == nil {
-		t.deliverDigest(ctx, version, tables)
-	}
-	return err
-}
-
-// deliverDigest completes the checkpoint of the version in t.parameters in the background.
-func (t *trainer) deliverDigest(ctx context.Context, version uint64, tables []sparse.Digest) {
-	// Allocating costs more than copying, so reuse the buffer unless the previous digest is still using it.
-	var buffer []float32
-	if pooled := t.digestBuffer.Swap(nil); pooled != nil {
-		buffer = *pooled
-	}
-	parameters, a := append(buffer[:0], t.parameters...), t.assignment
-	t.reports.Go(func() {
-		digest := t.model.Digest(parameters, tables...)
-		t.digestBuffer.Store(&parameters)
-		// An error means that the task is ending, which abandons the checkpoint.
-		_ = t.reportDigest(ctx, a, version, digest, false)
-	})
-}
-
-// reportDigest completes a checkpoint by reporting its digest, after storing all pending metrics (T1). best marks it as
-// the best version so far.
-func (t *trainer) reportDigest(ctx context.Context, a *weirv1.Assignment, version uint64, digest string, best bool) error {
-	if err := t.series.writeWithRetry(ctx); err != nil {
-		return err
-	}
-	t.cfg.Faults.At(fault.DigestComputed, version)
-	err := t.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Digest{Digest: &weirv1.CheckpointDigest{
-		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: version, ModelDigest: digest, Best: best, Losses: t.reportLosses(version),
-	}}})
-	t.cfg.Faults.At(fault.DigestReported, version)
-	return err
 }
 
 func (t *trainer) reportSuspect(a *weirv1.Assignment, taskID, reason string) {

@@ -241,6 +241,9 @@ func (w *metricWriter) isDue(now time.Time) bool {
 	return true
 }
 
+// writeMetrics stores the pending points in the background. A failed write is repeated with the next one.
+func (l *loop) writeMetrics() { l.reports.Go(func() { _ = l.series.write(l.taskCtx) }) }
+
 // shortestFloat converts x to the float64 with the same shortest decimal form, which keeps the stored series small.
 func shortestFloat(x float32) float64 {
 	value, err := strconv.ParseFloat(strconv.FormatFloat(float64(x), 'g', -1, 32), 64)

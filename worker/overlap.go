@@ -9,35 +9,6 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
-// minLargeValues is the model size from which a transfer takes longer than waking the goroutines that hide or share it.
-const minLargeValues = 1 << 16
-
-// isLargeAndDense reports whether each step exchanges one large vector, which is the same for all workers. Embedding
-// rows differ between workers, travel with every partition, and are final last.
-func (o *objective) isLargeAndDense() bool {
-	return o.model.NumParameters() >= minLargeValues && len(o.model.Tables()) == 0 && !o.isSharded() && !o.async
-}
-
-// spareVectors is how many times the model's size a worker must have besides its gradients, before it spends three of
-// them on overlap and a relay. A job that has less keeps the memory use of earlier releases.
-const spareVectors = 7
-
-// canBufferTransfers reports whether the job's transfers are worth extra buffers, and the worker has room for them.
-func (t *trainer) canBufferTransfers() bool {
-	return t.isLargeAndDense() && t.missingBufferBytes() == 0
-}
-
-// missingBufferBytes returns by how much the worker's memory limit is too low for overlap and a relay.
-func (t *trainer) missingBufferBytes() uint64 {
-	workers := max(t.config.Workers, 1)
-	vectors := spareVectors + (t.config.Replicas+workers-1)/workers
-	limit, needed := t.step.Spec.GetResources().GetMemoryBytes(), 4*uint64(t.model.NumParameters())*uint64(vectors)
-	if limit == 0 || limit >= needed {
-		return 0
-	}
-	return needed - limit
-}
-
 // overlap pushes each partition as soon as all of a worker's replicas have finished its gradient, while their backward
 // passes continue (C8). A nil overlap never does.
 type overlap struct {
@@ -56,13 +27,9 @@ type overlap struct {
 	contributions []paramserver.Contribution // empty before the step's first push
 }
 
-// newOverlap returns nil unless the job's gradients become final in parts.
-func (t *trainer) newOverlap(client *paramserver.Client, s *replicaSet) *overlap {
-	size, partitions := t.model.NumParameters(), int(t.assignment.GetPartitions())
-	if !t.canBufferTransfers() || t.local != nil || t.scripts != nil || t.sampler != nil || t.feed != nil || partitions == 1 {
-		return nil
-	}
-	o := &overlap{client: client, set: s, parameters: t.parameters, faults: t.cfg.Faults, totals: make(map[int]shard.Totals)}
+func (g gradientLoop) newOverlap() *overlap {
+	size, partitions := g.model.NumParameters(), int(g.assignment.GetPartitions())
+	o := &overlap{client: g.client, set: g.set, parameters: g.parameters, faults: g.cfg.Faults, totals: make(map[int]shard.Totals)}
 	for p := range partitions {
 		first, end := shard.Range(size, partitions, p)
 		o.ranges = append(o.ranges, [2]int{first, end})

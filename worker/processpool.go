@@ -283,9 +283,6 @@ func (pool *processPool) checkLayout(layout *model.Layout) error {
 
 // attach grows the pool to the size that the replicas need, and maps the client's shared memory into every process.
 func (pool *processPool) attach(ctx context.Context, client *paramserver.Client, replicas int) error {
-	if pool == nil {
-		return nil
-	}
 	want := min(replicas, pool.maxProcs)
 	var group errgroup.Group
 	started := make([]*program.Program, max(want-len(pool.procs), 0))

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
-	"github.com/weir-ml/weir/paramserver"
 )
 
 // A script declares only the length of its first training loop, and may then begin further ones, such as one per epoch.
@@ -18,53 +18,100 @@ import (
 
 // isExtensible reports whether the job can have several loops.
 func (s *scriptPool) isExtensible() bool {
-	return s != nil && s.stop == 0 && s.edition.Has(edition.SeveralLoops)
+	return s.stop == 0 && s.edition.Has(edition.SeveralLoops)
 }
 
-// resetLoops forgets all loops but the first, because the job may have rolled back to version.
-func (t *trainer) resetLoops(version uint64) {
-	if t.scripts.isExtensible() {
-		t.end = uint64(t.scripts.loop.Steps)
-		t.plan.Records = int(max(t.end, version)) * t.plan.Replicas
-	}
+// scriptJob is a job whose gradients come from scripts with training loops of their own.
+type scriptJob struct {
+	job
+	gradientLoop
 }
 
-// followLoops moves t.last to the end of the scripts' current loop, once the job has reached or passed it. If the
-// scripts exit instead, t.last becomes version.
-func (t *trainer) followLoops(ctx context.Context, client *paramserver.Client, s *replicaSet, version uint64) error {
-	if !t.scripts.isExtensible() || version < t.last {
-		return nil
+// join forgets all loops but the first, because the job may have rolled back.
+func (j *scriptJob) join(ctx context.Context) (uint64, error) {
+	version, err := j.job.join(ctx)
+	if err == nil && j.scripts.isExtensible() {
+		j.end = uint64(j.scripts.loop.Steps)
+		j.plan.Records = int(max(j.end, version)) * j.plan.Replicas
+		j.last = j.versions()
 	}
-	defer t.meter.End(t.meter.Begin(timing.Start))
+	return version, err
+}
+
+func (j *scriptJob) awaitStep(ctx context.Context, version uint64) (bool, error) {
+	if version >= j.last && j.scripts.isExtensible() {
+		if err := j.followLoops(ctx, version); err != nil {
+			return false, err
+		}
+	}
+	return j.job.awaitStep(ctx, version)
+}
+
+// compute attributes the time that the scripts have spent on restarts and on loading data.
+func (j *scriptJob) compute(ctx context.Context, step *trainingStep) error {
+	if err := j.job.compute(ctx, step); err != nil {
+		return err
+	}
+	j.meter.Shift(timing.Compute, timing.Start, j.scripts.takeRestartTime())
+	j.meter.Shift(timing.Compute, timing.Data, j.scripts.takeLoadTime()/time.Duration(len(j.assigned)))
+	return nil
+}
+
+// finish lets the scripts run to their end with the last version, and adds their outputs.
+func (j *scriptJob) finish(ctx context.Context) (map[string]any, error) {
+	outputs, err := j.job.finish(ctx)
+	if err != nil {
+		return nil, err
+	}
+	j.checkSchedule() // The number of steps is known only now.
+	own, err := j.scripts.finish(j.set.replicas, j.last, j.parameters)
+	j.scripts.mergeOutputs(own, outputs)
+	return outputs, err
+}
+
+func (j *scriptJob) assist(ctx context.Context) error {
+	if _, err := j.orders.awaitCheckpoint(ctx, j.last); err != nil {
+		return err
+	}
+	_, err := j.scripts.finish(j.set.replicas, j.last, j.parameters)
+	return err
+}
+
+// followLoops moves j.last to the end of the scripts' current loop, once the job has reached or passed it. If the
+// scripts exit instead, j.last becomes version.
+func (j *scriptJob) followLoops(ctx context.Context, version uint64) error {
+	defer j.meter.End(j.meter.Begin(timing.Start))
 	// The code after a loop may fail, so the checkpoint comes first. A lead worker that has just joined knows only where
 	// the first loop ends, so the others must not wait for it to complete a later checkpoint.
-	if version == t.last && (s.isLead() || version == uint64(t.scripts.loop.Steps)) {
-		if err := t.commitLoop(ctx, client, s, version); err != nil {
+	if version == j.last && (j.isLead || version == uint64(j.scripts.loop.Steps)) {
+		if err := j.commitLoop(ctx, version); err != nil {
 			return err
 		}
 	}
-	ends := make([]uint64, len(s.replicas))
+	ends := make([]uint64, len(j.set.replicas))
 	var group errgroup.Group
-	for i, r := range s.replicas {
+	for i, r := range j.set.replicas {
 		group.Go(func() (err error) {
-			ends[i], err = t.scripts.loopEnd(r.index, version, t.parameters)
+			ends[i], err = j.scripts.loopEnd(r.index, version, j.parameters)
 			return err
 		})
 	}
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	agreed, err := t.scripts.agreeOnEnd(ctx, t.assignment.GetLineage(), version, ends[0])
+	agreed, err := j.scripts.agreeOnEnd(ctx, j.assignment.GetLineage(), version, ends[0])
 	if err != nil {
 		return err
 	}
 	for i, end := range ends {
 		if end != agreed {
 			return Permanent(fmt.Errorf("after step %d, the script of replica %d runs %d more steps, but another script runs %d; %s",
-				version, s.replicas[i].index, end-version, agreed-version, sameLoopsAdvice))
+				version, j.set.replicas[i].index, end-version, agreed-version, sameLoopsAdvice))
 		}
 	}
-	t.end, t.last, t.plan.Records = agreed, agreed, int(agreed)*t.plan.Replicas
+	j.end = agreed
+	j.last = agreed
+	j.plan.Records = int(agreed) * j.plan.Replicas
 	return nil
 }
 
@@ -75,16 +122,16 @@ const (
 )
 
 // commitLoop waits until version, which ends a loop, is in a committed checkpoint.
-func (t *trainer) commitLoop(ctx context.Context, client *paramserver.Client, s *replicaSet, version uint64) error {
-	if s.isLead() && t.orders.committed() < version {
-		if err := t.series.collect(&t.objective, client); err != nil {
+func (j *scriptJob) commitLoop(ctx context.Context, version uint64) error {
+	if j.isLead && j.orders.committed() < version {
+		if err := j.series.collect(&j.objective, j.client); err != nil {
 			return err
 		}
-		if err := t.reportDigest(ctx, t.assignment, version, t.model.Digest(t.parameters), false); err != nil {
+		if err := j.reportDigest(ctx, j.assignment, version, j.model.Digest(j.parameters), false); err != nil {
 			return err
 		}
 	}
-	_, err := t.orders.awaitCheckpoint(ctx, version)
+	_, err := j.orders.awaitCheckpoint(ctx, version)
 	return err
 }
 

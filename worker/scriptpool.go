@@ -320,17 +320,11 @@ func (s *scriptPool) awaitGradient(replica int, t uint64, parameters []float32) 
 
 // takeLoadTime returns the time that all scripts have waited for data since the last call.
 func (s *scriptPool) takeLoadTime() time.Duration {
-	if s == nil {
-		return 0
-	}
 	return time.Duration(s.loadTime.Swap(0))
 }
 
 // takeRestartTime returns how long the latest restart of a script took, if there was one since the last call.
 func (s *scriptPool) takeRestartTime() time.Duration {
-	if s == nil {
-		return 0
-	}
 	return time.Duration(s.restartTime.Swap(0))
 }
 

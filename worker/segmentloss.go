@@ -23,21 +23,18 @@ type segmentLosses struct {
 }
 
 // observeLoss records the loss of the training step that produced a version.
-func (t *trainer) observeLoss(client *paramserver.Client, version uint64, isLead bool) error {
-	if t.feed == nil {
-		return nil
-	}
-	l := &t.feed.losses
-	loss, scored := l.meter.Observe(&t.feed.log, version, t.summary.Records, t.summary.Loss)
+func (j *streamJob) observeLoss(version uint64, summary paramserver.Summary) error {
+	l := &j.feed.losses
+	loss, scored := l.meter.Observe(&j.feed.log, version, summary.Records, summary.Loss)
 	l.mu.Lock()
 	if l.scored = scored; loss != nil && (len(l.losses) == 0 || l.losses[len(l.losses)-1].LastSegment < loss.FirstSegment) {
 		l.losses = append(l.losses[max(len(l.losses)+1-maxUncommittedLosses, 0):], loss)
 	}
 	l.mu.Unlock()
-	if loss == nil || !isLead {
+	if loss == nil || !j.isLead {
 		return nil
 	}
-	return t.series.addScores(&t.objective, client, version, map[string]float64{stream.LossMetric: shortestFloat(float32(loss.Loss))})
+	return j.series.addScores(&j.objective, j.client, version, map[string]float64{stream.LossMetric: shortestFloat(float32(loss.Loss))})
 }
 
 // reportLosses returns the losses that accompany the checkpoint of a version, or nil if the job has no stream.

@@ -66,9 +66,6 @@ func (t *trainer) allocate(client *paramserver.Client, assigned []uint32) *repli
 	return s
 }
 
-// isLead reports whether this is the lead worker, which runs shard 0 of replica 0 and reports for the job.
-func (s *replicaSet) isLead() bool { return s.replicas[0].index == 0 && s.replicas[0].shard == 0 }
-
 // shardParameters returns the part of this worker's parameters that belongs to a replica's shard.
 func (s *replicaSet) shardParameters(r *replica, parameters []float32) []float32 {
 	start, _ := s.objective.division.Range(s.replicas[0].shard)
@@ -76,18 +73,58 @@ func (s *replicaSet) shardParameters(r *replica, parameters []float32) []float32
 	return parameters[first-start : end-start]
 }
 
-// joinExchange connects every shard to its model group until cleanup is called.
-func (t *trainer) joinExchange(ctx context.Context, s *replicaSet) (cleanup func()) {
-	if !t.isSharded() {
-		return func() {}
+// isOfReplicaZero reports whether an index of an assignment is replica 0, or one of its shards.
+func (o *objective) isOfReplicaZero(index uint32) bool {
+	replica, _ := o.leaf(int(index))
+	return replica == 0
+}
+
+// shardedJob is a job with model parallelism.
+type shardedJob struct {
+	job
+	gradientLoop
+}
+
+// wantsCheckpoint follows the decision of shard 0, at the versions where all workers with shards of replica 0 ask for it.
+func (j *shardedJob) wantsCheckpoint(version uint64) (bool, error) {
+	wanted, err := j.job.wantsCheckpoint(version)
+	if err != nil || version == j.versions() {
+		return wanted, err
 	}
-	ctx, s.interrupt = context.WithCancelCause(ctx)
-	for _, r := range s.replicas {
-		r.seat = paramserver.NewSeat(ctx, t.clientConfig(t.assignment), t.assignment, r.index, r.shard)
+	if !j.isAtInterval(version) && version%j.agreeEvery() != 0 {
+		return false, nil
+	}
+	return j.set.agreeOnCheckpoint(version-1, wanted)
+}
+
+// agreeEvery returns the interval, in versions, at which the workers with shards of replica 0 agree on a checkpoint.
+// For a large model it is 1: its steps are long enough to hide the exchange, and a preemption must not wait for many of
+// them. Workers of earlier releases, whose assignments list no copies, always use 16.
+func (j *shardedJob) agreeEvery() uint64 {
+	const largeModel = 1 << 22
+	if j.model.NumParameters() >= largeModel && len(j.assignment.GetCopies()) > 0 {
+		return 1
+	}
+	return 16
+}
+
+// assist computes this worker's shards of the final loss, which the lead worker cannot compute alone.
+func (j *shardedJob) assist(context.Context) (err error) {
+	if len(j.set.leadShards()) > 0 {
+		_, err = j.finalLoss()
+	}
+	return err
+}
+
+// joinExchange connects every shard to its model group until cleanup is called.
+func (g gradientLoop) joinExchange(ctx context.Context) (cleanup func()) {
+	ctx, g.set.interrupt = context.WithCancelCause(ctx)
+	for _, r := range g.set.replicas {
+		r.seat = paramserver.NewSeat(ctx, g.clientConfig(g.assignment), g.assignment, r.index, r.shard)
 	}
 	return func() {
-		s.interrupt(nil)
-		for _, r := range s.replicas {
+		g.set.interrupt(nil)
+		for _, r := range g.set.replicas {
 			r.seat.Close()
 		}
 	}

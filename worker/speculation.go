@@ -49,7 +49,7 @@ type speculator struct {
 // startSpeculator starts a speculator in running, until ctx is done. It returns nil if the job does not support
 // speculation or this worker has no peers.
 func (t *trainer) startSpeculator(ctx context.Context, running *sync.WaitGroup, assignment *weirv1.Assignment, assigned []uint32) *speculator {
-	if t.async || t.isSharded() || t.scripts != nil || t.trees != nil || len(assigned) == 0 || len(assigned) == t.plan.Replicas {
+	if !t.transfer.StandsIn || len(assigned) == 0 || len(assigned) == t.plan.Replicas {
 		return nil
 	}
 	sp := &speculator{trainer: t, assignment: assignment, factor: t.config.DoubleAfter, wakeup: make(chan struct{}, 1)}

@@ -14,7 +14,6 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -92,20 +91,65 @@ func (s *replicaSet) seek(t uint64) bool {
 	return !s.starved
 }
 
+// streamJob trains on a stream, whose length is known only once it ends.
+type streamJob struct {
+	job
+	gradientLoop
+}
+
+func (j *streamJob) awaitStep(ctx context.Context, version uint64) (bool, error) {
+	if version < j.last && j.set.starved {
+		if err := j.awaitRecords(ctx, version); err != nil {
+			return false, err
+		}
+	}
+	return j.job.awaitStep(ctx, version)
+}
+
+// compute also loads the records of the next step, whose rows the push asks for.
+func (j *streamJob) compute(ctx context.Context, step *trainingStep) error {
+	if err := j.job.compute(ctx, step); err != nil {
+		return err
+	}
+	if _, err := j.loadRecords(ctx, step.version+1); err != nil {
+		return err
+	}
+	return j.scoreBatch()
+}
+
+func (j *streamJob) wantsCheckpoint(version uint64) (bool, error) {
+	if j.feed.find(version) == nil {
+		return true, nil // The stream pauses here, and may end here (SG4).
+	}
+	return j.job.wantsCheckpoint(version)
+}
+
+func (j *streamJob) published(step *trainingStep) error {
+	if err := j.observeLoss(step.version+1, step.summary); err != nil {
+		return err
+	}
+	if step.summary.Frozen {
+		if err := j.logScores(step.version + 1); err != nil {
+			return err
+		}
+	}
+	return j.job.published(step)
+}
+
 // loadRecords loads the records of a training step, and reports whether they exist yet.
-func (t *trainer) loadRecords(ctx context.Context, step uint64) (bool, error) {
-	f := t.feed
+func (j *streamJob) loadRecords(ctx context.Context, step uint64) (bool, error) {
+	f := j.feed
 	if f.find(step) != nil {
 		return true, nil
 	}
-	if err := f.log.Update(ctx, cas.New(t.cfg.Store), t.orders.latestStream()); err != nil || step >= f.steps() {
+	if err := f.log.Update(ctx, cas.New(j.cfg.Store), j.orders.latestStream()); err != nil || step >= f.steps() {
 		return false, err
 	}
-	span, err := f.layout.Span(&f.log, t.config.Data, step)
+	span, err := f.layout.Span(&f.log, j.config.Data, step)
 	if err != nil {
 		return false, Permanent(err)
 	}
-	inMemory := t.step
+	inMemory := j.step
 	inMemory.Cache = nil // A span is read once, and batches in flight may outlive it.
 	table, _, err := operator.OpenTable(ctx, inMemory, span.Data)
 	if err != nil {
@@ -117,54 +161,53 @@ func (t *trainer) loadRecords(ctx context.Context, step uint64) (bool, error) {
 }
 
 // awaitRecords returns when the records of the step that starts from version are loaded and its embedding rows are
-// pulled, or when the stream has ended at version. joined is the version at which this worker joined.
-func (t *trainer) awaitRecords(ctx, taskCtx context.Context, client *paramserver.Client, s *replicaSet, version, joined uint64) error {
-	if !s.starved {
-		return nil
-	}
-	defer t.meter.End(t.meter.Begin(timing.Data))
+// pulled, or when the stream has ended at version.
+func (j *streamJob) awaitRecords(ctx context.Context, version uint64) error {
+	defer j.meter.End(j.meter.Begin(timing.Data))
 	start := time.Now()
-	if s.isLead() && version > joined && version < t.feed.last() && t.requestedCheckpoint == version && t.abandonedCheckpoint.Load() != version {
+	if j.isLead && j.hasRequested(version) && version < j.feed.last() && j.abandonedCheckpoint.Load() != version {
 		// Otherwise frequent small files could supersede every checkpoint before it is committed.
-		if err := t.awaitUnlessReassigned(ctx, func(o *orderState) bool { return o.checkpoint.GetVersion() >= version }); err != nil {
+		if err := j.awaitUnlessReassigned(ctx, func(o *orderState) bool { return o.checkpoint.GetVersion() >= version }); err != nil {
 			return err
 		}
 	}
-	for mustReport := s.isLead() && version == joined; ; mustReport = false {
-		ready, err := t.loadRecords(ctx, version)
+	for mustReport := j.isLead && version == j.joined; ; mustReport = false {
+		ready, err := j.loadRecords(ctx, version)
 		if err != nil {
 			return err
 		}
 		if ready {
 			break
 		}
-		if t.last = t.feed.last(); t.last == 0 {
+		j.last = j.feed.last()
+		if j.last == 0 {
 			return Permanent(errors.New("data: the stream ended without a new record to train on; see 'weir run segments'"))
-		} else if version >= t.last {
-			_, err := t.loadRecords(ctx, version-1) // for finalLoss
+		}
+		if version >= j.last {
+			_, err := j.loadRecords(ctx, version-1) // for finalLoss
 			return err
 		}
-		if mustReport && t.orders.committed() < version { // The previous lead worker froze this version (SG4).
-			if err := t.digestCheckpoint(taskCtx, client, version, true); err != nil {
+		if mustReport && j.orders.committed() < version { // The previous lead worker froze this version (SG4).
+			if err := j.digestCheckpoint(version); err != nil {
 				return err
 			}
 		}
-		if err := t.awaitSegment(ctx, s.isLead(), version, t.feed.log.State); err != nil {
+		if err := j.awaitSegment(ctx, version, j.feed.log.State); err != nil {
 			return err
 		}
 	}
-	t.progress.goodput.recordWork(time.Since(start)) // Waiting for data is not a fault of the job.
-	_, err := client.Pull(version, t.parameters, s.prepare(version)...)
+	j.progress.goodput.recordWork(time.Since(start)) // Waiting for data is not a fault of the job.
+	_, err := j.client.Pull(version, j.parameters, j.set.prepare(version)...)
 	return err
 }
 
 // awaitSegment waits until the stream differs from known. The lead worker of a preempted job yields instead.
-func (t *trainer) awaitSegment(ctx context.Context, isLead bool, version uint64, known *weirv1.Stream) error {
-	mustYield := func() bool { return isLead && t.orders.preempted.Load() }
-	if err := t.awaitUnlessReassigned(ctx, func(o *orderState) bool { return o.stream != known || mustYield() }); err != nil || !mustYield() {
+func (j *streamJob) awaitSegment(ctx context.Context, version uint64, known *weirv1.Stream) error {
+	mustYield := func() bool { return j.isLead && j.orders.preempted.Load() }
+	if err := j.awaitUnlessReassigned(ctx, func(o *orderState) bool { return o.stream != known || mustYield() }); err != nil || !mustYield() {
 		return err
 	}
-	return t.yieldSync(ctx, isLead, version, true)
+	return j.yieldAt(ctx, version, true)
 }
 
 const (
@@ -175,23 +218,23 @@ const (
 )
 
 // scoreBatch adds the batch of replica 0 to the progressive validation. The parameters have not been trained on it.
-func (t *trainer) scoreBatch(s *replicaSet) error {
-	f := t.feed
-	if !s.isLead() || t.pool != nil || f.scored >= maxProgressiveRecords {
+func (j *streamJob) scoreBatch() error {
+	f := j.feed
+	if !j.isLead || j.pool != nil || f.scored >= maxProgressiveRecords {
 		return nil
 	}
 	if f.scores == nil {
-		f.scores = t.model.NewEvaluation()
+		f.scores = j.model.NewEvaluation()
 	}
-	batch := s.replicas[0].current.batch
+	batch := j.set.replicas[0].current.batch
 	f.scored += batch.Rows
-	return f.scores.Add(t.parameters, batch)
+	return f.scores.Add(j.parameters, batch)
 }
 
 // logScores adds the progressive validation up to a version to the metric series, and restarts it.
-func (t *trainer) logScores(client *paramserver.Client, version uint64) error {
-	f := t.feed
-	if f == nil || f.scored == 0 {
+func (j *streamJob) logScores(version uint64) error {
+	f := j.feed
+	if f.scored == 0 {
 		return nil
 	}
 	values := make(map[string]float64)
@@ -201,21 +244,26 @@ func (t *trainer) logScores(client *paramserver.Client, version uint64) error {
 		}
 	}
 	f.scores, f.scored = nil, 0
-	return t.series.addScores(&t.objective, client, version, values)
+	return j.series.addScores(&j.objective, j.client, version, values)
 }
 
-// finishStream adds the segments to the model's training history and to the outputs.
-func (t *trainer) finishStream(outputs map[string]any) {
-	state := t.feed.log.State
+// finish adds the segments to the model's training history and to the outputs.
+func (j *streamJob) finish(ctx context.Context) (map[string]any, error) {
+	outputs, err := j.job.finish(ctx)
+	if err != nil {
+		return nil, err
+	}
+	state := j.feed.log.State
 	outputs["segments"], outputs["broken_segments"] = state.GetCount(), state.GetBroken()
 	if state.GetBroken()+state.GetBadRecords() > 0 {
-		t.step.Notes.Notef("%d of %d segments were broken, and the others had %d invalid records; all were skipped, see 'weir run segments'",
+		j.step.Notes.Notef("%d of %d segments were broken, and the others had %d invalid records; all were skipped, see 'weir run segments'",
 			state.GetBroken(), state.GetCount(), state.GetBadRecords())
 	}
 	if state.GetWarnings() > 0 {
-		t.step.Notes.Notef("the stream has %s; see 'weir run segments'", humanize.Amount(int(state.Warnings), "warning"))
+		j.step.Notes.Notef("the stream has %s; see 'weir run segments'", humanize.Amount(int(state.Warnings), "warning"))
 	}
 	trained := outputs["model"].(model.Trained)
-	trained.History.Data = t.warmStart.DataAfter(t.feed.log.Digests())
+	trained.History.Data = j.warmStart.DataAfter(j.feed.log.Digests())
 	outputs["model"] = trained
+	return outputs, nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
+	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/treelog"
 	"github.com/weir-ml/weir/worker/internal/operator"
@@ -35,6 +36,7 @@ type trainer struct {
 	pool       *processPool     // nil unless the model is a user's program
 	scripts    *scriptPool      // nil unless the operator is replicate
 	trees      *treeTrainer     // nil unless the model has trees
+	transfer   training.Transfer
 	progress   *progressReporter
 	series     *metricWriter  // nil in editions without metric series
 	validator  *validator     // nil unless this worker scores versions
@@ -150,6 +152,7 @@ func (t *trainer) checkSchedule() {
 // runJob runs the job, and waits for its background reports.
 func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
 	t.meter = stopwatch.NewMeter(timing.Other)
+	t.transfer = training.PlanTransfer(t.shape(), t.step.Spec.GetResources().GetMemoryBytes())
 	goodput := newGoodputRecorder(t)
 	t.progress, t.series = newProgressReporter(t.session, &t.objective, goodput), newMetricWriter(t, goodput)
 	t.progress.faults = t.cfg.Faults
@@ -167,69 +170,51 @@ func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
 		t.reports.Go(func() { t.ingest(ctx) })
 	}
 	if t.step.Spec.GetReportsTiming() {
-		t.reports.Go(func() { t.meter.Run(ctx, t.session.Tell) })
+		t.reports.Go(func() { t.meter.Run(ctx, t.tellTiming) })
 	}
 	return t.run(ctx)
 }
 
-// join connects to the servers and trains the assigned replicas. The buffers are shared with the servers until it
-// returns.
+// shape describes the job for training.PlanTransfer.
+func (t *trainer) shape() training.Shape {
+	return training.Shape{
+		Parameters: t.model.NumParameters(), Replicas: t.config.Replicas, Workers: t.config.Workers, Partitions: t.config.Partitions,
+		HasTable: len(t.model.Tables()) > 0, HasTrees: t.trees != nil, IsScript: t.scripts != nil, IsStream: t.feed != nil, IsSharded: t.isSharded(),
+		IsAsync: t.async, IsLocal: t.local != nil, IsCompressed: t.codec != codec.None, Speculates: t.config.DoubleAfter > 0,
+	}
+}
+
+// reportTiming sends the timing since the previous report, if the leader collects it.
+func (t *trainer) reportTiming() {
+	if t.step.Spec.GetReportsTiming() {
+		t.tellTiming(t.meter.Report())
+	}
+}
+
+// tellTiming sends a timing report together with the transfer plan, which the profile shows.
+func (t *trainer) tellTiming(report *weirv1.TaskReport) {
+	choice := func(c training.Choice) *weirv1.TransferChoice {
+		return &weirv1.TransferChoice{On: c.On, WhyNot: c.WhyNot}
+	}
+	report.GetTiming().Transfer = &weirv1.TransferPlan{
+		Overlap: choice(t.transfer.Overlap), LocalAggregation: choice(t.transfer.Relay), Speculation: choice(t.transfer.Speculate),
+	}
+	t.session.Tell(report)
+}
+
+// join connects to the servers and trains the assigned replicas.
 func (t *trainer) join(ctx, taskCtx context.Context, assigned []uint32, spec *speculator) (map[string]any, error) {
-	if t.trees != nil {
-		return t.trees.join(ctx, taskCtx, assigned)
-	}
 	cfg := t.clientConfig(t.assignment)
-	if missing := t.missingBufferBytes(); missing > 0 && t.isLargeAndDense() {
-		t.cfg.Logger.Info(fmt.Sprintf("overlap and local aggregation are off; on several nodes, raise resources.memory by %d MiB", missing>>20+1))
-	}
-	// With speculation, a straggler must not hold back the gradients of its neighbors.
-	cfg.Relay = t.canBufferTransfers() && t.codec == codec.None && t.config.DoubleAfter == 0
+	cfg.Relay = t.transfer.Relay.On
 	client, err := t.connectWith(ctx, cfg, t.assignment)
 	if err != nil {
 		return nil, err
 	}
 	defer t.clients.close(client)
-	set := t.allocate(client, assigned)
-	set.overlap = t.newOverlap(client, set)
-	if err := t.pool.attach(ctx, client, len(assigned)); err != nil {
-		return nil, err
-	}
-	return t.complete(ctx, taskCtx, client, set, spec)
-}
-
-// complete trains to the last version. The lead worker then returns the outputs; the others wait until ctx is done.
-func (t *trainer) complete(ctx, taskCtx context.Context, client *paramserver.Client, s *replicaSet, spec *speculator) (map[string]any, error) {
-	defer t.joinExchange(ctx, s)()
-	if err := t.advance(ctx, taskCtx, client, s, spec); err != nil {
-		return nil, err
-	}
-	if s.isLead() {
-		outputs, err := t.finish(ctx, client, s)
-		if err != nil {
-			return nil, err
-		}
-		if t.scripts != nil {
-			t.checkSchedule()
-		}
-		scriptOutputs, err := t.scripts.finish(s.replicas, t.last, t.parameters)
-		t.scripts.mergeOutputs(scriptOutputs, outputs)
-		return outputs, err
-	}
-	if t.scripts != nil {
-		if _, err := t.orders.awaitCheckpoint(ctx, t.last); err != nil {
-			return nil, err
-		}
-		if _, err := t.scripts.finish(s.replicas, t.last, t.parameters); err != nil {
-			return nil, err
-		}
-	}
-	if len(s.leadShards()) > 0 {
-		if _, err := t.finalLoss(client, s); err != nil { // The lead worker needs these shards to compute it.
-			return nil, err
-		}
-	}
-	<-ctx.Done()
-	return nil, context.Cause(ctx)
+	l := &loop{trainer: t, taskCtx: taskCtx, client: client, assigned: assigned, isLead: assigned[0] == 0, speculator: spec}
+	job, leave := l.newJob(ctx)
+	defer leave()
+	return l.run(ctx, job)
 }
 
 func (t *trainer) clientConfig(a *weirv1.Assignment) paramserver.ClientConfig {
@@ -250,172 +235,6 @@ func (t *trainer) clientConfig(a *weirv1.Assignment) paramserver.ClientConfig {
 	}
 }
 
-// advance is the training loop. It pulls the newest version that all partitions have, and trains from there to the last
-// one. The reports that it starts use taskCtx, because they may outlive the assignment.
-func (t *trainer) advance(ctx, taskCtx context.Context, client *paramserver.Client, s *replicaSet, spec *speculator) error {
-	version, err := t.resume(client, s)
-	if err != nil {
-		return err
-	}
-	t.resetLoops(version)
-	t.cfg.Faults.At(fault.VersionRead, version)
-	if s.isLead() {
-		if err := t.storeModelSpec(ctx); err != nil {
-			return err
-		}
-		if err := t.loadMetrics(ctx, version); err != nil {
-			return err
-		}
-	}
-	t.cfg.Faults.At(fault.Published, version)
-	isLeadWorker, moves, joined := s.isLead(), client.Moves(), version
-	start := time.Now()
-	for t.last = t.versions(); ; version++ {
-		if err := t.followLoops(ctx, client, s, version); err != nil {
-			return err
-		} else if version >= t.last {
-			break
-		}
-		if err := t.awaitRecords(ctx, taskCtx, client, s, version, joined); err != nil {
-			return err
-		} else if version == t.last {
-			break
-		}
-		if err := t.membership.beginStep(); err != nil {
-			return err
-		}
-		if t.pool != nil && client.Moves() != moves {
-			moves = client.Moves()
-			if err := t.pool.attach(ctx, client, len(s.replicas)); err != nil {
-				return err
-			}
-		}
-		if isLeadWorker && t.isScored(version) {
-			if stop, err := t.scoreVersion(ctx, client, version); err != nil || stop {
-				t.last = version
-				return err
-			}
-			start = time.Now()
-		}
-		if t.orders.preempted.Load() {
-			if err := t.yield(ctx, taskCtx, client, s, version, t.requestedCheckpoint == version && version > joined); err != nil {
-				return err
-			}
-		}
-		contributions, wanted, err := t.computeStep(ctx, s, version)
-		if err != nil {
-			return err
-		}
-		computeEnd := time.Now()
-		freeze := wanted && len(s.leadShards()) > 0
-		if freeze {
-			t.cfg.Faults.At(fault.CheckpointWished, version+1)
-		}
-		t.cfg.Faults.At(fault.Pushing, version)
-		if len(contributions) > 0 {
-			t.cfg.Faults.Spoil(fault.Pushing, version, contributions[0].Gradient)
-		}
-		computeTime := computeEnd.Sub(start)
-		if t.isScored(version) || t.orders.preempted.Load() { // Replica 0 may be late on purpose, and must not be computed speculatively.
-			computeTime = noSpeculation
-		}
-		spec.beginWait(version, wanted, computeTime)
-		summary, err := client.Step(version, contributions, freeze, t.parameters, s.prepare(version+1)...)
-		if err != nil {
-			return err
-		}
-		t.summary = summary
-		t.meter.Step(version+1, len(s.replicas))
-		exchangeEnd := time.Now()
-		isLead := spec.endWait(version+1) || isLeadWorker
-		t.cfg.metrics.observeStep(contributions, computeEnd.Sub(start), exchangeEnd.Sub(computeEnd))
-		start = exchangeEnd
-		t.cfg.Faults.At(fault.StepEnded, version+1)
-		t.cfg.Faults.At(fault.Published, version+1)
-		if t.async {
-			s.advanceClocks(version + 1)
-		}
-		if err := t.observeLoss(client, version+1, isLeadWorker); err != nil {
-			return err
-		}
-		if summary.Frozen || t.async && freeze {
-			t.requestedCheckpoint = version + 1
-			t.timer.recordRequest(computeEnd)
-			if err := t.logScores(client, version+1); err != nil {
-				return err
-			}
-			if isLead && !t.isScored(version+1) {
-				if err := t.digestCheckpoint(taskCtx, client, version+1, isLeadWorker); err != nil {
-					return err
-				}
-			}
-		}
-		if isLeadWorker {
-			if err := t.progress.recordVersion(client, version+1, summary); err != nil {
-				return err
-			}
-			if t.series.isDue(exchangeEnd) {
-				if err := t.series.collect(&t.objective, client); err != nil {
-					return err
-				}
-				t.reports.Go(func() { _ = t.series.write(taskCtx) }) // A failed write is repeated with the next one.
-			}
-		}
-	}
-	if err := t.endSteps(); err != nil {
-		return err
-	}
-	if isLeadWorker && t.isScored(version) {
-		_, err := t.scoreVersion(ctx, client, version)
-		return err
-	}
-	if t.async && isLeadWorker {
-		_, err = client.Last(version, t.parameters, s.prepare(version)...)
-	}
-	return err
-}
-
-// endSteps is called after the last training step. It returns errReassigned if the worker must rejoin.
-func (t *trainer) endSteps() error {
-	t.cfg.Faults.Conclude()
-	if t.meter.Set(timing.Start, true); t.step.Spec.GetReportsTiming() {
-		t.session.Tell(t.meter.Report())
-	}
-	return t.membership.endSteps()
-}
-
-// computeStep computes this worker's contributions to the step from a version, and reports whether the next version is
-// to be checkpointed.
-func (t *trainer) computeStep(ctx context.Context, s *replicaSet, version uint64) (c []paramserver.Contribution, checkpoint bool, err error) {
-	defer t.meter.End(t.meter.Begin(timing.Compute))
-	overlaps := s.overlap.pays()
-	if overlaps { // The first push carries the decision.
-		if checkpoint, err = t.wantsCheckpoint(s, version+1, time.Now()); err != nil {
-			return nil, false, err
-		}
-		s.overlap.begin(version, checkpoint && s.isLead())
-		defer s.overlap.end()
-	}
-	if c, err = s.compute(version, t.parameters); err != nil {
-		return nil, false, err
-	}
-	t.cfg.Faults.At(fault.Computed, version)
-	t.meter.Shift(timing.Compute, timing.Start, t.scripts.takeRestartTime())
-	t.meter.Shift(timing.Compute, timing.Data, t.scripts.takeLoadTime()/time.Duration(len(s.replicas)))
-	if t.feed != nil {
-		if _, err := t.loadRecords(ctx, version+1); err != nil {
-			return nil, false, err
-		}
-		if err := t.scoreBatch(s); err != nil {
-			return nil, false, err
-		}
-	}
-	if !overlaps {
-		checkpoint, err = t.wantsCheckpoint(s, version+1, time.Now())
-	}
-	return c, checkpoint, err
-}
-
 // storeModelSpec stores the description that readers need to use this lineage's checkpoints, before the first one
 // exists.
 func (t *trainer) storeModelSpec(ctx context.Context) error {
@@ -432,68 +251,4 @@ func (t *trainer) storeModelSpec(ctx context.Context) error {
 		Name: t.step.Spec.GetWorkflow(), Training: t.assignment.GetTraining(), Spec: t.config.Model, Schema: t.config.Data.Schema,
 		Parallel: t.config.ModelParallel, History: t.warmStart.History,
 	})
-}
-
-// loadMetrics restores the lead worker's metric series and validation scores up to the given version.
-func (t *trainer) loadMetrics(ctx context.Context, version uint64) error {
-	if t.series == nil {
-		return nil
-	}
-	series, err := t.series.load(ctx, &t.objective, t.assignment)
-	if err != nil {
-		return err
-	}
-	if err := t.openValidator(ctx); err != nil || t.validator == nil {
-		return err
-	}
-	t.validator.resume(&t.objective, version, t.config.Patience, series)
-	return nil
-}
-
-// wantsCheckpoint reports whether to freeze a version. The last version and scored versions are always frozen. Others
-// are frozen at the configured or the adaptive interval, provided that no checkpoint is in progress (H1).
-func (t *trainer) wantsCheckpoint(s *replicaSet, version uint64, now time.Time) (bool, error) {
-	if version == t.versions() {
-		return !t.async, nil // In async modes, paramserver.Client.Last requests it.
-	}
-	if t.feed != nil && t.feed.find(version) == nil {
-		return true, nil // The stream pauses here, and may end here (SG4).
-	}
-	if t.isScored(version) {
-		return true, nil // It may be the best one.
-	}
-	interval := max(uint64(t.config.CheckpointEvery)/t.perVersion(), 1)
-	wanted := t.isCheckpointDue(version%interval == 0, now) || t.orders.preempted.Load() && !t.async
-	if !t.isSharded() {
-		return wanted, nil
-	}
-	if version%interval != 0 && version%t.agreeEvery() != 0 {
-		return false, nil // All workers with shards of replica 0 must reach agreeOnCheckpoint at the same versions.
-	}
-	return s.agreeOnCheckpoint(version-1, wanted)
-}
-
-// isCheckpointDue reports whether the configured or the adaptive interval asks for a checkpoint, and none is in progress.
-func (t *trainer) isCheckpointDue(atInterval bool, now time.Time) bool {
-	return (atInterval && t.timer.allowsPeriodic(t.config.CheckpointEvery, now) || t.timer.isDue(now)) && t.mayFreeze()
-}
-
-// agreeEvery returns the interval, in versions, at which the workers with shards of replica 0 agree on a checkpoint.
-// For a large model it is 1: its steps are long enough to hide the exchange, and a preemption must not wait for many of
-// them. Workers of earlier releases, whose assignments list no copies, always use 16.
-func (t *trainer) agreeEvery() uint64 {
-	const largeModel = 1 << 22
-	if t.model.NumParameters() >= largeModel && len(t.assignment.GetCopies()) > 0 {
-		return 1
-	}
-	return 16
-}
-
-// mayFreeze reports whether no checkpoint is in progress.
-func (t *trainer) mayFreeze() bool {
-	committed, at := t.orders.committedAt()
-	if t.requestedCheckpoint != 0 && t.requestedCheckpoint == committed {
-		t.timer.recordCommit(at)
-	}
-	return t.requestedCheckpoint <= max(committed, t.abandonedCheckpoint.Load())
 }

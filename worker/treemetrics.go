@@ -7,6 +7,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/model/boost"
+	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 )
@@ -14,13 +15,12 @@ import (
 // The metric series of trees are indexed by round. The records hold the losses of all rounds, so a new lead worker can
 // fill any gap (T1).
 
-// openSeries prepares to append to the stored series.
-func (t *treeTrainer) openSeries(ctx context.Context) error {
-	stored, err := t.series.open(ctx, t.assignment, uint64(max(t.ranges[0].scoredRounds(), 0)))
+func (j *treeJob) openMetrics(ctx context.Context, _ uint64) (*series.Series, error) {
+	stored, err := j.series.open(ctx, j.assignment, uint64(max(j.ranges[0].scoredRounds(), 0)))
 	if err == nil {
-		t.reported = int(stored.Last())
+		j.reported = int(stored.Last())
 	}
-	return err
+	return stored, err
 }
 
 // collectLosses queues the losses of the rounds that the series lacks.

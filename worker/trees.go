@@ -10,15 +10,14 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/runtime/trainspec"
-	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/training/treelog"
 )
 
-// treeTrainer is the training loop of a job that trains gradient-boosted trees (rules GB1 to GB6 in training/DESIGN.md).
-// Assignments, checkpoints and preemption work as in any job, through the embedded trainer.
+// treeTrainer is the state of a job that trains gradient-boosted trees (rules GB1 to GB6 in training/DESIGN.md).
+// It outlives a loop; see treeJob.
 type treeTrainer struct {
 	*trainer
 	data *treeData
@@ -62,58 +61,81 @@ func (t *trainer) trainTrees(ctx context.Context) (map[string]any, error) {
 	return t.runJob(ctx)
 }
 
-// join trains the assigned replicas to the last version. The lead worker then returns the outputs; the others wait until
-// ctx is done.
-func (t *treeTrainer) join(ctx, taskCtx context.Context, assigned []uint32) (map[string]any, error) {
-	client, err := t.connect(ctx, t.assignment)
-	if err != nil {
-		return nil, err
-	}
-	defer t.clients.close(client)
-	version, _, err := client.Join(t.parameters, func(version uint64) []paramserver.Rows {
-		t.cfg.Faults.At(fault.VersionFound, version)
+// treeJob is the job of a treeTrainer in one loop.
+type treeJob struct {
+	*treeTrainer
+	loop         *loop
+	roundsBefore int // that were scored when the current step began
+}
+
+// join also rebuilds the state of the assigned rows.
+func (j *treeJob) join(ctx context.Context) (uint64, error) {
+	version, _, err := j.loop.client.Join(j.parameters, func(version uint64) []paramserver.Rows {
+		j.cfg.Faults.At(fault.VersionFound, version)
 		return noRows
 	}, 0)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	t.cfg.Faults.At(fault.VersionRead, version)
-	if err := t.restoreRanges(ctx, client, version, assigned); err != nil {
-		return nil, err
-	}
-	isLead := assigned[0] == 0
-	if isLead {
-		if err := t.storeModelSpec(ctx); err != nil {
-			return nil, err
-		}
-		if err := t.openSeries(ctx); err != nil {
-			return nil, err
-		}
-	}
-	t.cfg.Faults.At(fault.Published, version)
-	for joined := version; !t.isLast(version); version++ {
-		if err := t.membership.beginStep(); err != nil {
-			return nil, err
-		}
-		if t.orders.preempted.Load() {
-			if err := t.yieldSync(ctx, isLead, version, t.requestedCheckpoint == version && version > joined); err != nil {
-				return nil, err
-			}
-		}
-		if err := t.runStep(taskCtx, client, version, isLead); err != nil {
-			return nil, err
-		}
-	}
-	t.last = version
-	if err := t.endSteps(); err != nil {
-		return nil, err
-	}
-	if isLead {
-		return t.finish(ctx, client)
-	}
-	<-ctx.Done()
-	return nil, context.Cause(ctx)
+	j.cfg.Faults.At(fault.VersionRead, version)
+	return version, j.restoreRanges(ctx, j.loop.client, version, j.loop.assigned)
 }
+
+func (j *treeJob) awaitStep(_ context.Context, version uint64) (bool, error) {
+	if j.isLast(version) {
+		j.last = version
+		return false, nil
+	}
+	return true, nil
+}
+
+func (j *treeJob) beforeStep(context.Context, uint64) (bool, error) { return true, nil }
+
+func (j *treeJob) yield(ctx context.Context, version uint64) error {
+	return j.loop.yieldAt(ctx, version, j.loop.hasRequested(version))
+}
+
+func (j *treeJob) compute(_ context.Context, step *trainingStep) (err error) {
+	j.roundsBefore = max(j.ranges[0].scoredRounds(), 0)
+	if step.contributions, err = j.contribute(step.version); err == nil {
+		j.cfg.Faults.At(fault.Computed, step.version)
+	}
+	return err
+}
+
+// wantsCheckpoint counts checkpoint_every in rounds, of which each takes several steps.
+func (j *treeJob) wantsCheckpoint(uint64) (bool, error) {
+	rounds := j.ranges[0].scoredRounds()
+	isPeriodic := rounds > j.roundsBefore && rounds%j.config.CheckpointEvery == 0
+	return j.loop.isLead && (j.hasEnded(j.ranges[0]) || j.orders.preempted.Load() || j.isCheckpointDue(isPeriodic)), nil
+}
+
+func (j *treeJob) rows(uint64) []paramserver.Rows { return noRows }
+
+func (j *treeJob) published(step *trainingStep) error {
+	l, next, isLast := j.loop, step.version+1, j.hasEnded(j.ranges[0])
+	if step.summary.Frozen {
+		j.recordRequest(step)
+	}
+	saves := step.summary.Frozen && !isLast // finish completes the last checkpoint.
+	if saves {
+		j.saveScores(l.taskCtx, next)
+	}
+	if !l.isLead {
+		return nil
+	}
+	j.collectLosses()
+	if saves {
+		if err := j.digestState(l.taskCtx, l.client, next); err != nil {
+			return err
+		}
+	} else if j.series.isDue(time.Now()) {
+		l.writeMetrics()
+	}
+	return j.reportProgress(l.client, next, j.ranges[0].scoredRounds()-j.roundsBefore, isLast)
+}
+
+func (j *treeJob) assist(context.Context) error { return nil }
 
 // source reads the job's table at a version.
 func (t *treeTrainer) source(client *paramserver.Client, version uint64) treelog.Source {
@@ -187,9 +209,8 @@ func (t *treeTrainer) isLast(version uint64) bool {
 	return r.applied+1 == version && t.hasEnded(r)
 }
 
-// compute applies the candidates of a version, and returns the contributions to the next.
-func (t *treeTrainer) compute(version uint64) ([]paramserver.Contribution, error) {
-	defer t.meter.End(t.meter.Begin(timing.Compute))
+// contribute applies the candidates of a version, and returns the contributions to the next.
+func (t *treeTrainer) contribute(version uint64) ([]paramserver.Contribution, error) {
 	t.candidates = t.data.config.AppendCandidates(t.candidates[:0], t.parameters)
 	if err := inParallel(len(t.ranges), func(i int) (err error) {
 		r, partitions := t.ranges[i], t.config.Partitions
@@ -238,53 +259,6 @@ func (t *treeTrainer) encodeForest(r *rowRange) ([]byte, error) {
 	return f.MarshalBinary()
 }
 
-// runStep runs the training step that reads a version. The reports that it starts use taskCtx, because they may outlive
-// the assignment.
-func (t *treeTrainer) runStep(taskCtx context.Context, client *paramserver.Client, version uint64, isLead bool) error {
-	start, first := time.Now(), t.ranges[0]
-	before := first.scoredRounds()
-	contributions, err := t.compute(version)
-	if err != nil {
-		return err
-	}
-	t.cfg.Faults.At(fault.Computed, version)
-	computeEnd, rounds, isLast := time.Now(), first.scoredRounds(), t.hasEnded(first)
-	isPeriodic := rounds > max(before, 0) && rounds%t.config.CheckpointEvery == 0
-	freeze := isLead && (isLast || t.orders.preempted.Load() || t.isCheckpointDue(isPeriodic, computeEnd))
-	if freeze {
-		t.cfg.Faults.At(fault.CheckpointWished, version+1)
-	}
-	t.cfg.Faults.At(fault.Pushing, version)
-	summary, err := client.Step(version, contributions, freeze, t.parameters, noRows...)
-	if err != nil {
-		return err
-	}
-	now := time.Now()
-	t.meter.Step(version+1, len(t.assignedIndices(t.assignment)))
-	t.cfg.metrics.observeStep(contributions, computeEnd.Sub(start), now.Sub(computeEnd))
-	t.cfg.Faults.At(fault.StepEnded, version+1)
-	t.cfg.Faults.At(fault.Published, version+1)
-	if summary.Frozen {
-		t.requestedCheckpoint = version + 1
-		t.timer.recordRequest(computeEnd)
-		if !isLast {
-			t.saveScores(taskCtx, version+1)
-		}
-	}
-	if !isLead {
-		return nil
-	}
-	t.collectLosses()
-	if summary.Frozen && !isLast {
-		if err := t.digestState(taskCtx, client, version+1); err != nil {
-			return err
-		}
-	} else if t.series.isDue(now) {
-		t.reports.Go(func() { _ = t.series.write(taskCtx) }) // A failed write is repeated with the next one.
-	}
-	return t.reportProgress(client, version+1, rounds-max(before, 0), isLast)
-}
-
 // digestState completes the checkpoint of a version before the last in the background. That version has no model yet, so
 // its digest is that of the records.
 func (t *treeTrainer) digestState(taskCtx context.Context, client *paramserver.Client, version uint64) error {
@@ -302,46 +276,46 @@ func (t *treeTrainer) digestState(taskCtx context.Context, client *paramserver.C
 }
 
 // finish completes the last checkpoint and returns the outputs.
-func (t *treeTrainer) finish(ctx context.Context, client *paramserver.Client) (map[string]any, error) {
-	t.cfg.Faults.At(fault.LastVersion, t.last)
-	r := t.ranges[0]
-	encoded, err := t.encodeForest(r)
+func (j *treeJob) finish(ctx context.Context) (map[string]any, error) {
+	j.cfg.Faults.At(fault.LastVersion, j.last)
+	r := j.ranges[0]
+	encoded, err := j.encodeForest(r)
 	if err != nil {
 		return nil, Permanent(err)
 	}
 	digest := model.TreesDigest(encoded)
-	t.collectLosses()
-	if t.orders.committed() < t.last {
-		if err := t.reportDigest(ctx, t.assignment, t.last, digest, false); err != nil {
+	j.collectLosses()
+	if j.orders.committed() < j.last {
+		if err := j.reportDigest(ctx, j.assignment, j.last, digest, false); err != nil {
 			return nil, err
 		}
 	}
-	t.end = t.last
-	if err := t.reportCount(client); err != nil {
+	j.end = j.last
+	if err := j.reportCount(j.loop.client); err != nil {
 		return nil, err
 	}
-	committed, err := t.orders.awaitCheckpoint(ctx, t.last)
+	committed, err := j.orders.awaitCheckpoint(ctx, j.last)
 	if err != nil {
 		return nil, err
 	}
 	if committed.GetModelDigest() != digest {
 		return nil, Permanent(fmt.Errorf("model digest mismatch at step %d: the trees have %s, but %s is recorded in checkpoint %s",
-			t.last, digest, committed.GetModelDigest(), committed.GetManifest()))
+			j.last, digest, committed.GetModelDigest(), committed.GetManifest()))
 	}
-	if err := t.storeMetrics(ctx); err != nil {
+	if err := j.storeMetrics(ctx); err != nil {
 		return nil, err
 	}
-	t.deleteScores(ctx)
+	j.deleteScores(ctx)
 	best := r.History()[r.Best()]
 	outputs := map[string]any{
-		"model":  t.output(model.Trained{Checkpoint: committed.GetManifest(), Version: t.last, Digest: digest}, max(r.Best(), 1)),
-		"digest": digest, "loss": best.Training, "versions": t.last, "rounds": r.scoredRounds(), "skipped": 0, "lost": 0, "rows": 0,
+		"model":  j.output(model.Trained{Checkpoint: committed.GetManifest(), Version: j.last, Digest: digest}, max(r.Best(), 1)),
+		"digest": digest, "loss": best.Training, "versions": j.last, "rounds": r.scoredRounds(), "skipped": 0, "lost": 0, "rows": 0,
 	}
-	if name, score := t.scoreOf(best); name != "" {
+	if name, score := j.scoreOf(best); name != "" {
 		outputs["score"], outputs["best"] = score, r.Best()
 	}
-	t.noteEnd(r)
-	t.cfg.Faults.At(fault.OutputsMade, t.last)
+	j.noteEnd(r)
+	j.cfg.Faults.At(fault.OutputsMade, j.last)
 	return outputs, nil
 }
 

@@ -42,38 +42,104 @@ type validator struct {
 // scorePrefix prefixes the names of validation scores in the metric series.
 const scorePrefix = "validation_"
 
-// isScored reports whether a version is scored on the validation set.
-func (t *trainer) isScored(version uint64) bool {
-	return t.scoreEvery > 0 && version > 0 && (version%t.scoreEvery == 0 || version == t.versions())
+// validatedJob scores some versions on a validation set, may stop early, and outputs the best one.
+type validatedJob struct {
+	job
+	gradientLoop
+	stopped bool // early, at a version that is scored
 }
 
-// openValidator loads the validation set, if there is one and it is not loaded yet.
-func (t *trainer) openValidator(ctx context.Context) error {
-	if t.validator != nil || t.scoreEvery == 0 {
+// openMetrics also restores the scores of earlier versions.
+func (j *validatedJob) openMetrics(ctx context.Context, version uint64) (*series.Series, error) {
+	stored, err := j.job.openMetrics(ctx, version)
+	if err == nil {
+		err = j.openValidator(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	j.validator.resume(&j.objective, version, j.config.Patience, stored)
+	return stored, nil
+}
+
+func (j *validatedJob) beforeStep(ctx context.Context, version uint64) (more bool, err error) {
+	if more, err = j.job.beforeStep(ctx, version); err != nil || !j.isLead || !j.isScored(version) {
+		return more, err
+	}
+	if j.stopped, err = j.scoreVersion(ctx, version); j.stopped {
+		j.last = version
+	}
+	return !j.stopped, err
+}
+
+func (j *validatedJob) compute(ctx context.Context, step *trainingStep) error {
+	step.holdsLead = j.isScored(step.version)
+	return j.job.compute(ctx, step)
+}
+
+func (j *validatedJob) wantsCheckpoint(version uint64) (bool, error) {
+	if j.isScored(version) {
+		return true, nil // It may be the best one.
+	}
+	return j.job.wantsCheckpoint(version)
+}
+
+func (j *validatedJob) published(step *trainingStep) error {
+	step.digests = step.digests && !j.isScored(step.version+1) // Its digest is reported with its score.
+	return j.job.published(step)
+}
+
+func (j *validatedJob) finish(ctx context.Context) (map[string]any, error) {
+	if !j.stopped && j.isScored(j.last) {
+		if _, err := j.scoreVersion(ctx, j.last); err != nil {
+			return nil, err
+		}
+	}
+	outputs, err := j.job.finish(ctx)
+	if err != nil {
+		return nil, err
+	}
+	best, rows, err := j.bestModel(ctx)
+	if err != nil {
+		return nil, err
+	}
+	outputs["model"], outputs["digest"], outputs["rows"] = best, best.Digest, rows
+	outputs["score"], outputs["best"] = j.validator.score, j.stepOf(j.validator.best)
+	return outputs, nil
+}
+
+// isScored reports whether a version is scored on the validation set.
+func (j *validatedJob) isScored(version uint64) bool {
+	return version > 0 && (version%j.scoreEvery == 0 || version == j.versions())
+}
+
+// openValidator loads the validation set, unless it is loaded.
+func (j *validatedJob) openValidator(ctx context.Context) error {
+	if j.validator != nil {
 		return nil
 	}
-	data := t.config.Validation.WithSchema(t.config.Data.Schema) // The records must be encoded as in training.
-	table, release, err := operator.OpenTable(ctx, t.step, data)
+	data := j.config.Validation.WithSchema(j.config.Data.Schema) // The records must be encoded as in training.
+	table, release, err := operator.OpenTable(ctx, j.step, data)
 	if err != nil {
 		return fmt.Errorf("validation: %w", err)
 	}
-	metric := cmp.Or(t.config.Score, t.model.MainMetric())
-	if t.sampler != nil {
-		metric = cmp.Or(t.config.Score, retrieval.DefaultMetrics[0].String())
+	metric := cmp.Or(j.config.Score, j.model.MainMetric())
+	if j.sampler != nil {
+		metric = cmp.Or(j.config.Score, retrieval.DefaultMetrics[0].String())
 	}
 	v := &validator{
-		metric: t.model.MetricName(metric), bestTracker: bestTracker{higherIsBetter: !model.LowerIsBetter(metric)},
-		release: release, scorer: operator.Scorer{Model: t.model, Table: table},
+		metric: j.model.MetricName(metric), bestTracker: bestTracker{higherIsBetter: !model.LowerIsBetter(metric)},
+		release: release, scorer: operator.Scorer{Model: j.model, Table: table},
 	}
-	if tables := t.model.Tables(); len(tables) > 0 {
+	if tables := j.model.Tables(); len(tables) > 0 {
 		d := tables[0].Dimension
 		v.scorer.Rows, v.initial = make([]float32, len(table.Keys())*d), make([]float32, len(table.Keys())*d)
 		v.scorer.Unknown = make([]bool, len(table.Keys()))
 		for i, key := range table.Keys() {
-			t.model.InitializeRow(v.initial[i*d:(i+1)*d], key, t.plan.Seed)
+			j.model.InitializeRow(v.initial[i*d:(i+1)*d], key, j.plan.Seed)
 		}
 	}
-	t.validator = v
+	j.validator = v
 	return nil
 }
 
@@ -112,34 +178,34 @@ func (v *validator) pull(client *paramserver.Client, version uint64, parameters 
 	return nil
 }
 
-// validate returns the metrics of the version in t.parameters, once the validator has pulled its rows.
-func (t *trainer) validate(ctx context.Context, client *paramserver.Client, version uint64) (map[string]float64, error) {
-	if t.sampler != nil {
-		return t.rankValidation(ctx, client, version)
+// validate returns the metrics of the version in j.parameters, once the validator has pulled its rows.
+func (j *validatedJob) validate(ctx context.Context, version uint64) (map[string]float64, error) {
+	if j.sampler != nil {
+		return j.rankValidation(ctx, version)
 	}
-	v, data := t.validator, t.config.Validation.WithSchema(t.config.Data.Schema)
-	if v.scorer.Params = t.parameters; t.pool != nil {
-		v.scorer.Network = t.pool.network(t.parameters)
+	v, data := j.validator, j.config.Validation.WithSchema(j.config.Data.Schema)
+	if v.scorer.Params = j.parameters; j.pool != nil {
+		v.scorer.Network = j.pool.network(j.parameters)
 	}
-	evaluation := t.model.NewEvaluation()
+	evaluation := j.model.NewEvaluation()
 	if err := v.scorer.Evaluate(ctx, evaluation); err != nil {
-		return nil, operator.LocateRecord(ctx, t.step.Files.Of(data), data, nil, err)
+		return nil, operator.LocateRecord(ctx, j.step.Files.Of(data), data, nil, err)
 	}
 	if record, found := evaluation.Invalid(); found && !v.warned {
 		v.warned = true
-		t.step.Notes.Notef("validation scores are unreliable: %v", operator.InvalidPrediction(ctx, t.step.Files.Of(data), data, record))
+		j.step.Notes.Notef("validation scores are unreliable: %v", operator.InvalidPrediction(ctx, j.step.Files.Of(data), data, record))
 	}
 	return evaluation.Metrics(), nil
 }
 
-// scoreVersion scores the version in t.parameters and waits for its checkpoint. It reports whether the job stops early.
-func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, version uint64) (stop bool, err error) {
-	defer t.meter.End(t.meter.Begin(timing.Validate))
-	v, start := t.validator, time.Now()
-	if err := v.pull(client, version, t.parameters); err != nil {
+// scoreVersion scores the version in j.parameters and waits for its checkpoint. It reports whether the job stops early.
+func (j *validatedJob) scoreVersion(ctx context.Context, version uint64) (stop bool, err error) {
+	defer j.meter.End(j.meter.Begin(timing.Validate))
+	v, start := j.validator, time.Now()
+	if err := v.pull(j.client, version, j.parameters); err != nil {
 		return false, err
 	}
-	metrics, err := t.validate(ctx, client, version)
+	metrics, err := j.validate(ctx, version)
 	if err != nil {
 		return false, err
 	}
@@ -148,28 +214,28 @@ func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, 
 		return false, Permanent(fmt.Errorf("%s is undefined on the validation set (available: %s); check that the set contains all classes",
 			v.metric, strings.Join(slices.Sorted(maps.Keys(metrics)), ", ")))
 	}
-	t.cfg.Faults.At(fault.VersionScored, version)
+	j.cfg.Faults.At(fault.VersionScored, version)
 	isBest := v.observe(version, score)
-	t.progress.recordScore(v.metric, score, v.score, time.Since(start))
+	j.progress.recordScore(v.metric, score, v.score, time.Since(start))
 	values := make(map[string]float64)
 	for name, value := range metrics {
 		values[scorePrefix+name] = value
 	}
-	if err := t.series.addScores(&t.objective, client, version, values); err != nil {
+	if err := j.series.addScores(&j.objective, j.client, version, values); err != nil {
 		return false, err
 	}
-	if err := t.series.writeWithRetry(ctx); err != nil {
+	if err := j.series.writeWithRetry(ctx); err != nil {
 		return false, err
 	}
-	if t.orders.committed() < version {
-		tables, err := client.Digests(version)
+	if j.orders.committed() < version {
+		tables, err := j.client.Digests(version)
 		if err != nil {
 			return false, err
 		}
-		if err := t.reportDigest(ctx, t.assignment, version, t.model.Digest(t.parameters, tables...), isBest); err != nil {
+		if err := j.reportDigest(ctx, j.assignment, version, j.model.Digest(j.parameters, tables...), isBest); err != nil {
 			return false, err
 		}
-		if _, err := t.orders.awaitCheckpoint(ctx, version); err != nil {
+		if _, err := j.orders.awaitCheckpoint(ctx, version); err != nil {
 			return false, err
 		}
 	}
@@ -177,12 +243,12 @@ func (t *trainer) scoreVersion(ctx context.Context, client *paramserver.Client, 
 }
 
 // bestModel returns the best scored version and its number of embedding rows.
-func (t *trainer) bestModel(ctx context.Context) (trained model.Trained, rows int, err error) {
-	manifest, err := checkpoint.Find(ctx, t.cfg.Store, t.assignment.GetTraining(), t.validator.best)
+func (j *validatedJob) bestModel(ctx context.Context) (trained model.Trained, rows int, err error) {
+	manifest, err := checkpoint.Find(ctx, j.cfg.Store, j.assignment.GetTraining(), j.validator.best)
 	if err != nil {
 		return trained, 0, operator.CheckpointError(fmt.Errorf("best checkpoint: %w", err))
 	}
-	trained = model.Trained{Checkpoint: manifest.Key(), Version: manifest.Version, Digest: manifest.ModelDigest, History: t.history(manifest.Version)}
-	epochs := t.plan.Epoch(max(t.stepOf(manifest.Version), 1)-1) + 1
-	return t.output(trained, epochs), int(reader.NumRows(manifest)), nil
+	trained = model.Trained{Checkpoint: manifest.Key(), Version: manifest.Version, Digest: manifest.ModelDigest, History: j.history(manifest.Version)}
+	epochs := j.plan.Epoch(max(j.stepOf(manifest.Version), 1)-1) + 1
+	return j.output(trained, epochs), int(reader.NumRows(manifest)), nil
 }

@@ -7,7 +7,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training"
 )
 
@@ -18,45 +17,36 @@ import (
 // marksPollInterval is the polling interval while slower replicas catch up.
 const marksPollInterval = 10 * time.Millisecond
 
-// yield is called between two training steps of a preempted job. It returns nil if the worker must run another step,
-// and otherwise blocks until the worker is stopped or reassigned. checkpointStarted reports that this worker has
-// started a checkpoint of the version.
-func (t *trainer) yield(ctx, taskCtx context.Context, client *paramserver.Client, s *replicaSet, version uint64, checkpointStarted bool) error {
-	if t.async {
-		return t.yieldAsync(ctx, taskCtx, client, s, version)
-	}
-	return t.yieldSync(ctx, s.isLead(), version, checkpointStarted)
-}
-
-// yieldSync is yield for the synchronous modes.
-func (t *trainer) yieldSync(ctx context.Context, isLead bool, version uint64, checkpointStarted bool) error {
-	if !isLead || t.orders.committed() < version && (!checkpointStarted || t.abandonedCheckpoint.Load() == version) {
+// yieldAt is job.yield for the synchronous modes. hasRequested reports that this worker has started a checkpoint of the
+// version.
+func (l *loop) yieldAt(ctx context.Context, version uint64, hasRequested bool) error {
+	if !l.isLead || l.orders.committed() < version && (!hasRequested || l.abandonedCheckpoint.Load() == version) {
 		return nil
 	}
-	if err := t.awaitUnlessReassigned(ctx, func(o *orderState) bool { return o.checkpoint.GetVersion() >= version }); err != nil {
+	if err := l.awaitUnlessReassigned(ctx, func(o *orderState) bool { return o.checkpoint.GetVersion() >= version }); err != nil {
 		return err
 	}
-	return t.reportYielded(ctx, version)
+	return l.reportYielded(ctx, version)
 }
 
-// yieldAsync is yield for the ssp and async modes. All replicas continue until they catch up with the fastest, so that
-// the checkpoint includes every update that a server has accepted.
-func (t *trainer) yieldAsync(ctx, taskCtx context.Context, client *paramserver.Client, s *replicaSet, version uint64) error {
+// yield lets all replicas continue until they catch up with the fastest, so that the checkpoint
+// includes every update that a server has accepted.
+func (j *asyncJob) yield(ctx context.Context, version uint64) error {
 	var requestedFor *weirv1.Assignment // A new primary needs the request again.
 	for {
-		marks, err := client.Marks(t.lostUpdates)
+		marks, err := j.client.Marks(j.lostUpdates)
 		if err != nil || version < slices.Max(marks.Highest) {
 			return err
 		}
-		switch latest := t.orders.latest(); {
-		case !s.isLead() || slices.Min(marks.Lowest) < version:
-		case t.orders.committed() >= version:
-			return t.reportYielded(ctx, version)
+		switch latest := j.orders.latest(); {
+		case !j.isLead || slices.Min(marks.Lowest) < version:
+		case j.orders.committed() >= version:
+			return j.reportYielded(ctx, version)
 		case latest != requestedFor:
-			if _, err := client.Last(version, t.parameters, s.prepare(version)...); err != nil {
+			if _, err := j.client.Last(version, j.parameters, j.set.prepare(version)...); err != nil {
 				return err
 			}
-			if err := t.digestCheckpoint(taskCtx, client, version, true); err != nil {
+			if err := j.digestCheckpoint(version); err != nil {
 				return err
 			}
 			requestedFor = latest

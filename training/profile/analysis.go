@@ -164,6 +164,7 @@ func (a *Analysis) stepSeconds() float64 {
 // Response returns the analysis in its API form.
 func (a *Analysis) Response() *weirv1.GetProfileResponse {
 	r := &weirv1.GetProfileResponse{Verdict: a.Verdict(), Recent: a.isRecent, Start: a.record.Start, PeriodSeconds: a.record.PeriodSeconds}
+	r.Transfer = a.record.Transfer
 	fastest, periods := make(map[bool]float64), 0 // by ProcessRecord.Server
 	for _, s := range a.all {
 		if periods = max(periods, len(s.process.Busy)); s.pace > 0 && (fastest[s.process.Server] == 0 || s.pace < fastest[s.process.Server]) {

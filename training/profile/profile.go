@@ -112,6 +112,9 @@ func (p *Profile) Add(slot Slot, node string, report *weirv1.TimingReport, now t
 	if t == nil {
 		return
 	}
+	if report.Transfer != nil {
+		p.record.Transfer = report.Transfer
+	}
 	from.add(t)
 	from.Traced = append(from.Traced, report.Traced...)
 	from.Traced = from.Traced[max(len(from.Traced)-keptSteps, 0):]

@@ -143,9 +143,11 @@ type TimingReport struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Timing *Timing                `protobuf:"bytes,1,opt,name=timing,proto3" json:"timing,omitempty"`
 	// By slot, the time by which the messages of a peer followed the first of each step. spread is that of the last ones.
-	Lags          map[uint32]float64 `protobuf:"bytes,2,rep,name=lags,proto3" json:"lags,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
-	Spread        float64            `protobuf:"fixed64,3,opt,name=spread,proto3" json:"spread,omitempty"`
-	Traced        []*TracedStep      `protobuf:"bytes,4,rep,name=traced,proto3" json:"traced,omitempty"`
+	Lags   map[uint32]float64 `protobuf:"bytes,2,rep,name=lags,proto3" json:"lags,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
+	Spread float64            `protobuf:"fixed64,3,opt,name=spread,proto3" json:"spread,omitempty"`
+	Traced []*TracedStep      `protobuf:"bytes,4,rep,name=traced,proto3" json:"traced,omitempty"`
+	// Set by workers.
+	Transfer      *TransferPlan `protobuf:"bytes,5,opt,name=transfer,proto3" json:"transfer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -208,6 +210,131 @@ func (x *TimingReport) GetTraced() []*TracedStep {
 	return nil
 }
 
+func (x *TimingReport) GetTransfer() *TransferPlan {
+	if x != nil {
+		return x.Transfer
+	}
+	return nil
+}
+
+// TransferPlan reports which optimizations the workers of a training job use to transfer gradients. None affects the result.
+type TransferPlan struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Sending gradients to servers on other nodes while the backward pass continues.
+	Overlap *TransferChoice `protobuf:"bytes,1,opt,name=overlap,proto3" json:"overlap,omitempty"`
+	// Adding the gradients of a node's workers before they cross the network.
+	LocalAggregation *TransferChoice `protobuf:"bytes,2,opt,name=local_aggregation,json=localAggregation,proto3" json:"local_aggregation,omitempty"`
+	// Computing the replicas of stragglers on workers that wait.
+	Speculation   *TransferChoice `protobuf:"bytes,3,opt,name=speculation,proto3" json:"speculation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransferPlan) Reset() {
+	*x = TransferPlan{}
+	mi := &file_weir_v1_timing_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransferPlan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransferPlan) ProtoMessage() {}
+
+func (x *TransferPlan) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_timing_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransferPlan.ProtoReflect.Descriptor instead.
+func (*TransferPlan) Descriptor() ([]byte, []int) {
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TransferPlan) GetOverlap() *TransferChoice {
+	if x != nil {
+		return x.Overlap
+	}
+	return nil
+}
+
+func (x *TransferPlan) GetLocalAggregation() *TransferChoice {
+	if x != nil {
+		return x.LocalAggregation
+	}
+	return nil
+}
+
+func (x *TransferPlan) GetSpeculation() *TransferChoice {
+	if x != nil {
+		return x.Speculation
+	}
+	return nil
+}
+
+// TransferChoice reports whether an optimization is on.
+type TransferChoice struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	On    bool                   `protobuf:"varint,1,opt,name=on,proto3" json:"on,omitempty"`
+	// The reason why it is off.
+	WhyNot        string `protobuf:"bytes,2,opt,name=why_not,json=whyNot,proto3" json:"why_not,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransferChoice) Reset() {
+	*x = TransferChoice{}
+	mi := &file_weir_v1_timing_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransferChoice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransferChoice) ProtoMessage() {}
+
+func (x *TransferChoice) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_timing_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransferChoice.ProtoReflect.Descriptor instead.
+func (*TransferChoice) Descriptor() ([]byte, []int) {
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *TransferChoice) GetOn() bool {
+	if x != nil {
+		return x.On
+	}
+	return false
+}
+
+func (x *TransferChoice) GetWhyNot() string {
+	if x != nil {
+		return x.WhyNot
+	}
+	return ""
+}
+
 // TracedStep holds the consecutive phases of one training step in one process.
 type TracedStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -221,7 +348,7 @@ type TracedStep struct {
 
 func (x *TracedStep) Reset() {
 	*x = TracedStep{}
-	mi := &file_weir_v1_timing_proto_msgTypes[2]
+	mi := &file_weir_v1_timing_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -233,7 +360,7 @@ func (x *TracedStep) String() string {
 func (*TracedStep) ProtoMessage() {}
 
 func (x *TracedStep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[2]
+	mi := &file_weir_v1_timing_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -246,7 +373,7 @@ func (x *TracedStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TracedStep.ProtoReflect.Descriptor instead.
 func (*TracedStep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TracedStep) GetVersion() uint64 {
@@ -278,13 +405,14 @@ type ProfileRecord struct {
 	// The length of a period in ProcessRecord.busy and elapsed.
 	PeriodSeconds uint32           `protobuf:"varint,3,opt,name=period_seconds,json=periodSeconds,proto3" json:"period_seconds,omitempty"`
 	Processes     []*ProcessRecord `protobuf:"bytes,4,rep,name=processes,proto3" json:"processes,omitempty"`
+	Transfer      *TransferPlan    `protobuf:"bytes,5,opt,name=transfer,proto3" json:"transfer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProfileRecord) Reset() {
 	*x = ProfileRecord{}
-	mi := &file_weir_v1_timing_proto_msgTypes[3]
+	mi := &file_weir_v1_timing_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -296,7 +424,7 @@ func (x *ProfileRecord) String() string {
 func (*ProfileRecord) ProtoMessage() {}
 
 func (x *ProfileRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[3]
+	mi := &file_weir_v1_timing_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -309,7 +437,7 @@ func (x *ProfileRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileRecord.ProtoReflect.Descriptor instead.
 func (*ProfileRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ProfileRecord) GetFormat() uint32 {
@@ -340,6 +468,13 @@ func (x *ProfileRecord) GetProcesses() []*ProcessRecord {
 	return nil
 }
 
+func (x *ProfileRecord) GetTransfer() *TransferPlan {
+	if x != nil {
+		return x.Transfer
+	}
+	return nil
+}
+
 // ProcessRecord is the timing of the processes that a slot had on one node.
 type ProcessRecord struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -357,7 +492,7 @@ type ProcessRecord struct {
 
 func (x *ProcessRecord) Reset() {
 	*x = ProcessRecord{}
-	mi := &file_weir_v1_timing_proto_msgTypes[4]
+	mi := &file_weir_v1_timing_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -369,7 +504,7 @@ func (x *ProcessRecord) String() string {
 func (*ProcessRecord) ProtoMessage() {}
 
 func (x *ProcessRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[4]
+	mi := &file_weir_v1_timing_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -382,7 +517,7 @@ func (x *ProcessRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessRecord.ProtoReflect.Descriptor instead.
 func (*ProcessRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ProcessRecord) GetServer() bool {
@@ -447,7 +582,7 @@ type Straggler struct {
 
 func (x *Straggler) Reset() {
 	*x = Straggler{}
-	mi := &file_weir_v1_timing_proto_msgTypes[5]
+	mi := &file_weir_v1_timing_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -459,7 +594,7 @@ func (x *Straggler) String() string {
 func (*Straggler) ProtoMessage() {}
 
 func (x *Straggler) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[5]
+	mi := &file_weir_v1_timing_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -472,7 +607,7 @@ func (x *Straggler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Straggler.ProtoReflect.Descriptor instead.
 func (*Straggler) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Straggler) GetReplicaLimit() uint32 {
@@ -502,7 +637,7 @@ type StragglerChange struct {
 
 func (x *StragglerChange) Reset() {
 	*x = StragglerChange{}
-	mi := &file_weir_v1_timing_proto_msgTypes[6]
+	mi := &file_weir_v1_timing_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -514,7 +649,7 @@ func (x *StragglerChange) String() string {
 func (*StragglerChange) ProtoMessage() {}
 
 func (x *StragglerChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[6]
+	mi := &file_weir_v1_timing_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -527,7 +662,7 @@ func (x *StragglerChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StragglerChange.ProtoReflect.Descriptor instead.
 func (*StragglerChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StragglerChange) GetTaskId() string {
@@ -564,7 +699,7 @@ type GetProfileRequest struct {
 
 func (x *GetProfileRequest) Reset() {
 	*x = GetProfileRequest{}
-	mi := &file_weir_v1_timing_proto_msgTypes[7]
+	mi := &file_weir_v1_timing_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -576,7 +711,7 @@ func (x *GetProfileRequest) String() string {
 func (*GetProfileRequest) ProtoMessage() {}
 
 func (x *GetProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[7]
+	mi := &file_weir_v1_timing_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -589,7 +724,7 @@ func (x *GetProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfileRequest.ProtoReflect.Descriptor instead.
 func (*GetProfileRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetProfileRequest) GetRun() string {
@@ -626,14 +761,16 @@ type GetProfileResponse struct {
 	Start         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=start,proto3" json:"start,omitempty"`
 	PeriodSeconds uint32                 `protobuf:"varint,6,opt,name=period_seconds,json=periodSeconds,proto3" json:"period_seconds,omitempty"`
 	// Some training steps of all processes, as JSON in the Chrome trace format.
-	Trace         string `protobuf:"bytes,7,opt,name=trace,proto3" json:"trace,omitempty"`
+	Trace string `protobuf:"bytes,7,opt,name=trace,proto3" json:"trace,omitempty"`
+	// Unset if the workers ran an earlier release.
+	Transfer      *TransferPlan `protobuf:"bytes,8,opt,name=transfer,proto3" json:"transfer,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetProfileResponse) Reset() {
 	*x = GetProfileResponse{}
-	mi := &file_weir_v1_timing_proto_msgTypes[8]
+	mi := &file_weir_v1_timing_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -645,7 +782,7 @@ func (x *GetProfileResponse) String() string {
 func (*GetProfileResponse) ProtoMessage() {}
 
 func (x *GetProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[8]
+	mi := &file_weir_v1_timing_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -658,7 +795,7 @@ func (x *GetProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfileResponse.ProtoReflect.Descriptor instead.
 func (*GetProfileResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetProfileResponse) GetStep() string {
@@ -710,6 +847,13 @@ func (x *GetProfileResponse) GetTrace() string {
 	return ""
 }
 
+func (x *GetProfileResponse) GetTransfer() *TransferPlan {
+	if x != nil {
+		return x.Transfer
+	}
+	return nil
+}
+
 // Verdict names what slows a training job most.
 type Verdict struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -731,7 +875,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_weir_v1_timing_proto_msgTypes[9]
+	mi := &file_weir_v1_timing_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -743,7 +887,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[9]
+	mi := &file_weir_v1_timing_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -756,7 +900,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Verdict) GetCause() string {
@@ -827,7 +971,7 @@ type ProcessProfile struct {
 
 func (x *ProcessProfile) Reset() {
 	*x = ProcessProfile{}
-	mi := &file_weir_v1_timing_proto_msgTypes[10]
+	mi := &file_weir_v1_timing_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +983,7 @@ func (x *ProcessProfile) String() string {
 func (*ProcessProfile) ProtoMessage() {}
 
 func (x *ProcessProfile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[10]
+	mi := &file_weir_v1_timing_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +996,7 @@ func (x *ProcessProfile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessProfile.ProtoReflect.Descriptor instead.
 func (*ProcessProfile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ProcessProfile) GetName() string {
@@ -941,25 +1085,34 @@ const file_weir_v1_timing_proto_rawDesc = "" +
 	"\x10observed_seconds\x18\a \x01(\x01R\x0fobservedSeconds\x12\x1f\n" +
 	"\vlag_seconds\x18\b \x01(\x01R\n" +
 	"lagSeconds\x12!\n" +
-	"\flead_seconds\x18\t \x01(\x01R\vleadSeconds\"\xea\x01\n" +
+	"\flead_seconds\x18\t \x01(\x01R\vleadSeconds\"\x9d\x02\n" +
 	"\fTimingReport\x12'\n" +
 	"\x06timing\x18\x01 \x01(\v2\x0f.weir.v1.TimingR\x06timing\x123\n" +
 	"\x04lags\x18\x02 \x03(\v2\x1f.weir.v1.TimingReport.LagsEntryR\x04lags\x12\x16\n" +
 	"\x06spread\x18\x03 \x01(\x01R\x06spread\x12+\n" +
-	"\x06traced\x18\x04 \x03(\v2\x13.weir.v1.TracedStepR\x06traced\x1a7\n" +
+	"\x06traced\x18\x04 \x03(\v2\x13.weir.v1.TracedStepR\x06traced\x121\n" +
+	"\btransfer\x18\x05 \x01(\v2\x15.weir.v1.TransferPlanR\btransfer\x1a7\n" +
 	"\tLagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"V\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\xc2\x01\n" +
+	"\fTransferPlan\x121\n" +
+	"\aoverlap\x18\x01 \x01(\v2\x17.weir.v1.TransferChoiceR\aoverlap\x12D\n" +
+	"\x11local_aggregation\x18\x02 \x01(\v2\x17.weir.v1.TransferChoiceR\x10localAggregation\x129\n" +
+	"\vspeculation\x18\x03 \x01(\v2\x17.weir.v1.TransferChoiceR\vspeculation\"9\n" +
+	"\x0eTransferChoice\x12\x0e\n" +
+	"\x02on\x18\x01 \x01(\bR\x02on\x12\x17\n" +
+	"\awhy_not\x18\x02 \x01(\tR\x06whyNot\"V\n" +
 	"\n" +
 	"TracedStep\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06phases\x18\x02 \x03(\rR\x06phases\x12\x16\n" +
-	"\x06micros\x18\x03 \x03(\x04R\x06micros\"\xb6\x01\n" +
+	"\x06micros\x18\x03 \x03(\x04R\x06micros\"\xe9\x01\n" +
 	"\rProfileRecord\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x120\n" +
 	"\x05start\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05start\x12%\n" +
 	"\x0eperiod_seconds\x18\x03 \x01(\rR\rperiodSeconds\x124\n" +
-	"\tprocesses\x18\x04 \x03(\v2\x16.weir.v1.ProcessRecordR\tprocesses\"\xd3\x01\n" +
+	"\tprocesses\x18\x04 \x03(\v2\x16.weir.v1.ProcessRecordR\tprocesses\x121\n" +
+	"\btransfer\x18\x05 \x01(\v2\x15.weir.v1.TransferPlanR\btransfer\"\xd3\x01\n" +
 	"\rProcessRecord\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\bR\x06server\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x12\n" +
@@ -979,7 +1132,7 @@ const file_weir_v1_timing_proto_rawDesc = "" +
 	"\x11GetProfileRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x14\n" +
-	"\x05trace\x18\x03 \x01(\bR\x05trace\"\x92\x02\n" +
+	"\x05trace\x18\x03 \x01(\bR\x05trace\"\xc5\x02\n" +
 	"\x12GetProfileResponse\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12*\n" +
 	"\averdict\x18\x02 \x01(\v2\x10.weir.v1.VerdictR\averdict\x125\n" +
@@ -987,7 +1140,8 @@ const file_weir_v1_timing_proto_rawDesc = "" +
 	"\x06recent\x18\x04 \x01(\bR\x06recent\x120\n" +
 	"\x05start\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05start\x12%\n" +
 	"\x0eperiod_seconds\x18\x06 \x01(\rR\rperiodSeconds\x12\x14\n" +
-	"\x05trace\x18\a \x01(\tR\x05trace\"\x98\x01\n" +
+	"\x05trace\x18\a \x01(\tR\x05trace\x121\n" +
+	"\btransfer\x18\b \x01(\v2\x15.weir.v1.TransferPlanR\btransfer\"\x98\x01\n" +
 	"\aVerdict\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
@@ -1024,41 +1178,49 @@ func file_weir_v1_timing_proto_rawDescGZIP() []byte {
 	return file_weir_v1_timing_proto_rawDescData
 }
 
-var file_weir_v1_timing_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_weir_v1_timing_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_weir_v1_timing_proto_goTypes = []any{
 	(*Timing)(nil),                // 0: weir.v1.Timing
 	(*TimingReport)(nil),          // 1: weir.v1.TimingReport
-	(*TracedStep)(nil),            // 2: weir.v1.TracedStep
-	(*ProfileRecord)(nil),         // 3: weir.v1.ProfileRecord
-	(*ProcessRecord)(nil),         // 4: weir.v1.ProcessRecord
-	(*Straggler)(nil),             // 5: weir.v1.Straggler
-	(*StragglerChange)(nil),       // 6: weir.v1.StragglerChange
-	(*GetProfileRequest)(nil),     // 7: weir.v1.GetProfileRequest
-	(*GetProfileResponse)(nil),    // 8: weir.v1.GetProfileResponse
-	(*Verdict)(nil),               // 9: weir.v1.Verdict
-	(*ProcessProfile)(nil),        // 10: weir.v1.ProcessProfile
-	nil,                           // 11: weir.v1.TimingReport.LagsEntry
-	nil,                           // 12: weir.v1.ProcessProfile.SecondsEntry
-	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
+	(*TransferPlan)(nil),          // 2: weir.v1.TransferPlan
+	(*TransferChoice)(nil),        // 3: weir.v1.TransferChoice
+	(*TracedStep)(nil),            // 4: weir.v1.TracedStep
+	(*ProfileRecord)(nil),         // 5: weir.v1.ProfileRecord
+	(*ProcessRecord)(nil),         // 6: weir.v1.ProcessRecord
+	(*Straggler)(nil),             // 7: weir.v1.Straggler
+	(*StragglerChange)(nil),       // 8: weir.v1.StragglerChange
+	(*GetProfileRequest)(nil),     // 9: weir.v1.GetProfileRequest
+	(*GetProfileResponse)(nil),    // 10: weir.v1.GetProfileResponse
+	(*Verdict)(nil),               // 11: weir.v1.Verdict
+	(*ProcessProfile)(nil),        // 12: weir.v1.ProcessProfile
+	nil,                           // 13: weir.v1.TimingReport.LagsEntry
+	nil,                           // 14: weir.v1.ProcessProfile.SecondsEntry
+	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
 }
 var file_weir_v1_timing_proto_depIdxs = []int32{
 	0,  // 0: weir.v1.TimingReport.timing:type_name -> weir.v1.Timing
-	11, // 1: weir.v1.TimingReport.lags:type_name -> weir.v1.TimingReport.LagsEntry
-	2,  // 2: weir.v1.TimingReport.traced:type_name -> weir.v1.TracedStep
-	13, // 3: weir.v1.ProfileRecord.start:type_name -> google.protobuf.Timestamp
-	4,  // 4: weir.v1.ProfileRecord.processes:type_name -> weir.v1.ProcessRecord
-	0,  // 5: weir.v1.ProcessRecord.total:type_name -> weir.v1.Timing
-	2,  // 6: weir.v1.ProcessRecord.traced:type_name -> weir.v1.TracedStep
-	5,  // 7: weir.v1.StragglerChange.straggler:type_name -> weir.v1.Straggler
-	9,  // 8: weir.v1.GetProfileResponse.verdict:type_name -> weir.v1.Verdict
-	10, // 9: weir.v1.GetProfileResponse.processes:type_name -> weir.v1.ProcessProfile
-	13, // 10: weir.v1.GetProfileResponse.start:type_name -> google.protobuf.Timestamp
-	12, // 11: weir.v1.ProcessProfile.seconds:type_name -> weir.v1.ProcessProfile.SecondsEntry
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	13, // 1: weir.v1.TimingReport.lags:type_name -> weir.v1.TimingReport.LagsEntry
+	4,  // 2: weir.v1.TimingReport.traced:type_name -> weir.v1.TracedStep
+	2,  // 3: weir.v1.TimingReport.transfer:type_name -> weir.v1.TransferPlan
+	3,  // 4: weir.v1.TransferPlan.overlap:type_name -> weir.v1.TransferChoice
+	3,  // 5: weir.v1.TransferPlan.local_aggregation:type_name -> weir.v1.TransferChoice
+	3,  // 6: weir.v1.TransferPlan.speculation:type_name -> weir.v1.TransferChoice
+	15, // 7: weir.v1.ProfileRecord.start:type_name -> google.protobuf.Timestamp
+	6,  // 8: weir.v1.ProfileRecord.processes:type_name -> weir.v1.ProcessRecord
+	2,  // 9: weir.v1.ProfileRecord.transfer:type_name -> weir.v1.TransferPlan
+	0,  // 10: weir.v1.ProcessRecord.total:type_name -> weir.v1.Timing
+	4,  // 11: weir.v1.ProcessRecord.traced:type_name -> weir.v1.TracedStep
+	7,  // 12: weir.v1.StragglerChange.straggler:type_name -> weir.v1.Straggler
+	11, // 13: weir.v1.GetProfileResponse.verdict:type_name -> weir.v1.Verdict
+	12, // 14: weir.v1.GetProfileResponse.processes:type_name -> weir.v1.ProcessProfile
+	15, // 15: weir.v1.GetProfileResponse.start:type_name -> google.protobuf.Timestamp
+	2,  // 16: weir.v1.GetProfileResponse.transfer:type_name -> weir.v1.TransferPlan
+	14, // 17: weir.v1.ProcessProfile.seconds:type_name -> weir.v1.ProcessProfile.SecondsEntry
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_timing_proto_init() }
@@ -1066,14 +1228,14 @@ func file_weir_v1_timing_proto_init() {
 	if File_weir_v1_timing_proto != nil {
 		return
 	}
-	file_weir_v1_timing_proto_msgTypes[5].OneofWrappers = []any{}
+	file_weir_v1_timing_proto_msgTypes[7].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_timing_proto_rawDesc), len(file_weir_v1_timing_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

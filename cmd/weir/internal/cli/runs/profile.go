@@ -77,7 +77,26 @@ func printProfile(w io.Writer, p *weirv1.GetProfileResponse) error {
 			return err
 		}
 	}
-	return nil
+	return printTransfer(w, p.Transfer)
+}
+
+// printTransfer lists the optimizations of gradient transfers, and why each is off.
+func printTransfer(w io.Writer, plan *weirv1.TransferPlan) error {
+	if plan == nil {
+		return nil
+	}
+	rows := [][]string{{"OPTIMIZATION", "STATE"}}
+	add := func(name, on string, choice *weirv1.TransferChoice) {
+		if !choice.GetOn() {
+			on = "off: " + choice.GetWhyNot()
+		}
+		rows = append(rows, []string{name, on})
+	}
+	add("overlap", "on toward servers on other nodes", plan.Overlap)
+	add("local aggregation", "on toward servers on other nodes", plan.LocalAggregation)
+	add("speculation", "on", plan.Speculation)
+	fmt.Fprintln(w)
+	return output.Table(w, rows)
 }
 
 func steadySeconds(p *weirv1.ProcessProfile) (seconds float64) {

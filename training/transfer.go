@@ -1,0 +1,86 @@
+package training
+
+import "fmt"
+
+const (
+	// minLargeValues is the model size from which a transfer takes longer than waking the goroutines that hide or share it.
+	minLargeValues = 1 << 16
+	// spareVectors is how many times the model's size a worker must have besides its gradients, before it spends three of
+	// them on overlap and a relay.
+	spareVectors = 7
+)
+
+// Shape is what decides how the workers of a job transfer gradients.
+type Shape struct {
+	// Parameters is the length of the dense vector.
+	Parameters                    int
+	Replicas, Workers, Partitions int
+	// HasTable is set for a model with embedding rows, which includes every model with a catalog.
+	HasTable, HasTrees, IsScript, IsStream, IsSharded bool
+	// IsAsync is set in the modes ssp and async, and IsLocal in the mode local.
+	IsAsync, IsLocal bool
+	// IsCompressed is set if the job has a codec, and Speculates if it sets speculate_after.
+	IsCompressed, Speculates bool
+}
+
+// Choice reports whether an optimization is on, and otherwise why not. The reason completes "it is off, because".
+type Choice struct {
+	On     bool
+	WhyNot string
+}
+
+// Transfer is the plan for a job's gradients. None of it affects the result.
+type Transfer struct {
+	// Overlap pushes each partition while the backward pass continues (C8). Relay adds the gradients of a node before they
+	// cross the network. Both take effect only toward servers on other nodes.
+	Overlap, Relay Choice
+	// Speculate computes the replicas of stragglers on workers that wait.
+	Speculate Choice
+	// StandsIn is set if workers finish a step on behalf of a lost one, instead of rejoining first.
+	StandsIn bool
+}
+
+// obstacle rules out an optimization if it applies.
+type obstacle struct {
+	applies bool
+	reason  string
+}
+
+// unless returns a choice that is on unless an obstacle applies. The first that does is the reason.
+func unless(obstacles ...obstacle) Choice {
+	for _, o := range obstacles {
+		if o.applies {
+			return Choice{WhyNot: o.reason}
+		}
+	}
+	return Choice{On: true}
+}
+
+// PlanTransfer plans a job for workers with a limit of memory bytes each; 0 means no limit.
+func PlanTransfer(job Shape, memory uint64) Transfer {
+	workers := max(job.Workers, 1)
+	needed := 4 * uint64(job.Parameters) * uint64(spareVectors+(job.Replicas+workers-1)/workers)
+	var (
+		trees   = obstacle{job.HasTrees, "trees exchange histograms, not gradients"}
+		sharded = obstacle{job.IsSharded, "the model is sharded by model_parallel"}
+		async   = obstacle{job.IsAsync, "replicas do not wait for each other in this mode"}
+		table   = obstacle{job.HasTable, "embedding rows differ between workers, and are final last"}
+		small   = obstacle{job.Parameters < minLargeValues, fmt.Sprintf("it does not pay below %d parameters", minLargeValues)}
+		tight   = obstacle{memory > 0 && memory < needed, fmt.Sprintf("its buffers do not fit; raise resources.memory to %dMiB", needed>>20+1)}
+	)
+	standIn := unless(trees, sharded, async, obstacle{job.IsScript, "each replica of a script has its own process and data"})
+	return Transfer{
+		Overlap: unless(trees, sharded, async, table, small,
+			obstacle{job.IsScript, "a script hands over its whole gradient at once"},
+			obstacle{job.IsLocal, "mode local sends parameters, which are final only after a round"},
+			obstacle{job.IsStream, "a stream decides on a checkpoint only after the computation"},
+			obstacle{job.Partitions == 1, "there is only one partition; raise partitions"},
+			tight),
+		Relay: unless(trees, sharded, async, table, small,
+			obstacle{job.IsCompressed, "a codec must see each gradient before any sum"},
+			obstacle{job.Speculates, "with speculate_after, a straggler must not hold back the gradients of its neighbors"},
+			tight),
+		Speculate: unless(obstacle{!standIn.On, standIn.WhyNot}, obstacle{!job.Speculates, "speculate_after is not set"}),
+		StandsIn:  standIn.On,
+	}
+}

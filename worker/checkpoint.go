@@ -1,0 +1,103 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/paramserver"
+)
+
+// A checkpoint has three parts. The lead worker asks the servers to freeze a version (H1), the servers write it, and a
+// worker reports the model's digest, which lets the leader commit it.
+
+// isAtInterval reports whether checkpoint_every selects a version.
+func (t *trainer) isAtInterval(version uint64) bool {
+	return version%max(uint64(t.config.CheckpointEvery)/t.perVersion(), 1) == 0
+}
+
+// isCheckpointDue reports whether the configured or the adaptive interval asks for a checkpoint, and none is in progress.
+func (t *trainer) isCheckpointDue(atInterval bool) bool {
+	now := time.Now()
+	return (atInterval && t.timer.allowsPeriodic(t.config.CheckpointEvery, now) || t.timer.isDue(now)) && t.mayFreeze()
+}
+
+// mayFreeze reports whether no checkpoint is in progress.
+func (t *trainer) mayFreeze() bool {
+	committed, at := t.orders.committedAt()
+	if t.requestedCheckpoint != 0 && t.requestedCheckpoint == committed {
+		t.timer.recordCommit(at)
+	}
+	return t.requestedCheckpoint <= max(committed, t.abandonedCheckpoint.Load())
+}
+
+// recordRequest records that the servers have frozen the version that a step produced.
+func (t *trainer) recordRequest(step *trainingStep) {
+	t.requestedCheckpoint = step.version + 1
+	t.timer.recordRequest(step.end)
+}
+
+// hasRequested reports whether this loop has started the checkpoint of a version.
+func (l *loop) hasRequested(version uint64) bool {
+	return l.requestedCheckpoint == version && version > l.joined
+}
+
+// digestCheckpoint completes the checkpoint of a version that this worker has just pulled. finish handles the last
+// version.
+func (l *loop) digestCheckpoint(version uint64) error {
+	if version == l.versions() {
+		return nil
+	}
+	defer l.timeCheckpoint()()
+	if l.isLead {
+		if err := l.series.collect(&l.objective, l.client); err != nil {
+			return err
+		}
+	}
+	if l.async || l.isSharded() {
+		l.digestFrozen(l.taskCtx, version)
+		return nil
+	}
+	tables, err := l.client.Digests(version)
+	if errors.Is(err, paramserver.ErrGone) {
+		l.abandonedCheckpoint.Store(version) // Other workers computed this worker's replicas and moved on.
+		return nil
+	}
+	if err == nil {
+		l.deliverDigest(l.taskCtx, version, tables)
+	}
+	return err
+}
+
+// deliverDigest completes the checkpoint of the version in t.parameters in the background.
+func (t *trainer) deliverDigest(ctx context.Context, version uint64, tables []sparse.Digest) {
+	// Allocating costs more than copying, so reuse the buffer unless the previous digest is still using it.
+	var buffer []float32
+	if pooled := t.digestBuffer.Swap(nil); pooled != nil {
+		buffer = *pooled
+	}
+	parameters, a := append(buffer[:0], t.parameters...), t.assignment
+	t.reports.Go(func() {
+		digest := t.model.Digest(parameters, tables...)
+		t.digestBuffer.Store(&parameters)
+		// An error means that the task is ending, which abandons the checkpoint.
+		_ = t.reportDigest(ctx, a, version, digest, false)
+	})
+}
+
+// reportDigest completes a checkpoint by reporting its digest, after storing all pending metrics (T1). best marks it as
+// the best version so far.
+func (t *trainer) reportDigest(ctx context.Context, a *weirv1.Assignment, version uint64, digest string, best bool) error {
+	if err := t.series.writeWithRetry(ctx); err != nil {
+		return err
+	}
+	t.cfg.Faults.At(fault.DigestComputed, version)
+	err := t.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Digest{Digest: &weirv1.CheckpointDigest{
+		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: version, ModelDigest: digest, Best: best, Losses: t.reportLosses(version),
+	}}})
+	t.cfg.Faults.At(fault.DigestReported, version)
+	return err
+}

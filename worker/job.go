@@ -1,0 +1,181 @@
+package worker
+
+import (
+	"context"
+	"time"
+
+	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/paramserver"
+)
+
+// job is what differs between the kinds of training job. The loop calls the methods in this order.
+//
+// gradientJob and treeJob implement all of them. Every other kind wraps a job and overrides a few, so kinds combine: a
+// PyTorch module on a stream is a streamJob around a programJob around a gradientJob.
+type job interface {
+	// join reads the newest version that all partitions have, and returns it.
+	join(ctx context.Context) (version uint64, err error)
+	// openMetrics continues the metric series after a version, and returns what is stored. Only the lead worker calls it.
+	openMetrics(ctx context.Context, version uint64) (*series.Series, error)
+
+	// awaitStep waits for the data of the step that reads a version. It returns false if that version is the last.
+	awaitStep(ctx context.Context, version uint64) (more bool, err error)
+	// beforeStep runs while no partition can publish the next version. It returns false to end the job early.
+	beforeStep(ctx context.Context, version uint64) (more bool, err error)
+	// yield precedes each step of a preempted job. It returns nil if that step is still needed, and otherwise blocks until
+	// the worker is stopped or reassigned.
+	yield(ctx context.Context, version uint64) error
+	// compute sets the contributions of a step.
+	compute(ctx context.Context, step *trainingStep) error
+	// wantsCheckpoint reports whether to freeze a version. With overlap, it precedes compute.
+	wantsCheckpoint(version uint64) (bool, error)
+	// rows prepares the step that reads a version, and returns the embedding rows that it needs.
+	rows(version uint64) []paramserver.Rows
+	// published follows a step: it completes a checkpoint, and reports metrics and progress.
+	published(step *trainingStep) error
+
+	// finish returns the outputs, once the last version is in a committed checkpoint. Only the lead worker calls it.
+	finish(ctx context.Context) (outputs map[string]any, err error)
+	// assist is the part of any other worker in finish.
+	assist(ctx context.Context) error
+}
+
+// newJob chooses the behavior of this kind of job. The caller must call leave before it closes l.client, which shares the
+// job's buffers with the servers.
+func (l *loop) newJob(ctx context.Context) (j job, leave func()) {
+	if l.trees != nil {
+		return &treeJob{treeTrainer: l.trees, loop: l}, func() {}
+	}
+	g := gradientLoop{loop: l, set: l.allocate(l.client, l.assigned)}
+	if l.transfer.Overlap.On {
+		l.overlap = g.newOverlap()
+		g.set.overlap = l.overlap
+	}
+	j, leave = &gradientJob{g}, func() {}
+	if l.isSharded() {
+		j, leave = &shardedJob{j, g}, g.joinExchange(ctx)
+	}
+	if l.async {
+		j = &asyncJob{j, g}
+	}
+	if l.pool != nil {
+		j = &programJob{job: j, gradientLoop: g}
+	}
+	if l.feed != nil {
+		j = &streamJob{j, g}
+	}
+	if l.scoreEvery > 0 {
+		j = &validatedJob{job: j, gradientLoop: g}
+	}
+	if l.scripts != nil {
+		j = &scriptJob{j, g}
+	}
+	return j, leave
+}
+
+// gradientLoop is the state that a gradientJob shares with the kinds that wrap it.
+type gradientLoop struct {
+	*loop
+	set *replicaSet
+}
+
+// gradientJob trains by synchronous gradient descent, for a fixed number of epochs.
+type gradientJob struct{ gradientLoop }
+
+func (j *gradientJob) join(context.Context) (version uint64, err error) {
+	version, j.summary, err = j.client.Join(j.parameters, func(version uint64) []paramserver.Rows {
+		j.cfg.Faults.At(fault.VersionFound, version)
+		return j.set.prepare(version)
+	}, j.lostUpdates)
+	if err != nil {
+		return 0, err
+	}
+	j.cfg.Faults.At(fault.VersionRead, version)
+	j.last = j.versions()
+	return version, nil
+}
+
+func (j *gradientJob) openMetrics(ctx context.Context, _ uint64) (*series.Series, error) {
+	if j.series == nil {
+		return nil, nil
+	}
+	return j.series.load(ctx, &j.objective, j.assignment)
+}
+
+func (j *gradientJob) awaitStep(_ context.Context, version uint64) (bool, error) {
+	return version < j.last, nil
+}
+
+func (j *gradientJob) beforeStep(context.Context, uint64) (bool, error) { return true, nil }
+
+func (j *gradientJob) yield(ctx context.Context, version uint64) error {
+	return j.yieldAt(ctx, version, j.hasRequested(version))
+}
+
+func (j *gradientJob) compute(_ context.Context, step *trainingStep) (err error) {
+	if step.contributions, err = j.set.compute(step.version, j.parameters); err == nil {
+		j.cfg.Faults.At(fault.Computed, step.version)
+	}
+	return err
+}
+
+// wantsCheckpoint always freezes the last version. Others are frozen at the configured or the adaptive interval, or for a
+// preemption.
+func (j *gradientJob) wantsCheckpoint(version uint64) (bool, error) {
+	return version == j.versions() || j.isCheckpointDue(j.isAtInterval(version)) || j.orders.preempted.Load(), nil
+}
+
+func (j *gradientJob) rows(version uint64) []paramserver.Rows { return j.set.prepare(version) }
+
+func (j *gradientJob) published(step *trainingStep) error {
+	next := step.version + 1
+	j.summary = step.summary
+	if step.summary.Frozen {
+		j.recordRequest(step)
+	}
+	if step.summary.Frozen && step.digests {
+		if err := j.digestCheckpoint(next); err != nil {
+			return err
+		}
+	}
+	if !j.isLead {
+		return nil
+	}
+	if err := j.progress.recordVersion(j.client, next, step.summary); err != nil || !j.series.isDue(time.Now()) {
+		return err
+	}
+	if err := j.series.collect(&j.objective, j.client); err != nil {
+		return err
+	}
+	j.writeMetrics()
+	return nil
+}
+
+func (j *gradientJob) assist(context.Context) error { return nil }
+
+// programJob computes its gradients in the processes of a user's program, such as a PyTorch module.
+type programJob struct {
+	job
+	gradientLoop
+	moves int // of the shared memory, when the processes last mapped it
+}
+
+func (j *programJob) join(ctx context.Context) (uint64, error) {
+	if err := j.pool.attach(ctx, j.client, len(j.assigned)); err != nil {
+		return 0, err
+	}
+	version, err := j.job.join(ctx)
+	j.moves = j.client.Moves()
+	return version, err
+}
+
+func (j *programJob) beforeStep(ctx context.Context, version uint64) (bool, error) {
+	if moves := j.client.Moves(); moves != j.moves {
+		j.moves = moves
+		if err := j.pool.attach(ctx, j.client, len(j.assigned)); err != nil {
+			return false, err
+		}
+	}
+	return j.job.beforeStep(ctx, version)
+}

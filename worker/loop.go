@@ -1,0 +1,179 @@
+package worker
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
+	"github.com/weir-ml/weir/paramserver"
+)
+
+// loop is one run of a worker's training loop: from connecting to the parameter servers until the job ends, or until the
+// worker must rejoin. It is the same for every kind of job; what differs is behind the interface job.
+type loop struct {
+	*trainer
+	taskCtx    context.Context // for reports, which may outlive the loop
+	client     *paramserver.Client
+	assigned   []uint32    // the replicas, or shards of replicas, that this worker computes
+	isLead     bool        // It runs replica 0, and so reports for the job.
+	joined     uint64      // version at which the loop began
+	speculator *speculator // nil unless this worker can compute for others
+	overlap    *overlap    // nil unless gradients may be pushed while they are computed
+}
+
+// trainingStep leads from the parameters of one version to those of the next.
+type trainingStep struct {
+	version       uint64 // that the step reads
+	contributions []paramserver.Contribution
+	// wantsCheckpoint is this worker's decision about the next version. freeze asks the servers for that checkpoint, which
+	// only a worker with replica 0 may do (H1).
+	wantsCheckpoint, freeze bool
+	// holdsLead is set if the lead worker may be late on purpose, so that no other may compute replica 0 in its place (T3).
+	holdsLead  bool
+	start, end time.Time // of the computation
+
+	// These are known once the next version is published.
+	summary paramserver.Summary
+	// digests is set if this worker completes the checkpoint of that version, provided that the servers have frozen it.
+	digests bool
+}
+
+// run trains from the newest version that all partitions have to the last one. The lead worker then returns the job's
+// outputs. The others wait until they are stopped, because they may have to replace it.
+func (l *loop) run(ctx context.Context, job job) (outputs map[string]any, err error) {
+	if l.joined, err = l.resume(ctx, job); err != nil {
+		return nil, err
+	}
+	for version := l.joined; ; version++ {
+		more, err := l.beginStep(ctx, job, version)
+		if err != nil {
+			return nil, err
+		}
+		if !more {
+			return l.conclude(ctx, job)
+		}
+		step := trainingStep{version: version}
+		if err := l.compute(ctx, job, &step); err != nil {
+			return nil, err
+		}
+		// The servers add the contributions of all replicas, and publish the next version. The same round trip reads it into
+		// l.parameters, together with the embedding rows of the next step.
+		l.beginWait(&step)
+		step.summary, err = l.client.Step(version, step.contributions, step.freeze, l.parameters, job.rows(version+1)...)
+		if err != nil {
+			return nil, err
+		}
+		l.endWait(&step)
+		if err := job.published(&step); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// resume reads the version from which this worker continues into l.parameters, and returns it.
+func (l *loop) resume(ctx context.Context, job job) (version uint64, err error) {
+	if version, err = job.join(ctx); err != nil {
+		return 0, err
+	}
+	if l.isLead {
+		if err := l.storeModelSpec(ctx); err != nil {
+			return 0, err
+		}
+		if _, err := job.openMetrics(ctx, version); err != nil {
+			return 0, err
+		}
+	}
+	l.cfg.Faults.At(fault.Published, version)
+	return version, nil
+}
+
+// beginStep waits until the step that reads a version may start. It returns false if that version is the last.
+func (l *loop) beginStep(ctx context.Context, job job, version uint64) (more bool, err error) {
+	if more, err = job.awaitStep(ctx, version); err != nil || !more {
+		return false, err
+	}
+	if err := l.membership.beginStep(); err != nil {
+		return false, err
+	}
+	if more, err = job.beforeStep(ctx, version); err != nil || !more {
+		return false, err
+	}
+	if l.orders.preempted.Load() {
+		return true, job.yield(ctx, version)
+	}
+	return true, nil
+}
+
+// compute fills in this worker's contributions to a step, and whether the next version is to be checkpointed.
+func (l *loop) compute(ctx context.Context, job job, step *trainingStep) (err error) {
+	defer l.meter.End(l.meter.Begin(timing.Compute))
+	step.start = time.Now()
+	pushesEarly := l.overlap.pays()
+	if pushesEarly { // The first push carries the decision.
+		if err := l.decideCheckpoint(job, step); err != nil {
+			return err
+		}
+		l.overlap.begin(step.version, step.freeze)
+		defer l.overlap.end()
+	}
+	if err := job.compute(ctx, step); err != nil {
+		return err
+	}
+	if !pushesEarly {
+		err = l.decideCheckpoint(job, step)
+	}
+	step.end = time.Now()
+	return err
+}
+
+func (l *loop) decideCheckpoint(job job, step *trainingStep) (err error) {
+	step.wantsCheckpoint, err = job.wantsCheckpoint(step.version + 1)
+	step.freeze = step.wantsCheckpoint && slices.ContainsFunc(l.assigned, l.isOfReplicaZero)
+	return err
+}
+
+// beginWait precedes the push of a step. While this worker waits for the others, it may compute their replicas too.
+func (l *loop) beginWait(step *trainingStep) {
+	if step.freeze {
+		l.cfg.Faults.At(fault.CheckpointWished, step.version+1)
+	}
+	l.cfg.Faults.At(fault.Pushing, step.version)
+	if len(step.contributions) > 0 {
+		l.cfg.Faults.Spoil(fault.Pushing, step.version, step.contributions[0].Gradient)
+	}
+	computeTime := step.end.Sub(step.start)
+	if step.holdsLead || l.orders.preempted.Load() {
+		computeTime = noSpeculation
+	}
+	l.speculator.beginWait(step.version, step.wantsCheckpoint, computeTime)
+}
+
+// endWait records that the next version has arrived.
+func (l *loop) endWait(step *trainingStep) {
+	next := step.version + 1
+	l.meter.Step(next, len(l.assigned))
+	step.digests = l.speculator.endWait(next) || l.isLead
+	l.cfg.metrics.observeStep(step.contributions, step.end.Sub(step.start), time.Since(step.end))
+	l.cfg.Faults.At(fault.StepEnded, next)
+	l.cfg.Faults.At(fault.Published, next)
+}
+
+// conclude follows the last step. It returns errReassigned if the worker must rejoin.
+func (l *loop) conclude(ctx context.Context, job job) (outputs map[string]any, err error) {
+	l.cfg.Faults.Conclude()
+	l.meter.Set(timing.Start, true)
+	l.reportTiming()
+	if err := l.membership.endSteps(); err != nil {
+		return nil, err
+	}
+	if l.isLead {
+		return job.finish(ctx)
+	}
+	if err := job.assist(ctx); err != nil {
+		return nil, err
+	}
+	<-ctx.Done()
+	return nil, context.Cause(ctx)
+}
