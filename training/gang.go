@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
 
@@ -45,7 +44,7 @@ func (c *Copies) Primary() string {
 
 // Moved reports whether the primary has changed since an earlier copy list, even if it has changed back.
 func (c *Copies) Moved(previous *Copies) bool {
-	return c.Primary() != previous.Primary() || c.Promoted != previous.Promoted && !planted.Is(planted.MissesMoves)
+	return c.Primary() != previous.Primary() || c.Promoted != previous.Promoted
 }
 
 // Has reports whether a task is listed or joining.

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/gangplan"
 	"github.com/weir-ml/weir/internal/state/proc"
@@ -164,9 +163,7 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 	servers := topology.ServersOf(step, procs)
 	staying := slices.DeleteFunc(slices.Clone(servers), func(s training.Server) bool { return s.Leaving })
 	desiredCopies := training.DesiredCopies(int(config.Copies), staying)
-	if !planted.Is(planted.OnlyListed) {
-		current = training.Inherit(current, servers)
-	}
+	current = training.Inherit(current, servers) // A joining copy succeeds the last listed one (B9).
 	rollback := topology.HasLostPartition(current, servers)
 	if rollback && !procs.Complete && !c.canRestoreAll(step, procs) {
 		return nil
@@ -198,9 +195,6 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 	}
 	if !rollback && !procs.Complete && c.now.Sub(next.ShortSince.AsTime()) < successorGracePeriod {
 		topology.LeaveToSuccessors(copies, current)
-	}
-	if planted.Restless() && !rollback && procs.Complete && len(staying) == len(servers) {
-		topology.SwapSome(copies, current, c.index)
 	}
 	for i := range copies {
 		// A copy that was lost and rejoins in the same entry starts from scratch. It needs a new fence even though the

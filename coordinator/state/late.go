@@ -6,7 +6,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
@@ -80,7 +79,7 @@ func (c change) maySetAside(o proc.Ref, late *weirv1.TaskLate) error {
 	if !c.Has(rules.Links) {
 		return nil
 	}
-	if proc.LastCopies(o.Step)[o.Task.Id] && (!late.LastCopy || late.Peer != "") && !planted.Is(planted.EvictsLastCopy) {
+	if proc.LastCopies(o.Step)[o.Task.Id] && (!late.LastCopy || late.Peer != "") {
 		return fmt.Errorf("%w: task %s holds the last copy of a partition", rules.ErrStale, o.Task.Id)
 	}
 	if late.Peer == "" {
@@ -88,7 +87,7 @@ func (c change) maySetAside(o proc.Ref, late *weirv1.TaskLate) error {
 	}
 	procs := topology.RosterOf(o.Step)
 	others := slices.DeleteFunc(slices.Concat(procs.Workers, procs.Servers), func(t *weirv1.Task) bool { return t == o.Task })
-	if !slices.ContainsFunc(others, func(t *weirv1.Task) bool { return t.Id == late.Peer }) && !planted.Is(planted.BothEnds) {
+	if !slices.ContainsFunc(others, func(t *weirv1.Task) bool { return t.Id == late.Peer }) {
 		return fmt.Errorf("%w: task %s, at the other end of the link, is not working", rules.ErrStale, late.Peer)
 	}
 	// Without a worker and a server there is no new assignment, and the process would stay in the current one.

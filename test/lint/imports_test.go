@@ -19,7 +19,7 @@ type area struct {
 // areas is the architecture, from the bottom up.
 var areas = []area{
 	// Libraries that depend on no other area, the generated API and embedded files.
-	{"base", `api python web examples internal/edition internal/humanize internal/kernel internal/run
+	{"base", `api python web examples internal/edition internal/humanize internal/invariant internal/kernel internal/run
 		internal/test internal/text internal/wait`, ""},
 	// Storage, the operating system, the network and security.
 	{"platform", `internal/blob internal/control internal/fault internal/host internal/plugin internal/security

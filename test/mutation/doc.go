@@ -1,14 +1,15 @@
-// Package mutation checks that the tests detect realistic bugs in permissions, teams, the queue, the step cache,
-// rollouts and failure detection.
+// Package mutation checks that the tests detect realistic bugs in the control plane, the training protocol and the
+// libraries that compute results.
 //
-// Those mutants are in mutants_test.go. libraries_test.go has more for the libraries that compute results, such as trees
-// and SQL queries.
+// mutants_test.go has the mutants of permissions, teams, the queue, the step cache, rollouts and failure detection, and
+// libraries_test.go those of libraries such as trees and SQL queries. Each replaces a piece of source text and names a
+// test that must then fail. Those in protocol_mutants_test.go may replace several, and the simulator must fail.
 //
-// Each mutant replaces a piece of source text and names a test that must then fail. Mutants are applied with
-// "go test -overlay", so the working tree is never changed. "make test" only checks that each still applies; "make soak"
-// builds and runs them all. To run some:
+// Mutants are applied with "go test -overlay", so the working tree is never changed. "make test" only checks that each
+// still applies; "make soak" builds and runs them all. To run some:
 //
 //	WEIR_SOAK=1 go test -v ./test/mutation -run TestMutantsAreCaught/queue
+//	WEIR_SOAK=1 go test -v ./test/mutation -run TestProtocolMutantsAreCaught//C7
 //
 // When a change to the code breaks a mutant, rewrite the mutant so that it introduces the same bug.
 package mutation

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/shard"
@@ -86,13 +86,8 @@ func (a *admission) forget(matches func(*offer) bool) {
 
 // hasRoom reports whether an offer to the step in progress can be granted, given the contributions that the step holds.
 func (a *admission) hasRoom(o *offer, held []shard.Contribution) bool {
-	a.taken = a.taken[:0]
-	for i := range held {
-		a.taken = append(a.taken, held[i].Subtree)
-	}
-	own := a.position(o.Subtree)
-	first, _ := a.firstOutside(a.root)
-	if own <= first && !planted.Is(planted.NoRoomForFirst) {
+	own, first := a.position(o.Subtree), a.firstMissing(held)
+	if own <= first {
 		return true
 	}
 	if o.isStandIn() { // It may be the same worker that computes the first missing replica next.
@@ -112,6 +107,16 @@ func (a *admission) hasRoom(o *offer, held []shard.Contribution) bool {
 	// Half of the window is reserved for the replicas that are next in order, whose room is soon free again.
 	next, _ := a.firstOutside(a.root)
 	return ahead < a.window/2 || own <= next && ahead < a.window
+}
+
+// firstMissing returns the position of the first replica that the step lacks. It leaves the held subtrees in a.taken.
+func (a *admission) firstMissing(held []shard.Contribution) int {
+	a.taken = a.taken[:0]
+	for i := range held {
+		a.taken = append(a.taken, held[i].Subtree)
+	}
+	first, _ := a.firstOutside(a.root)
+	return first
 }
 
 // firstOutside returns the position of the first replica of a node that is not in a.taken.
@@ -144,6 +149,9 @@ func (p *Partition) admit(out *Out) (err error) {
 				return err
 			}
 			hasRoom = duplicate || a.hasRoom(o, p.state.Accepted())
+			if invariant.Costly && !hasRoom { // The first missing replica never waits.
+				invariant.Check(a.position(o.Subtree) > a.firstMissing(p.state.Accepted()), "C7")
+			}
 		}
 		if !hasRoom && !o.isStandIn() {
 			break // Neither has any later one.
@@ -157,6 +165,7 @@ func (p *Partition) admit(out *Out) (err error) {
 			grant.Flags = training.FlagDuplicate
 		} else {
 			a.grants = append(a.grants, *o)
+			invariant.Check(!p.async() || len(a.grants) <= a.window, "C7")
 		}
 		o.reply(out, grant, nil)
 		a.offers = slices.Delete(a.offers, i, i+1)

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/shard"
@@ -9,7 +8,7 @@ import (
 
 // pushAsync applies a gradient immediately (M1). Followers receive the same gradients in the same order.
 func (p *Partition) pushAsync(c shard.Contribution, out *Out) error {
-	if !p.state.Accepts(&c) && !planted.Is(planted.CountsTwice) {
+	if !p.state.Accepts(&c) {
 		_, _, err := p.state.Push(c) // The push is a duplicate or invalid; Push determines which.
 		return err
 	}

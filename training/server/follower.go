@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
@@ -34,7 +34,7 @@ func appendNorms(b []byte, part, total float64) []byte {
 // UpdateBuffer returns the memory into which to read the payload of a FrameSum, FrameRowSums or FrameSlot from the
 // primary. values is the number of float32 values in the payload.
 func (p *Partition) UpdateBuffer(h *wire.Header, values int) (payload Payload, err error) {
-	if h.Digest != p.session && !planted.Is(planted.AnySession) { // A deposed primary must not overwrite live buffers. Follow refuses its frame.
+	if h.Digest != p.session { // A deposed primary must not overwrite live buffers. Follow refuses its frame.
 		return p.discardBuffer(h, values)
 	}
 	buffer, first := []float32(nil), int(h.Lo)
@@ -113,8 +113,10 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 			return err
 		}
 		p.needsSnapshot, p.session = !p.canFollow(h.Version, h.Request), h.Digest
+		invariant.Check(p.needsSnapshot || p.deterministic() || p.position() == h.Version, "B6")
 		p.sendAck(f, !p.needsSnapshot, out)
 	case training.FrameUpdate:
+		invariant.Equal(h.Digest, p.session, "B6")
 		if len(f.Payload.Bytes) < normsBytes {
 			return fmt.Errorf("%w: received an update without gradient norms", errProtocol)
 		}
@@ -148,9 +150,9 @@ func (p *Partition) acceptsStream(f *Frame) bool {
 	case f.Task != cmp.Or(p.drainingFrom, p.copies.Primary()) || !p.copies.Has(p.cfg.Task):
 		return false
 	case h.Type == training.FrameFollow || h.Type == training.FrameSnapshot:
-		return !h.Fence.Less(p.copies.Promoted) || planted.Is(planted.MissesMoves)
+		return !h.Fence.Less(p.copies.Promoted)
 	}
-	return h.Digest == p.session || planted.Is(planted.AnySession)
+	return h.Digest == p.session
 }
 
 // canFollow reports whether this copy can continue the stream of a primary at position. If updates are deterministic,
@@ -163,7 +165,7 @@ func (p *Partition) canFollow(position, originFence uint64) bool {
 	switch {
 	case p.state == nil:
 		return false
-	case p.deterministic() || planted.Is(planted.KeepsTail):
+	case p.deterministic():
 		return p.position() >= position
 	}
 	return p.position() == position && p.originFence == originFence

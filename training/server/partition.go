@@ -16,7 +16,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
@@ -273,7 +273,7 @@ func (p *Partition) drop(f *Frame) {
 // and ErrFull also fail the training job.
 func (p *Partition) Handle(f *Frame, out *Out) error {
 	h := &f.Header
-	if !p.acceptsFence(h.Fence) && !planted.Is(planted.OldFence) || p.state == nil {
+	if !p.acceptsFence(h.Fence) || p.state == nil {
 		if h.Type == training.FramePush {
 			p.drop(f)
 		}
@@ -338,7 +338,7 @@ func (p *Partition) acceptsFence(fence wire.Fence) bool {
 	if p.strict {
 		return p.Leads() && !fence.Less(p.copies.Fence)
 	}
-	return p.Leads() && (!fence.Less(p.copies.Promoted) || planted.Is(planted.MissesMoves))
+	return p.Leads() && !fence.Less(p.copies.Promoted)
 }
 
 // reply responds to a frame with a byte payload.
@@ -372,6 +372,7 @@ func (l *Lookup) free() {
 // push adds a contribution. The last one of a training step produces the next version, unless the update must wait for
 // the global norm.
 func (p *Partition) push(f *Frame, out *Out) error {
+	invariant.Check(p.Leads(), "AS1")
 	h, payload := &f.Header, &f.Payload
 	if payload.Pulled != nil && payload.Pulled.readIn != p.layout {
 		for i := range payload.Rows {
@@ -451,9 +452,6 @@ type norm struct {
 
 // Norm returns the partial norm of the latest update, to be resent to a new collector.
 func (p *Partition) Norm() (version uint64, part float64) {
-	if planted.Is(planted.NormForgotten) && !p.awaitingNorm {
-		return 0, 0
-	}
 	return p.norm.version, p.norm.part
 }
 
@@ -536,9 +534,7 @@ func (p *Partition) Disconnect(peer training.Peer, out *Out) error {
 	}
 	clear(p.waiting[len(kept):])
 	p.waiting = kept
-	if !planted.Is(planted.GrantLeaks) {
-		p.admission.forget(func(o *offer) bool { return o.from == peer })
-	}
+	p.admission.forget(func(o *offer) bool { return o.from == peer }) // Its grants would keep their room forever (C7).
 	if peer != p.source {
 		return p.admit(out)
 	}

@@ -3,7 +3,7 @@ package server
 import (
 	"slices"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
@@ -33,16 +33,11 @@ type follower struct {
 	selfReported, full      bool   // see Event
 }
 
-// isReplicated reports whether all in-sync copies hold a position.
+// isReplicated reports whether all in-sync copies hold a position. That includes a lost copy until an entry unlists it
+// (B4), and a copy that has yet to report to a new primary (B5).
 func (p *Partition) isReplicated(position uint64) bool {
 	for i := range p.followers {
 		f := &p.followers[i]
-		if f.lostReason != "" && planted.Is(planted.WaitsNoMore) {
-			continue
-		}
-		if !f.known && planted.Is(planted.PromotedPublishes) {
-			continue
-		}
 		if f.inSync && (!f.known || f.position < position) {
 			return false
 		}
@@ -84,7 +79,7 @@ func (p *Partition) adopt(copies training.Copies, strict bool, out *Out) error {
 	if moved { // A change of primary ends all sessions, even if it was reverted: a copy may have dropped frames in between.
 		p.source, p.session, p.followers = 0, 0, p.followers[:0]
 	}
-	if inherits := leads && !wasPrimary && copies.Inherited != (wire.Fence{}); inherits && p.inSyncFence != copies.Inherited && !planted.Is(planted.AnyHeir) {
+	if inherits := leads && !wasPrimary && copies.Inherited != (wire.Fence{}); inherits && p.inSyncFence != copies.Inherited {
 		p.clear() // The old primary may have published updates that this copy lacks (B9).
 	}
 	if wasPrimary && leads && !changed && !strict {
@@ -123,15 +118,10 @@ func (p *Partition) adopt(copies training.Copies, strict bool, out *Out) error {
 // promote makes this copy the primary. It applies every complete update, because the old primary may have published it.
 // An incomplete update is discarded; the workers resend their contributions (C4).
 func (p *Partition) promote(out *Out) error {
-	if planted.Is(planted.DropsStaged) {
-		p.unapplied = p.unapplied[:0]
-	}
 	if err := p.CatchUp(out); err != nil {
 		return err
 	}
-	if p.incoming != nil && planted.Is(planted.HalfApplied) {
-		copy(p.state.Newest().Data, p.incoming.dense)
-	}
+	invariant.Equal(len(p.unapplied), 0, "B2")
 	p.incoming, p.snapshot, p.followers, p.nextPublished, p.needsSnapshot, p.session = nil, nil, p.followers[:0], 0, false, 0
 	if p.state.CheckpointDue() || p.async() && p.checkpointAt == p.state.Version() && p.checkpointAt > 0 {
 		p.freeze(out) // The old primary may not have finished this checkpoint (B5).
@@ -178,6 +168,11 @@ func (p *Partition) syncFollowers(out *Out) {
 			p.send(f.task, &wire.Header{Type: training.FrameFollow, Version: p.position(), Request: p.originFence}, out)
 		}
 	}
+	if invariant.Costly {
+		for _, task := range p.copies.Listed[1:] {
+			invariant.Check(p.followerOf(task).inSync, "B4")
+		}
+	}
 }
 
 // followerOf returns the state of a follower, or an initial state for an unknown task.
@@ -211,7 +206,7 @@ func (p *Partition) clear() {
 func (p *Partition) HandleAck(task string, h *wire.Header, out *Out) {
 	for i := range p.followers {
 		f := &p.followers[i]
-		if f.task != task || f.session != h.Request && !planted.Is(planted.AnySession) || f.lostReason != "" || !p.Leads() {
+		if f.task != task || f.session != h.Request || f.lostReason != "" || !p.Leads() {
 			continue
 		}
 		if h.Type == training.FrameNeedSnapshot {
@@ -225,7 +220,7 @@ func (p *Partition) HandleAck(task string, h *wire.Header, out *Out) {
 		}
 		f.known, f.position, f.oldestVersion = true, max(f.position, h.Version), h.Digest
 		if !f.inSync && !f.caughtUp && (p.mayJoin(f) || f.isStuck(p.position())) {
-			f.caughtUp, f.inSync, f.joinPosition = true, !planted.Is(planted.JoiningIgnored), p.position()
+			f.caughtUp, f.inSync, f.joinPosition = true, true, p.position()
 		}
 		if f.caughtUp && !f.joined && f.position >= f.joinPosition {
 			f.joined = true
@@ -238,6 +233,7 @@ func (p *Partition) HandleAck(task string, h *wire.Header, out *Out) {
 // reportInSync reports to the coordinators that a copy has joined. It also notifies the copy, because this server may
 // fail before an entry lists it (B9).
 func (p *Partition) reportInSync(f *follower, out *Out) {
+	invariant.Check(f.inSync && f.position >= f.joinPosition, "B4")
 	p.send(f.task, &wire.Header{Type: training.FrameInSync, Version: f.position}, out)
 	out.Events = append(out.Events, Event{Kind: Joined, Task: f.task, Version: f.position})
 }

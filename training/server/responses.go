@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/shard"
@@ -53,7 +53,7 @@ func (p *Partition) respond(r *request, out *Out) bool {
 		}
 		return false
 	}
-	if !p.isReplicated(h.Version) && !planted.Is(planted.AnswersEarly) {
+	if !p.isReplicated(h.Version) {
 		return false
 	}
 	values, err := p.state.Read(h.Version)
@@ -82,6 +82,11 @@ func (p *Partition) respondAsync(r *request, out *Out) bool {
 // respondValues responds with values, which stay borrowed until Done, and with the requested rows.
 func (p *Partition) respondValues(r *request, values *shard.Values, out *Out) {
 	h := &r.header
+	if p.async() {
+		invariant.Check(h.Version <= values.Version || h.Version-values.Version <= p.cfg.Staleness, "M2")
+	} else if invariant.Costly {
+		invariant.Check(p.isReplicated(values.Version), "B3")
+	}
 	if r.lookup != nil {
 		r.lookup.readIn = p.layout
 		for i := range r.lookup.Names {
@@ -90,9 +95,7 @@ func (p *Partition) respondValues(r *request, values *shard.Values, out *Out) {
 				p.state.Release(values)
 				return // The server is about to exit.
 			}
-			if err != nil {
-				panic(fmt.Sprintf("server: version %d has values but no rows: %v", values.Version, err))
-			}
+			invariant.Equal(err, nil, "S5") // A version with values has rows too.
 		}
 	}
 	resp := Response{

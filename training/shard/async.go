@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/training/optim"
 )
@@ -30,9 +30,9 @@ func (p *Partition) Push(c Contribution) (applied, newVersion bool, err error) {
 	marks := p.marks[c.Lo:c.Hi]
 	lowest, highest := slices.Min(marks), slices.Max(marks)
 	switch {
-	case c.Step < lowest && !planted.Is(planted.CountsTwice):
+	case c.Step < lowest:
 		return false, false, nil
-	case c.Step == lowest && lowest != highest && !planted.Is(planted.CountsTwice):
+	case c.Step == lowest && lowest != highest:
 		return false, false, fmt.Errorf("partition %d: training step %d of %v: %w", p.cfg.Partition, c.Step, c.Subtree, ErrPartlyApplied)
 	case c.Step > lowest:
 		return false, false, fmt.Errorf("partition %d: received training step %d of %v, but expected a step between %d and %d",
@@ -40,6 +40,7 @@ func (p *Partition) Push(c Contribution) (applied, newVersion bool, err error) {
 	case !p.finite(&c):
 		return false, false, notFinite(&c, p.cfg.Partition)
 	}
+	invariant.Check(lowest == c.Step && highest == c.Step, "M1")
 	if err := p.update(&c); err != nil {
 		return false, false, err
 	}
@@ -105,9 +106,10 @@ func (p *Partition) updateDense(c *Contribution, scale float32) {
 			end = min(end, numTrainable)
 		}
 		gradient := c.Gradient[first:end]
-		if c.Borrowed && !planted.Is(planted.ScalesLent) {
+		if c.Borrowed {
 			gradient = append(p.adder.block(0, end-first)[:0], gradient...)
 		}
+		invariant.Check(!c.Borrowed || &gradient[0] != &c.Gradient[first], "W3")
 		kernel.Scale(scale, gradient)
 		if first < numTrainable {
 			p.tensors.Update(optimizer, c.Control, 0, p.updates, p.cfg.First+first, p.current.Data[first:end], p.changeState(first, end), gradient)

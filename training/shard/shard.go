@@ -18,6 +18,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/training/optim"
 )
@@ -323,15 +324,16 @@ func (p *Partition) Recycle(gradient []float32) { p.free = append(p.free, gradie
 // Apply produces the next version from the mean gradient. It scales u.Gradient in place, by 1/Records or less, so the
 // update must be sent to followers first. After an error, such as ErrFull, the partition cannot be updated again.
 func (p *Partition) Apply(u Update) error {
-	if u.Version != p.current.Version+1 {
-		panic(fmt.Sprintf("shard: partition %d at step %d received the update for step %d", p.cfg.Partition, p.current.Version, u.Version))
-	}
+	invariant.Equal(u.Version, p.current.Version+1, "B1")
 	scale, skip := p.cfg.Guard.scale(&u)
 	if skip {
 		u.Records, u.Loss = 0, 0
 		p.skipped++
 	}
 	next := p.allocValues()
+	if invariant.Costly { // No reader sees the version while it is written.
+		invariant.Check(next.numReaders == 0 && next != p.current && !slices.Contains(p.old, next), "P2")
+	}
 	next.Version, next.Records, next.Loss, next.Frozen = u.Version, u.Records, u.Loss, u.Freeze
 	if p.cfg.Reducer != nil {
 		scale = 1 // Rows are not averaged either.

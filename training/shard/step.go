@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"sort"
+
+	"github.com/weir-ml/weir/internal/invariant"
 )
 
 // Add accepts a contribution and reports whether the step is complete, so that Reduce can follow. A duplicate is
@@ -101,7 +103,22 @@ func (p *Partition) replace(c Contribution) int {
 	}
 	p.numLeaves += c.numLeaves()
 	p.contributions = slices.Replace(p.contributions, first, end, c)
+	if invariant.Costly {
+		p.checkDisjoint()
+	}
 	return first
+}
+
+// checkDisjoint asserts that the step in progress counts each replica once.
+func (p *Partition) checkDisjoint() {
+	next, leaves := 0, 0
+	for i := range p.contributions {
+		c := &p.contributions[i]
+		invariant.Check(c.Lo >= next, "C2")
+		next = c.Hi
+		leaves += c.numLeaves()
+	}
+	invariant.Equal(p.numLeaves, leaves, "C2")
 }
 
 // collapse replaces the contributions of the largest complete subtree around s by their sum, if that frees memory (C6).
@@ -184,9 +201,7 @@ func (p *Partition) compare(step uint64, c *Name, accepted []Name) error {
 // Reduce returns the update of a complete step, summed along the fixed tree. The dense gradient is summed later; see
 // Update.Gradient. Apply releases the contributions' memory.
 func (p *Partition) Reduce() Update {
-	if p.numLeaves != p.cfg.Replicas {
-		panic(fmt.Sprintf("shard: partition %d reduces step %d with %d of %d replicas", p.cfg.Partition, p.current.Version, p.numLeaves, p.cfg.Replicas))
-	}
+	invariant.Equal(p.numLeaves, p.cfg.Replicas, "P1")
 	sum := p.fold(Subtree{0, p.cfg.Replicas})
 	slices.SortFunc(p.names, func(a, b Name) int { return a.Lo - b.Lo })
 	p.last, p.names, p.reduced = p.names, p.last[:0], true

@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/model/sparse"
@@ -203,7 +202,7 @@ func (r *rows) apply(version, updates uint64, u *RowGradients, scale float32) er
 		prevValues, gradient := r.prevValues[first*d:end*d], u.Values[first*d:end*d]
 		batch := r.records.getBatch(r.ids[first:end], true)
 		r.countReferences(version, batch, r.ids[first:end], u.Counts[first:end])
-		if u.borrowed && !planted.Is(planted.ScalesLent) {
+		if u.borrowed { // The worker may resend this memory (W3).
 			r.block = append(r.block[:0], gradient...)
 			gradient = r.block
 		}

@@ -3,6 +3,8 @@ package shard
 import (
 	"fmt"
 	"math/bits"
+
+	"github.com/weir-ml/weir/internal/invariant"
 )
 
 // Subtree is a node of the fixed reduction tree. It covers the replicas [Lo, Hi).
@@ -87,9 +89,7 @@ func Fold[T any](s Subtree, find func(Subtree) (T, bool), add func(left, right T
 	if sum, ok := find(s); ok {
 		return sum
 	}
-	if s.numLeaves() == 1 {
-		panic(fmt.Sprintf("shard: no entry for %v", s))
-	}
+	invariant.Check(s.numLeaves() != 1, "C1") // No replica is missing.
 	left, right := s.Split()
 	// Only the shape of the tree affects the result, not the order of these calls.
 	sum := Fold(left, find, add)

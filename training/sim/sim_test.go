@@ -19,6 +19,7 @@ var (
 	frames    = flag.Bool("frames", false, "include every frame in the transcript")
 	first     = flag.Uint64("first", 0, "start after this seed")
 	all       = flag.Bool("all", false, "continue after a failure")
+	minimizes = flag.Bool("minimize", true, "remove the faults that a failure does not need, and print the end of its transcript")
 	schedules = flag.Uint64("schedules", 100, "number of schedules with at least five faults to run; others do not count")
 	soakTime  = flag.Duration("for", 45*time.Second, "how long TestSoak runs")
 )
@@ -86,7 +87,11 @@ func runSeeds(t *testing.T, startAfter uint64, shouldContinue func(numHard uint6
 				mu.Lock()
 				covered.Add(r.covered)
 				mu.Unlock()
-				if r.Violation != "" {
+				switch {
+				case r.Violation == "":
+				case !*minimizes:
+					t.Errorf("seed %d: %s", seed, r.Violation)
+				default:
 					minimized := minimize(r, o)
 					t.Errorf("seed %d: %s\nwith %v alone: %s\n%s", seed, r.Violation, minimized.faults, minimized.Violation, tail(minimized.Transcript, 30))
 				}

@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
@@ -107,7 +106,7 @@ func (s *simWorker) assign(g *training.Gang) {
 	}
 	isFirst := s.gang == nil
 	moved := !isFirst && g.Moved(s.gang)
-	if moved && !planted.Is(planted.FrozenIsLost) { // The frozen version may have been lost with the old primary.
+	if moved { // The frozen version may have been lost with the old primary.
 		s.requested = 0
 	}
 	s.gang = g

@@ -3,7 +3,6 @@ package worker
 import (
 	"slices"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 )
@@ -84,11 +83,11 @@ func (o *Outbox) Take(frames []Request, gate Gate) []Request {
 	kept, computing := o.entries[:0], gate.IsComputing()
 	for _, e := range o.entries {
 		isPush := e.Header.Type == training.FramePush
-		inUse := computing && (!gate.IsFinal(e.Header.Partition) && !planted.Is(planted.PushesUnfinished) ||
-			!isPush && gate.SharesMemory() && !planted.Is(planted.OverwritesInUse))
+		// The backward pass still writes this gradient, or reads the memory that the response would overwrite (C8).
+		inUse := computing && (!gate.IsFinal(e.Header.Partition) || !isPush && gate.SharesMemory())
 		followsPush := !isPush && len(kept) > 0 && sameRequest(&kept[len(kept)-1].Header, &e.Header)
 		switch {
-		case followsPush && !planted.Is(planted.PullsEarly), inUse, e.offered && !e.granted:
+		case followsPush, inUse, e.offered && !e.granted:
 		case isPush && !e.offered && gate.MustOffer(&e.Request):
 			offer := e.Request
 			offer.Header.Type, e.offered = training.FrameOffer, true

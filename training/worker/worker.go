@@ -8,7 +8,7 @@ package worker
 import (
 	"slices"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/shard"
@@ -301,6 +301,11 @@ func (w *Worker) complete(out *Out) {
 		w.startQuery(Query{Type: training.FramePull, Version: w.commonVersion()}, out)
 		return
 	case reading:
+		if invariant.Costly {
+			for p := w.query.First; p < w.query.End; p++ {
+				invariant.Check(!w.parts[p].pending, "C3")
+			}
+		}
 		w.version = w.query.Version
 		out.Join = !slices.Equal(w.replicas, Replicas(w.gang, w.cfg.Task))
 	}
@@ -347,7 +352,7 @@ func (w *Worker) assign(next *training.Gang, out *Out) {
 		w.parts = make([]part, len(next.Partitions))
 		return
 	}
-	if old.GetLineage() != next.GetLineage() || planted.Is(planted.InterruptsAll) {
+	if old.GetLineage() != next.GetLineage() {
 		w.abort(out)
 		out.Join = true
 		return
@@ -366,6 +371,11 @@ func (w *Worker) assign(next *training.Gang, out *Out) {
 		}
 	}
 	w.resend(out, func(part *part, p int) bool { return part.to != next.Partitions[p].Primary() })
+	if invariant.Costly {
+		for p := range w.parts {
+			invariant.Check(!w.parts[p].pending || w.parts[p].to == next.Partitions[p].Primary(), "AS2")
+		}
+	}
 }
 
 // handleDisconnect resends the pending requests to a server.
@@ -379,9 +389,10 @@ func (w *Worker) handleDisconnect(from string, out *Out) {
 	w.resend(out, func(part *part, _ int) bool { return part.to == from })
 }
 
-// abandonServer requests a move if a server whose response is no longer awaited may still access the shared memory.
+// abandonServer requests a move if a server whose response is no longer awaited may still access the shared memory
+// (W3).
 func (w *Worker) abandonServer(server string, out *Out) {
-	if w.sharesMemory[server] && !planted.Is(planted.KeepsRoom) {
+	if w.sharesMemory[server] {
 		out.Move = true
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
@@ -206,6 +206,11 @@ func (r *Route) advance(p *partition) {
 			r.pull(p, &w.header, w.header.Version)
 		}
 	}
+	if invariant.Costly { // Each pull waits for the server, or for a push that a connected worker still owes.
+		for _, w := range p.waiters {
+			invariant.Check(slices.Contains(p.requested, w.header.Version) || r.awaits(p, w.header.Version-1), "C9")
+		}
+	}
 }
 
 // requestOf returns the request ID of the pull of a version, and of the pushes before it. It exceeds the IDs of queries
@@ -249,7 +254,7 @@ func (r *Route) flush(p *partition, h wire.Header) {
 			Type: training.FramePush, Flags: training.FlagRelayed, Request: requestOf(h.Version + 1), Fence: h.Fence, Lineage: h.Lineage,
 			Version: h.Version, Partition: h.Partition, Lo: uint32(node.Lo), Hi: uint32(node.Hi), Records: uint32(total.Records), Loss: total.Loss,
 		}
-		if sum.Control = total.Control; total.Freeze && !planted.Is(planted.RelayDropsFreeze) {
+		if sum.Control = total.Control; total.Freeze {
 			push.Flags |= training.FlagFreeze
 		}
 		r.outbox.Add(worker.Request{Header: push, Contribution: index})
@@ -330,7 +335,7 @@ func (w waiter) response(h wire.Header, values []float32) Response {
 func (r *Route) Disconnect(peer training.Peer) {
 	for i := range r.partitions {
 		p := &r.partitions[i]
-		p.senders = slices.DeleteFunc(p.senders, func(s sender) bool { return s.peer == peer && !planted.Is(planted.RelayWaitsForever) })
+		p.senders = slices.DeleteFunc(p.senders, func(s sender) bool { return s.peer == peer })
 		p.batch = slices.DeleteFunc(p.batch, func(f Frame) bool { return f.From == peer })
 		p.waiters = slices.DeleteFunc(p.waiters, func(w waiter) bool { return w.from == peer })
 	}

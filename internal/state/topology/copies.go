@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
@@ -84,7 +83,7 @@ func AllMembersLive(step *weirv1.Step) bool {
 // partitions, a server is entitled only as the partition's primary under the current fence, because a deposed primary
 // may have used gradients that have since been replaced.
 func MayFailPermanently(o proc.Ref, failure *weirv1.TaskFailure) bool {
-	if o.ID.Role != weirv1.Role_ROLE_PS || len(o.Step.GetAssignment().GetCopies()) == 0 || planted.Is(planted.AnyVerdict) {
+	if o.ID.Role != weirv1.Role_ROLE_PS || len(o.Step.GetAssignment().GetCopies()) == 0 {
 		return true
 	}
 	current := training.GangOf(o.Step.Assignment).Partitions

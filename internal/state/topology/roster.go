@@ -49,17 +49,6 @@ func RosterOf(step *weirv1.Step) Roster {
 	return current
 }
 
-// SwapSome promotes a backup in about half of the partitions, to exercise failover in the simulator.
-func SwapSome(next, current []training.Copies, entry uint64) {
-	for i := range next {
-		isChosen := (entry*2654435761>>7+uint64(i))%2 == 0
-		if listed := slices.Clone(next[i].Listed); isChosen && len(listed) > 1 && slices.Contains(current[i].Listed, listed[1]) {
-			listed[0], listed[1] = listed[1], listed[0]
-			next[i].Listed = listed
-		}
-	}
-}
-
 // ServersOf returns the servers of a roster as the input of package training.
 func ServersOf(step *weirv1.Step, procs Roster) []training.Server {
 	servers := make([]training.Server, len(procs.Servers))

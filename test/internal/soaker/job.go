@@ -38,8 +38,6 @@ type job struct {
 	tests map[string]string
 	// setupTest is one of the tests. It fills a cache for the others, and so runs during the setup too.
 	setupTest string
-	// tag is a build tag that the tests need.
-	tag string
 	// race holds the patterns, separated by spaces, of packages whose short tests run under the race detector.
 	race string
 	// command is a shell command.
@@ -70,7 +68,7 @@ func (j job) scripts() (setup, run string) {
 			` | grep -E '[[ /]sync[]/ ]' | cut -d ' ' -f 1 | grep -vE '/(coordinator/state|training/sim|cmd/weir/internal/bench)$')`
 		return "CGO_ENABLED=1 " + compile + "-race " + packages, "CGO_ENABLED=1 " + goTest + "-race -short -skip ^TestPython " + packages
 	}
-	packages := "-tags '" + j.tag + "' ./" + strings.Join(slices.Sorted(maps.Keys(j.tests)), " ./")
+	packages := "./" + strings.Join(slices.Sorted(maps.Keys(j.tests)), " ./")
 	setup, environment := "make build && "+compile+packages, soak.Variable+`=1 WEIR_TEST_BINARY="$PWD/bin/weir" `
 	if slices.ContainsFunc(j.testNames(), func(name string) bool { return strings.HasPrefix(name, "TestPython") }) {
 		setup += ` && test/python/install "$PWD/` + pythonDir + `"`

@@ -11,8 +11,8 @@ var jobs = []job{
 	{name: "simulator", minutes: 1, contents: "the training protocol with fresh seeds", tests: map[string]string{
 		"training/sim": "TestSoak",
 	}},
-	{name: "planted", minutes: 2, contents: "planted bugs and needless partition moves in the simulator", tag: "planted", tests: map[string]string{
-		"training/sim": "TestPlantedBugsAreFound TestRestlessPartitions",
+	{name: "protocol-mutants", minutes: 3, contents: "planted bugs and needless partition moves in the simulator", tests: map[string]string{
+		"test/mutation": "TestProtocolMutantsAreCaught TestRestlessPartitions",
 	}},
 	{name: "mutants", minutes: 7, contents: "planted bugs in the control plane", tests: map[string]string{
 		"test/mutation": "TestMutantsAreCaught",

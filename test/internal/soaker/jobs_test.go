@@ -70,7 +70,7 @@ func TestMain(m *testing.M) { soak.Enabled() }
 func TestUngated(t *testing.T) { other.Size() }`
 	var files []*ast.File
 	for _, source := range []string{
-		source, "//go:build planted\n\npackage p\nfunc TestTagged(t *testing.T) {}", "//go:build !linux\n\npackage p\nfunc TestPlatform(t *testing.T) {}",
+		source, "//go:build special\n\npackage p\nfunc TestTagged(t *testing.T) {}", "//go:build !linux\n\npackage p\nfunc TestPlatform(t *testing.T) {}",
 	} {
 		file, err := parser.ParseFile(token.NewFileSet(), "", source, parser.ParseComments)
 		if err != nil {
