@@ -49,7 +49,8 @@ func Arrange(current []Copies, servers []Server, numCopies int) []Copies {
 	a.balancePrimaries()
 	next := slices.Clone(current)
 	for i, p := range a.partitions {
-		next[i].Listed, next[i].Joining = make([]string, len(p.listed)), ""
+		next[i].Listed = make([]string, len(p.listed))
+		next[i].Joining = ""
 		for k, s := range p.listed {
 			next[i].Listed[k] = servers[s].Task
 		}
@@ -70,7 +71,9 @@ func BalanceBackups(copies []Copies, servers []Server) {
 			for k := 1; k < len(p.listed); k++ {
 				from := p.listed[k]
 				if to := a.candidate(slices.Delete(slices.Clone(p.listed), k, k+1), from); to != none && a.load[from]-a.load[to] >= 2 {
-					p.listed[k], copies[i].Listed[k], moved = to, servers[to].Task, true
+					p.listed[k] = to
+					copies[i].Listed[k] = servers[to].Task
+					moved = true
 					a.load[from]--
 					a.load[to]++
 				}
@@ -331,7 +334,8 @@ func (a *arrangement) balancePrimaries() {
 			}
 		}
 		if s := p.listed[best]; a.primaries[primary]-a.primaries[s] >= 2 {
-			p.listed[0], p.listed[best] = s, primary
+			p.listed[0] = s
+			p.listed[best] = primary
 			a.primaries[primary]--
 			a.primaries[s]++
 		}

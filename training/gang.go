@@ -93,7 +93,8 @@ func GangOf(a *weirv1.Assignment) *Gang {
 		return a.GetServers()[index].GetTaskId()
 	}
 	for i, copies := range a.GetCopies()[:min(len(a.GetCopies()), len(g.Partitions))] {
-		g.Partitions[i].Fence, g.Partitions[i].Inherited = FenceOf(copies.GetFence()), FenceOf(copies.GetInherited())
+		g.Partitions[i].Fence = FenceOf(copies.GetFence())
+		g.Partitions[i].Inherited = FenceOf(copies.GetInherited())
 		g.Partitions[i].Promoted = FenceOf(copies.GetPromoted())
 		for _, index := range copies.GetListed() {
 			g.Partitions[i].Listed = append(g.Partitions[i].Listed, name(index))

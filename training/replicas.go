@@ -19,7 +19,8 @@ func DivideReplicas(replicas int, nodes []string) [][]uint32 {
 	position := make(map[string]int)
 	for worker, node := range nodes {
 		if _, known := position[node]; !known {
-			position[node], groups = len(groups), append(groups, nil)
+			position[node] = len(groups)
+			groups = append(groups, nil)
 		}
 		groups[position[node]] = append(groups[position[node]], worker)
 	}
@@ -66,7 +67,10 @@ func alignedBounds(bounds []int, hi int, sizes []int, workers, limit int) []int 
 		cut := mostAligned(max(lo+left, hi-right*limit), min(lo+left*limit, hi-right))
 		imbalance := (cut-lo)*right - (hi-cut)*left
 		if cost := [2]int{-bits.TrailingZeros(uint(cut)), max(imbalance, -imbalance)}; k == 1 || slices.Compare(cost[:], best.cost[:]) < 0 {
-			best.cost, best.replica, best.group, best.workers = cost, cut, k, left
+			best.cost = cost
+			best.replica = cut
+			best.group = k
+			best.workers = left
 		}
 	}
 	bounds = alignedBounds(bounds, best.replica, sizes[:best.group], best.workers, limit)
@@ -131,7 +135,8 @@ func AdoptReplicas(replicas int, nodes []string, owned [][]uint32) {
 			}
 		}
 		for replica := lo; replica < lo+size; replica++ {
-			owners[replica], owned[target] = target, append(owned[target], uint32(replica))
+			owners[replica] = target
+			owned[target] = append(owned[target], uint32(replica))
 		}
 		slices.Sort(owned[target])
 	}
@@ -150,7 +155,8 @@ func LimitReplicas(owned [][]uint32, limits map[int]int) {
 	}
 	for worker, replicas := range owned {
 		if limit, isLimited := limits[worker]; isLimited && limit < len(replicas) && len(helpers) > 0 {
-			surplus, owned[worker] = append(surplus, replicas[limit:]...), replicas[:limit]
+			surplus = append(surplus, replicas[limit:]...)
+			owned[worker] = replicas[:limit]
 		}
 	}
 	for _, replica := range surplus {

@@ -33,8 +33,8 @@ var protocolMutants = map[string][]protocolMutant{
 		{"a primary does not wait for a joining copy that it has reported (B4)", []patch{
 			{
 				"training/server/primary.go",
-				"f.caughtUp, f.inSync, f.joinPosition = true, true,",
-				"f.caughtUp, f.inSync, f.joinPosition = true, false,",
+				"f.caughtUp = true\n\t\t\tf.inSync = true",
+				"f.caughtUp = true",
 			},
 		}},
 		{"a primary stops waiting for a lost backup before it is unlisted (B4)", []patch{

@@ -83,14 +83,19 @@ type Encoded struct {
 
 // Resize sizes the buffers for n values.
 func (e *Encoded) Resize(c Codec, n int) {
-	e.Halves, e.Scales, e.Steps, e.Indices = e.Halves[:0], e.Scales[:0], e.Steps[:0], e.Indices[:0]
+	e.Halves = e.Halves[:0]
+	e.Scales = e.Scales[:0]
+	e.Steps = e.Steps[:0]
+	e.Indices = e.Indices[:0]
 	switch c {
 	case Float16, BFloat16:
 		e.Halves = sparse.Resize(e.Halves, n)
 	case Int8:
-		e.Scales, e.Steps = sparse.Resize(e.Scales, numBlocks(n)), sparse.Resize(e.Steps, n)
+		e.Scales = sparse.Resize(e.Scales, numBlocks(n))
+		e.Steps = sparse.Resize(e.Steps, n)
 	case TopK:
-		e.Scales, e.Indices = sparse.Resize(e.Scales, topKCount(n)), sparse.Resize(e.Indices, topKCount(n))
+		e.Scales = sparse.Resize(e.Scales, topKCount(n))
+		e.Indices = sparse.Resize(e.Indices, topKCount(n))
 	}
 }
 

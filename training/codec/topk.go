@@ -44,7 +44,8 @@ func (s *Sparsifier) Sparsify(values, residual []float32) {
 			residual[i] = 0
 			continue
 		}
-		values[i], residual[i] = 0, x
+		values[i] = 0
+		residual[i] = x
 	}
 }
 
@@ -56,7 +57,8 @@ func (e *Encoded) gatherNonzero(values []float32) {
 	n := 0
 	for i, x := range values {
 		if x != 0 && n < len(e.Indices) {
-			e.Indices[n], e.Scales[n] = uint32(i), x
+			e.Indices[n] = uint32(i)
+			e.Scales[n] = x
 			n++
 		}
 	}

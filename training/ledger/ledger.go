@@ -111,7 +111,9 @@ func (l *Ledger) Begin(now time.Time) {
 
 // Resume records a restart after a preemption. The time since the last version counts as waiting for capacity.
 func (l *Ledger) Resume(preemptions uint32) {
-	l.Preemptions, l.Tasks, l.Next = preemptions, nil, Interval{Part: Waiting, Reason: "the training job was preempted"}
+	l.Preemptions = preemptions
+	l.Tasks = nil
+	l.Next = Interval{Part: Waiting, Reason: "the training job was preempted"}
 }
 
 // Assign records an assignment. A process that no longer has work becomes the cause of excess time in the current or
@@ -127,8 +129,10 @@ func (l *Ledger) Assign(a *weirv1.Assignment) {
 			l.setCause(Recovery, nameOf(task)+" dropped out", task)
 		}
 	}
-	if l.Tasks = tasks; a.GetLineage() != l.Lineage {
-		l.Lineage, l.Version = a.GetLineage(), min(l.Version, a.GetRestore().GetVersion())
+	l.Tasks = tasks
+	if a.GetLineage() != l.Lineage {
+		l.Lineage = a.GetLineage()
+		l.Version = min(l.Version, a.GetRestore().GetVersion())
 	}
 }
 
@@ -161,10 +165,14 @@ func (l *Ledger) Save(elapsed time.Duration) { l.Next.Saving += max(elapsed, 0) 
 func (l *Ledger) Work(elapsed time.Duration) { l.Next.Work += max(elapsed, 0) }
 
 func (l *Ledger) setCause(part Category, reason, task string) {
-	l.Next.Part, l.Next.Reason, l.Next.Task = part, reason, task
+	l.Next.Part = part
+	l.Next.Reason = reason
+	l.Next.Task = task
 	if n := len(l.Open); n > 0 && l.Open[n-1].Part < part { // The assignment may arrive after the version that it delayed.
 		last := &l.Open[n-1]
-		last.Part, last.Reason, last.Task = part, reason, task
+		last.Part = part
+		last.Reason = reason
+		last.Task = task
 	}
 }
 
@@ -174,13 +182,18 @@ func (l *Ledger) Publish(version uint64, now time.Time) {
 		return
 	}
 	i := l.Next
-	i.Took, i.Versions = max(now.Sub(l.At), 0), version-l.Version
+	i.Took = max(now.Sub(l.At), 0)
+	i.Versions = version - l.Version
 	i.Again = min(max(l.Furthest, l.Version)-l.Version, i.Versions)
-	l.At, l.Version, l.Furthest, l.Next = l.At.Add(i.Took), version, max(l.Furthest, version), Interval{}
+	l.At = l.At.Add(i.Took)
+	l.Version = version
+	l.Furthest = max(l.Furthest, version)
+	l.Next = Interval{}
 	if l.extend(i) {
 		return
 	}
-	if l.Open = append(l.Open, i); len(l.Open) > window {
+	l.Open = append(l.Open, i)
+	if len(l.Open) > window {
 		l.closeOldest()
 	}
 }
@@ -192,7 +205,10 @@ func (l *Ledger) extend(i Interval) bool {
 	}
 	for index := range l.Open {
 		if o := &l.Open[index]; o.Part == i.Part && o.Took-o.Work < minInterval {
-			o.Took, o.Work, o.Versions, o.Again = o.Took+i.Took, o.Work+i.Work, o.Versions+i.Versions, o.Again+i.Again
+			o.Took += i.Took
+			o.Work += i.Work
+			o.Versions += i.Versions
+			o.Again += i.Again
 			o.Saving += i.Saving
 			return true
 		}
@@ -204,8 +220,10 @@ func (l *Ledger) extend(i Interval) bool {
 func (l *Ledger) closeOldest() {
 	i := l.Open[0]
 	l.classify(i, l.typicalTimePerVersion())
-	if l.Open = slices.Delete(l.Open, 0, 1); i.Part == Productive {
-		if l.Paces = append(l.Paces, i.timePerVersion()); len(l.Paces) > window {
+	l.Open = slices.Delete(l.Open, 0, 1)
+	if i.Part == Productive {
+		l.Paces = append(l.Paces, i.timePerVersion())
+		if len(l.Paces) > window {
 			l.Paces = slices.Delete(l.Paces, 0, 1)
 		}
 	}
@@ -239,7 +257,8 @@ func (l *Ledger) classify(i Interval, typical time.Duration) {
 	work := min(i.Work, i.Took)
 	saving := min(i.Saving, i.Took-work)
 	steps := i.Took - work - saving
-	if l.Parts[Checkpoint] += saving; saving > 0 {
+	l.Parts[Checkpoint] += saving
+	if saving > 0 {
 		l.addCause(Interval{Part: Checkpoint, Reason: "a checkpoint was written"}, saving)
 	}
 	useful := steps
@@ -253,7 +272,8 @@ func (l *Ledger) classify(i Interval, typical time.Duration) {
 	l.Parts[Productive] += work + useful - repeated
 	if lost := steps - useful; lost > 0 {
 		if i.Part == Productive {
-			i.Part, i.Reason = Waiting, slowSteps
+			i.Part = Waiting
+			i.Reason = slowSteps
 		}
 		l.Parts[i.Part] += lost
 		l.addCause(i, lost)
@@ -267,7 +287,8 @@ func (l *Ledger) addCause(i Interval, lost time.Duration) {
 		l.Causes = append(l.Causes, Cause{Part: i.Part, Reason: i.Reason, Task: i.Task})
 	}
 	c := &l.Causes[at]
-	if c.Took += lost; i.Task == "" || c.Times == 0 { // One failure may delay several versions but counts once.
+	c.Took += lost
+	if i.Task == "" || c.Times == 0 { // One failure may delay several versions but counts once.
 		c.Times++
 	}
 	if len(l.Causes) > maxCauses {
@@ -290,7 +311,9 @@ func (l *Ledger) Finalized() *Ledger {
 
 func (l *Ledger) clone() *Ledger {
 	c := *l
-	c.Causes, c.Open, c.Paces = slices.Clone(l.Causes), slices.Clone(l.Open), slices.Clone(l.Paces)
+	c.Causes = slices.Clone(l.Causes)
+	c.Open = slices.Clone(l.Open)
+	c.Paces = slices.Clone(l.Paces)
 	return &c
 }
 

@@ -46,7 +46,8 @@ func Correct(r *weirv1.Ledger, waiting float64, reason string) {
 		r.Causes = slices.Delete(r.Causes, at, at+1)
 	}
 	r.Causes = append(r.Causes, &weirv1.LedgerCause{Part: Waiting.String(), Text: reason, Seconds: measured, Times: 1})
-	r.ProductiveSeconds, r.WaitingSeconds = r.ProductiveSeconds+guessed-measured, r.WaitingSeconds-guessed+measured
+	r.ProductiveSeconds = r.ProductiveSeconds + guessed - measured
+	r.WaitingSeconds = r.WaitingSeconds - guessed + measured
 	r.Ettr = r.ProductiveSeconds / total
 }
 

@@ -124,7 +124,8 @@ func (o *Optimizer) Step(baseVersion, version uint64) Step {
 		step.rate = rate // Their effective rate already decays with the number of updates.
 	}
 	if s.Name != "ftrl" {
-		step.l1, step.l2 = float32(step.rate*s.L1/(1-s.Momentum)), s.L2
+		step.l1 = float32(step.rate * s.L1 / (1 - s.Momentum))
+		step.l2 = s.L2
 	}
 	return step
 }

@@ -93,7 +93,8 @@ func (a *Activations) advanceTo(step uint64, out *Out) bool {
 			}
 		}
 		clear(a.parts)
-		a.step, a.bytes = step, 0
+		a.step = step
+		a.bytes = 0
 	}
 	return step == a.step
 }
@@ -121,11 +122,14 @@ func (a *Activations) store(f *Frame, out *Out) error {
 		}
 		return nil
 	}
-	if a.bytes += int64(len(values)); a.bytes > maxActivationBytes {
+	a.bytes += int64(len(values))
+	if a.bytes > maxActivationBytes {
 		return fmt.Errorf("the shards exchange too much data in training step %d (more than %d bytes); use smaller batches or more servers",
 			h.Version, int64(maxActivationBytes))
 	}
-	p.values, p.digest, p.source = values, h.Digest, f.Task
+	p.values = values
+	p.digest = h.Digest
+	p.source = f.Task
 	for i := range p.waiting {
 		p.waiting[i].replyPart(p, out)
 	}

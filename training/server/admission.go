@@ -100,7 +100,8 @@ func (a *admission) hasRoom(o *offer, held []shard.Contribution) bool {
 		}
 	}
 	for i := range a.grants {
-		if a.taken = append(a.taken, a.grants[i].Subtree); a.position(a.grants[i].Subtree) > first {
+		a.taken = append(a.taken, a.grants[i].Subtree)
+		if a.position(a.grants[i].Subtree) > first {
 			ahead++
 		}
 	}
@@ -131,7 +132,8 @@ func (a *admission) firstOutside(node shard.Subtree) (position int, found bool) 
 	if a.position(second) < a.position(first) {
 		first, second = second, first
 	}
-	if position, found = a.firstOutside(first); found {
+	position, found = a.firstOutside(first)
+	if found {
 		return position, true
 	}
 	return a.firstOutside(second)
@@ -145,7 +147,8 @@ func (p *Partition) admit(out *Out) (err error) {
 		o := &a.offers[i]
 		duplicate, hasRoom := false, len(a.grants) < a.window
 		if !p.async() {
-			if duplicate, err = p.state.IsDuplicate(o.header.Version, &o.Name); err != nil {
+			duplicate, err = p.state.IsDuplicate(o.header.Version, &o.Name)
+			if err != nil {
 				return err
 			}
 			hasRoom = duplicate || a.hasRoom(o, p.state.Accepted())

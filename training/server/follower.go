@@ -74,11 +74,13 @@ func (p *Partition) incomingUpdate(version uint64) *update {
 		return u
 	}
 	if n := len(p.free); p.incoming == nil && n > 0 {
-		p.incoming, p.free = p.free[n-1], p.free[:n-1]
+		p.incoming = p.free[n-1]
+		p.free = p.free[:n-1]
 	} else if p.incoming == nil {
 		p.incoming = &update{dense: make([]float32, p.length()), rows: make([]shard.RowGradients, len(p.cfg.Shard.Tables))}
 	}
-	p.incoming.header, p.incoming.control = wire.Header{Version: version}, nil
+	p.incoming.header = wire.Header{Version: version}
+	p.incoming.control = nil
 	return p.incoming
 }
 
@@ -112,7 +114,8 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 		if err := p.CatchUp(out); err != nil {
 			return err
 		}
-		p.needsSnapshot, p.session = !p.canFollow(h.Version, h.Request), h.Digest
+		p.needsSnapshot = !p.canFollow(h.Version, h.Request)
+		p.session = h.Digest
 		invariant.Check(p.needsSnapshot || p.deterministic() || p.position() == h.Version, "B6")
 		p.sendAck(f, !p.needsSnapshot, out)
 	case training.FrameUpdate:
@@ -121,7 +124,8 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 			return fmt.Errorf("%w: received an update without gradient norms", errProtocol)
 		}
 		u := p.incomingUpdate(h.Version)
-		u.header, u.workCounts = *h, f.Payload.Bytes[normsBytes:]
+		u.header = *h
+		u.workCounts = f.Payload.Bytes[normsBytes:]
 		u.norm = norm{version: h.Version, part: math.Float64frombits(binary.LittleEndian.Uint64(f.Payload.Bytes))}
 		u.total = math.Float64frombits(binary.LittleEndian.Uint64(f.Payload.Bytes[8:]))
 		p.incoming = nil
@@ -178,7 +182,9 @@ func (p *Partition) deterministic() bool { return !p.async() && !p.cfg.Shard.Non
 func (p *Partition) sendAck(f *Frame, ok bool, out *Out) {
 	h := wire.Header{Type: training.FrameNeedSnapshot, Request: p.session, Partition: p.index(), Fence: p.copies.Fence}
 	if ok {
-		h.Type, h.Version, h.Digest = training.FrameAck, p.position(), p.oldestVersion
+		h.Type = training.FrameAck
+		h.Version = p.position()
+		h.Digest = p.oldestVersion
 		if n := len(p.unapplied); n > 0 {
 			h.Version = max(h.Version, p.unapplied[n-1].header.Version)
 		}
@@ -229,7 +235,8 @@ func (p *Partition) CatchUp(out *Out) error {
 			continue // This copy applied the update as primary, or the snapshot included it.
 		case p.async():
 			gradient, rows := u.dense, u.rows // The state takes ownership of these buffers.
-			u.dense, u.rows = p.state.Buffer(), p.state.TableBuffer()
+			u.dense = p.state.Buffer()
+			u.rows = p.state.TableBuffer()
 			err := p.applyAsync(shard.Contribution{
 				Name: shard.Name{Subtree: shard.Subtree{Lo: int(h.Lo), Hi: int(h.Hi)}, Records: int(h.Records), Loss: h.Loss},
 				Step: h.Request, Freeze: h.Flags&training.FlagFreeze != 0, Gradient: gradient, Tables: rows, Control: u.control,
@@ -250,7 +257,8 @@ func (p *Partition) CatchUp(out *Out) error {
 			p.recordPoint()
 		}
 		p.counts.add(u.workCounts)
-		p.norm, p.originFence = u.norm, h.Fence.Index
+		p.norm = u.norm
+		p.originFence = h.Fence.Index
 	}
 	return nil
 }

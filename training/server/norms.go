@@ -44,14 +44,16 @@ func (n *Norms) Assign(leads []uint32) {
 // 0 for a local partition.
 func (n *Norms) Add(version uint64, partition uint32, part float64, from training.Peer, h *wire.Header, out *Out) {
 	if version > n.version {
-		n.version, n.settled = version, false
+		n.version = version
+		n.settled = false
 		clear(n.known)
 		n.waiting = n.waiting[:0]
 	}
 	if version < n.version {
 		return // A delayed duplicate: its sender has already produced the version.
 	}
-	n.known[partition], n.parts[partition] = true, part
+	n.known[partition] = true
+	n.parts[partition] = part
 	if from == 0 {
 		n.settled = false // A partition promoted here after the round still needs the total, and recomputing it gives the same value.
 	} else {
@@ -85,7 +87,8 @@ func (n *Norms) Settle(version uint64, total float64, out *Out) bool {
 	if version != n.version || n.settled {
 		return false
 	}
-	n.total, n.settled = total, true
+	n.total = total
+	n.settled = true
 	n.respond(out)
 	return true
 }

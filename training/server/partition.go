@@ -155,7 +155,9 @@ type Out struct {
 func (o *Out) Reset() {
 	clear(o.Responses)
 	clear(o.Events)
-	o.Responses, o.Events, o.Behind = o.Responses[:0], o.Events[:0], false
+	o.Responses = o.Responses[:0]
+	o.Events = o.Events[:0]
+	o.Behind = false
 }
 
 // Response is a frame to send in reply to a request.
@@ -343,7 +345,8 @@ func (p *Partition) acceptsFence(fence wire.Fence) bool {
 
 // reply responds to a frame with a byte payload.
 func (p *Partition) reply(f *Frame, out *Out, h wire.Header, payload []byte) {
-	h.Request, h.Partition = f.Header.Request, f.Header.Partition
+	h.Request = f.Header.Request
+	h.Partition = f.Header.Partition
 	out.Responses = append(out.Responses, Response{To: f.From, Header: h, Bytes: payload})
 }
 
@@ -407,7 +410,8 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		if len(u.Contributions) == 1 {
 			p.keepRows(&u)
 		}
-		p.reduced, p.awaitingNorm = u, true
+		p.reduced = u
+		p.awaitingNorm = true
 		p.norm = norm{version: u.Version, part: u.SquaredNorm()}
 		out.Events = append(out.Events, Event{Kind: NormReady, Version: u.Version, Norm: p.norm.part})
 		return nil
@@ -473,13 +477,17 @@ func (p *Partition) apply(u *shard.Update, out *Out) error {
 	if hasFollowers {
 		p.broadcastControl(u.Version, u.Control, out)
 		p.broadcastRows(u.Version, u.Tables, out)
-		p.blocks.version, p.blocks.out, u.OnBlock = u.Version, out, p.blocks.send
+		p.blocks.version = u.Version
+		p.blocks.out = out
+		u.OnBlock = p.blocks.send
 	}
 	if err := p.state.Apply(*u); err != nil {
 		return err
 	}
-	if p.originFence = p.copies.Fence.Index; hasFollowers {
-		u.OnBlock, p.blocks.out = nil, nil
+	p.originFence = p.copies.Fence.Index
+	if hasFollowers {
+		u.OnBlock = nil
+		p.blocks.out = nil
 		p.frame = wire.Header{Version: u.Version, Records: uint32(u.Records), Loss: u.Loss}
 		if u.Freeze {
 			p.frame.Flags = training.FlagFreeze

@@ -67,7 +67,9 @@ func (p *Partition) adopt(copies training.Copies, strict bool, out *Out) error {
 	if p.drainingFrom != "" && !changed {
 		return nil
 	}
-	p.copies, p.strict, p.drainingFrom = copies, strict, ""
+	p.copies = copies
+	p.strict = strict
+	p.drainingFrom = ""
 	leads := p.Leads()
 	if wasPrimary && !leads {
 		p.handOver(out)
@@ -77,7 +79,9 @@ func (p *Partition) adopt(copies training.Copies, strict bool, out *Out) error {
 		return nil
 	}
 	if moved { // A change of primary ends all sessions, even if it was reverted: a copy may have dropped frames in between.
-		p.source, p.session, p.followers = 0, 0, p.followers[:0]
+		p.source = 0
+		p.session = 0
+		p.followers = p.followers[:0]
 	}
 	if inherits := leads && !wasPrimary && copies.Inherited != (wire.Fence{}); inherits && p.inSyncFence != copies.Inherited {
 		p.clear() // The old primary may have published updates that this copy lacks (B9).
@@ -122,7 +126,12 @@ func (p *Partition) promote(out *Out) error {
 		return err
 	}
 	invariant.Equal(len(p.unapplied), 0, "B2")
-	p.incoming, p.snapshot, p.followers, p.nextPublished, p.needsSnapshot, p.session = nil, nil, p.followers[:0], 0, false, 0
+	p.incoming = nil
+	p.snapshot = nil
+	p.followers = p.followers[:0]
+	p.nextPublished = 0
+	p.needsSnapshot = false
+	p.session = 0
 	if p.state.CheckpointDue() || p.async() && p.checkpointAt == p.state.Version() && p.checkpointAt > 0 {
 		p.freeze(out) // The old primary may not have finished this checkpoint (B5).
 	}
@@ -191,15 +200,22 @@ func (p *Partition) abandon() {
 	if p.state != nil {
 		p.state.Abandon()
 	}
-	p.reduced, p.awaitingNorm = shard.Update{}, false
+	p.reduced = shard.Update{}
+	p.awaitingNorm = false
 	p.releaseFrozen()
 }
 
 // clear drops this server's copy and frees its memory.
 func (p *Partition) clear() {
 	p.Close()
-	p.state, p.layout, p.snapshot, p.incoming = nil, new(layout), nil, nil
-	p.followers, p.unapplied, p.free, p.inSyncFence = nil, nil, nil, wire.Fence{}
+	p.state = nil
+	p.layout = new(layout)
+	p.snapshot = nil
+	p.incoming = nil
+	p.followers = nil
+	p.unapplied = nil
+	p.free = nil
+	p.inSyncFence = wire.Fence{}
 }
 
 // HandleAck processes a follower's FrameAck or FrameNeedSnapshot.
@@ -214,13 +230,18 @@ func (p *Partition) HandleAck(task string, h *wire.Header, out *Out) {
 			if full {
 				reason = "its server needs the memory for primary partitions"
 			}
-			f.selfReported, f.full = true, full
+			f.selfReported = true
+			f.full = full
 			p.FailFollower(task, reason, out)
 			return
 		}
-		f.known, f.position, f.oldestVersion = true, max(f.position, h.Version), h.Digest
+		f.known = true
+		f.position = max(f.position, h.Version)
+		f.oldestVersion = h.Digest
 		if !f.inSync && !f.caughtUp && (p.mayJoin(f) || f.isStuck(p.position())) {
-			f.caughtUp, f.inSync, f.joinPosition = true, true, p.position()
+			f.caughtUp = true
+			f.inSync = true
+			f.joinPosition = p.position()
 		}
 		if f.caughtUp && !f.joined && f.position >= f.joinPosition {
 			f.joined = true
@@ -259,7 +280,8 @@ func (f *follower) isStuck(position uint64) bool {
 		return false
 	}
 	if lag := position - f.position; f.minLag == 0 || lag < f.minLag {
-		f.minLag, f.stuckAcks = lag, 0
+		f.minLag = lag
+		f.stuckAcks = 0
 		return false
 	}
 	f.stuckAcks++
@@ -271,7 +293,8 @@ func (f *follower) isStuck(position uint64) bool {
 func (p *Partition) FailFollower(task, reason string, out *Out) {
 	for i := range p.followers {
 		if f := &p.followers[i]; f.task == task && f.lostReason == "" {
-			f.lostReason, f.known = reason, false
+			f.lostReason = reason
+			f.known = false
 			out.Events = append(out.Events, Event{Kind: Lost, Task: task, Reason: reason, SelfReported: f.selfReported, Full: f.full})
 		}
 	}
@@ -279,7 +302,10 @@ func (p *Partition) FailFollower(task, reason string, out *Out) {
 
 // send sends a frame to a follower.
 func (p *Partition) send(task string, h *wire.Header, out *Out, parts ...[]byte) {
-	h.Fence, h.Lineage, h.Partition, h.Digest = p.copies.Fence, p.cfg.Lineage, p.index(), p.followerOf(task).session
+	h.Fence = p.copies.Fence
+	h.Lineage = p.cfg.Lineage
+	h.Partition = p.index()
+	h.Digest = p.followerOf(task).session
 	out.Send(task, h, parts...)
 }
 
@@ -295,7 +321,8 @@ func (p *Partition) broadcast(out *Out) {
 // broadcastSum sends a block of the summed gradient while it is in the CPU cache.
 func (p *Partition) broadcastSum(version uint64, first int, sum []float32, out *Out) {
 	if len(sum) > 0 {
-		p.frame, p.parts = wire.Header{Type: training.FrameSum, Version: version, Lo: uint32(first)}, append(p.parts[:0], wire.Bytes(sum))
+		p.frame = wire.Header{Type: training.FrameSum, Version: version, Lo: uint32(first)}
+		p.parts = append(p.parts[:0], wire.Bytes(sum))
 		p.broadcast(out)
 	}
 }
@@ -303,7 +330,8 @@ func (p *Partition) broadcastSum(version uint64, first int, sum []float32, out *
 // broadcastControl sends the control of an update, if it has one.
 func (p *Partition) broadcastControl(version uint64, c *optim.Control, out *Out) {
 	if c != nil {
-		p.frame, p.parts = wire.Header{Type: training.FrameUpdateControl, Version: version}, append(p.parts[:0], c.Encode(0, p.length()))
+		p.frame = wire.Header{Type: training.FrameUpdateControl, Version: version}
+		p.parts = append(p.parts[:0], c.Encode(0, p.length()))
 		p.broadcast(out)
 	}
 }
@@ -312,13 +340,15 @@ func (p *Partition) broadcastRows(version uint64, tables []shard.RowGradients, o
 	if len(tables) == 0 {
 		return
 	}
-	p.lengths, p.parts = p.lengths[:0], append(p.parts[:0], nil)
+	p.lengths = p.lengths[:0]
+	p.parts = append(p.parts[:0], nil)
 	for i := range tables {
 		t := &tables[i]
 		p.lengths = append(p.lengths, uint64(len(t.Keys)))
 		p.parts = append(p.parts, wire.Bytes(t.Keys), wire.Bytes(t.Counts), wire.Bytes(t.Values))
 	}
-	p.parts[0], p.frame = wire.Bytes(p.lengths), wire.Header{Type: training.FrameRowSums, Version: version}
+	p.parts[0] = wire.Bytes(p.lengths)
+	p.frame = wire.Header{Type: training.FrameRowSums, Version: version}
 	p.broadcast(out)
 }
 
@@ -326,7 +356,8 @@ func (p *Partition) broadcastRows(version uint64, tables []shard.RowGradients, o
 // a promotion (P4).
 func (p *Partition) broadcastUpdate(part, total float64, workCounts []byte, out *Out) {
 	p.norms = appendNorms(p.norms[:0], part, total)
-	p.frame.Type, p.parts = training.FrameUpdate, append(p.parts[:0], p.norms, workCounts)
+	p.frame.Type = training.FrameUpdate
+	p.parts = append(p.parts[:0], p.norms, workCounts)
 	p.broadcast(out)
 }
 
@@ -357,7 +388,8 @@ func (p *Partition) finishHandOver(out *Out) error {
 	if p.drainingFrom == "" {
 		return nil
 	}
-	p.drainingFrom, p.source = "", 0
+	p.drainingFrom = ""
+	p.source = 0
 	if err := p.promote(out); err != nil {
 		return err
 	}

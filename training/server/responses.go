@@ -116,7 +116,8 @@ func (p *Partition) respondValues(r *request, values *shard.Values, out *Out) {
 }
 
 func (r *request) reply(out *Out, h wire.Header, payload []byte) {
-	h.Request, h.Partition = r.header.Request, r.header.Partition
+	h.Request = r.header.Request
+	h.Partition = r.header.Partition
 	out.Responses = append(out.Responses, Response{To: r.from, Header: h, Bytes: payload})
 }
 

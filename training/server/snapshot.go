@@ -92,13 +92,16 @@ func (p *Partition) SendNext(s *Snapshot, out *Out) (more bool, err error) {
 			return false, fmt.Errorf("partition %d: the snapshot was aborted", p.index())
 		}
 		h := wire.Header{Type: training.FrameSlot, Version: f.Version, Hi: uint32(s.slot), Lo: uint32(s.offset)}
-		if s.offset += n; s.offset == p.length() {
-			s.slot, s.offset = s.slot+1, 0
+		s.offset += n
+		if s.offset == p.length() {
+			s.slot++
+			s.offset = 0
 		}
 		p.send(s.task, &h, out, wire.Bytes(s.values))
 	case s.table < f.NumTables():
 		table := s.table
-		if s.row, err = f.Rows(&s.rows, table, s.row, snapshotValues/(f.Width(table)+6)+1); err != nil {
+		s.row, err = f.Rows(&s.rows, table, s.row, snapshotValues/(f.Width(table)+6)+1)
+		if err != nil {
 			s.end()
 			return false, err
 		}
@@ -161,7 +164,9 @@ func (p *Partition) receiveSnapshot(f *Frame, out *Out) error {
 		}
 		return state.Restore(int(h.Lo), &rows)
 	}
-	p.state, p.snapshot, p.oldestVersion = state, nil, h.Version
+	p.state = state
+	p.snapshot = nil
+	p.oldestVersion = h.Version
 	if err := p.CatchUp(out); err != nil {
 		return err
 	}
@@ -175,14 +180,24 @@ func (p *Partition) beginSnapshot(f *Frame) error {
 		return fmt.Errorf("%w: snapshot header: %w", errProtocol, err)
 	}
 	p.clear()
-	p.needsSnapshot, p.session = false, f.Header.Digest
+	p.needsSnapshot = false
+	p.session = f.Header.Digest
 	initial := shard.Initial(p.cfg.Shard, make([]float32, p.length()))
-	initial.Version, initial.Records, initial.Loss = f.Header.Version, int(f.Header.Records), f.Header.Loss
-	initial.Skipped, initial.Missed, initial.Marks = head.Skipped, head.Missed, head.Marks
-	initial.Chain, initial.Partial, initial.CheckpointDue = head.Chain, head.Partial, head.CheckpointDue
+	initial.Version = f.Header.Version
+	initial.Records = int(f.Header.Records)
+	initial.Loss = f.Header.Loss
+	initial.Skipped = head.Skipped
+	initial.Missed = head.Missed
+	initial.Marks = head.Marks
+	initial.Chain = head.Chain
+	initial.Partial = head.Partial
+	initial.CheckpointDue = head.CheckpointDue
 	p.snapshot = &incomingSnapshot{initial: initial, slots: initial.Slots}
 	p.norm = norm{version: head.NormVersion, part: math.Float64frombits(head.NormPart)}
-	p.checkpointAt, p.originFence, p.points, p.counts = head.CheckpointAt, head.Origin, nil, make(Counts)
+	p.checkpointAt = head.CheckpointAt
+	p.originFence = head.Origin
+	p.points = nil
+	p.counts = make(Counts)
 	p.counts.add(head.Counts)
 	for b := head.Points; len(b) >= PointBytes; b = b[PointBytes:] {
 		p.points = append(p.points, DecodePoint(b))

@@ -50,7 +50,9 @@ func (p *Partition) Push(c Contribution) (applied, newVersion bool, err error) {
 	p.partial.Records += c.Records
 	p.partial.Loss += c.Loss
 	if version := slices.Min(p.marks); version > p.current.Version {
-		p.current.Version, p.current.Records, p.current.Loss = version, p.partial.Records, p.partial.Loss
+		p.current.Version = version
+		p.current.Records = p.partial.Records
+		p.current.Loss = p.partial.Loss
 		p.partial = Totals{}
 		p.expireRows(version)
 		return true, true, nil
@@ -76,9 +78,12 @@ func (p *Partition) update(c *Contribution) error {
 	p.updates += uint64(c.numLeaves())
 	if p.current.numReaders > 0 {
 		next := p.allocValues()
-		next.Version, next.Records, next.Loss = p.current.Version, p.current.Records, p.current.Loss
+		next.Version = p.current.Version
+		next.Records = p.current.Records
+		next.Loss = p.current.Loss
 		copy(next.Data, p.current.Data)
-		p.old, p.current = append(p.old, p.current), next
+		p.old = append(p.old, p.current)
+		p.current = next
 	}
 	scale := float32(0)
 	if c.Records > 0 {

@@ -48,7 +48,9 @@ func (h *history) close(v *view) {
 	h.open = slices.DeleteFunc(h.open, func(o *view) bool { return o == v })
 	if len(h.open) == 0 {
 		h.discarded += uint32(len(h.preimages))
-		h.preimages, h.free, h.numSlots = h.preimages[:0], h.free[:0], 0
+		h.preimages = h.preimages[:0]
+		h.free = h.free[:0]
+		h.numSlots = 0
 		return
 	}
 	n := 0
@@ -78,7 +80,8 @@ func (h *history) beforeWrite(unit uint32) (slot uint32, needed bool) {
 		return 0, false
 	}
 	if n := len(h.free); n > 0 {
-		slot, h.free = h.free[n-1], h.free[:n-1]
+		slot = h.free[n-1]
+		h.free = h.free[:n-1]
 	} else {
 		slot = h.numSlots
 		h.numSlots++

@@ -122,7 +122,8 @@ func (a *Adder) Sum(node Subtree, contributions []Contribution, gradient []float
 		return contributions[i], true
 	}, addTotals)
 	a.addAll(parts, gradient)
-	sum.Subtree, sum.Gradient = node, gradient
+	sum.Subtree = node
+	sum.Gradient = gradient
 	return sum
 }
 
@@ -145,7 +146,8 @@ func (a *Adder) addAll(contributions []Contribution, sum []float32) {
 // subtree.
 func (a *Adder) add(contributions []Contribution, sum []float32, first int) {
 	last := &contributions[len(contributions)-1]
-	a.contributions, a.offset = contributions, first
+	a.contributions = contributions
+	a.offset = first
 	a.subtree(Subtree{contributions[0].Lo, last.Hi}, sum, 1)
 }
 

@@ -17,7 +17,10 @@ type Names struct {
 }
 
 // Reset replaces the keys and invalidates the cached locations, reusing their memory.
-func (n *Names) Reset(keys []uint64) { n.Keys, n.ids = keys, n.ids[:0] }
+func (n *Names) Reset(keys []uint64) {
+	n.Keys = keys
+	n.ids = n.ids[:0]
+}
 
 // RowGradients holds a contribution's sparse gradient for one table. It omits rows that no record references.
 type RowGradients struct {
@@ -36,7 +39,9 @@ type RowGradients struct {
 
 // Lend sets Values to memory that the caller owns; see Contribution.Borrowed.
 func (g *RowGradients) Lend(values []float32) {
-	g.ownBuffer, g.Values, g.borrowed = g.Values, values, true
+	g.ownBuffer = g.Values
+	g.Values = values
+	g.borrowed = true
 }
 
 // copyBorrowed replaces borrowed values with a private copy.
@@ -50,7 +55,9 @@ func (g *RowGradients) copyBorrowed() {
 // releaseBorrowed drops the reference to borrowed values.
 func (g *RowGradients) releaseBorrowed() {
 	if g.borrowed {
-		g.Values, g.ownBuffer, g.borrowed = g.ownBuffer, nil, false
+		g.Values = g.ownBuffer
+		g.ownBuffer = nil
+		g.borrowed = false
 	}
 }
 
@@ -120,7 +127,9 @@ func (g *RowGradients) mergeKeys(left, right *RowGradients) {
 	}
 	n += g.copyRest(n, left, i, inLeft)
 	n += g.copyRest(n, right, j, inRight)
-	g.Keys, g.Counts, g.sides = g.Keys[:n], g.Counts[:n], g.sides[:n]
+	g.Keys = g.Keys[:n]
+	g.Counts = g.Counts[:n]
+	g.sides = g.sides[:n]
 	if known {
 		g.ids = g.ids[:n]
 	}

@@ -55,19 +55,23 @@ func (r *rows) createRows(version uint64, u *RowGradients) error {
 	d, numKept := r.Dimension, 0
 	for i, id := range r.ids {
 		if id == 0 {
-			if id = r.admit(version, u.Keys[i], u.Counts[i]); id == 0 {
+			id = r.admit(version, u.Keys[i], u.Counts[i])
+			if id == 0 {
 				continue
 			}
 		}
 		r.ids[numKept] = id
 		if numKept < i {
-			u.Keys[numKept], u.Counts[numKept] = u.Keys[i], u.Counts[i]
+			u.Keys[numKept] = u.Keys[i]
+			u.Counts[numKept] = u.Counts[i]
 			copy(u.Values[numKept*d:(numKept+1)*d], u.Values[i*d:])
 		}
 		numKept++
 	}
 	r.ids = r.ids[:numKept]
-	u.Keys, u.Counts, u.Values = u.Keys[:numKept], u.Counts[:numKept], u.Values[:numKept*d]
+	u.Keys = u.Keys[:numKept]
+	u.Counts = u.Counts[:numKept]
+	u.Values = u.Values[:numKept*d]
 	return r.checkLimit()
 }
 
@@ -133,7 +137,8 @@ const numPeriods = 8
 func newExpiryIndex(ttl uint64) expiryIndex {
 	x := expiryIndex{ttl: ttl}
 	if ttl > 0 {
-		x.period, x.seen = max(ttl/numPeriods, 1), make(map[uint64][]rowID)
+		x.period = max(ttl/numPeriods, 1)
+		x.seen = make(map[uint64][]rowID)
 	}
 	return x
 }

@@ -177,7 +177,8 @@ func (rs *records) keyAt(id rowID) uint64 {
 func (rs *records) search(hash uint32) int {
 	i := homeSlot(hash, len(rs.index))
 	for rs.index[i].id != 0 && rs.index[i].hash != hash {
-		if i++; i == len(rs.index) {
+		i++
+		if i == len(rs.index) {
 			i = 0
 		}
 	}
@@ -189,7 +190,8 @@ func (rs *records) searchKey(key uint64) int {
 	h := hashKey(key)
 	i := rs.search(h)
 	for rs.index[i].id != 0 && (rs.index[i].hash != h || rs.record(rs.index[i].id).key() != key) {
-		if i++; i == len(rs.index) {
+		i++
+		if i == len(rs.index) {
 			i = 0
 		}
 	}
@@ -215,7 +217,8 @@ func (rs *records) insert(key uint64) (id rowID, created bool) {
 	if e.id != 0 {
 		return e.id, false
 	}
-	e.hash, e.id = hashKey(key), rs.allocRecord()
+	e.hash = hashKey(key)
+	e.id = rs.allocRecord()
 	rs.length++
 	r := rs.recordForWrite(e.id)
 	clear(r)
@@ -290,7 +293,8 @@ func (rs *records) grow(size int) {
 		}
 		i := homeSlot(e.hash, size)
 		for rs.index[i].id != 0 {
-			if i++; i == size {
+			i++
+			if i == size {
 				i = 0
 			}
 		}

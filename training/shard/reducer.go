@@ -41,7 +41,8 @@ func (p *Partition) asMismatch(err error) error {
 
 // assign sets next to the result of the Reducer.
 func (u *Update) assign(next []float32) {
-	if copy(next, u.Gradient); u.OnBlock != nil {
+	copy(next, u.Gradient)
+	if u.OnBlock != nil {
 		u.OnBlock(0, u.Gradient)
 	}
 }
@@ -49,7 +50,8 @@ func (u *Update) assign(next []float32) {
 // IntegerBuffer returns a buffer for Contribution.Integers, of any length. Pass it back through Add or Drop.
 func (p *Partition) IntegerBuffer() (b []int64) {
 	if n := len(p.freeIntegers); n > 0 {
-		b, p.freeIntegers = p.freeIntegers[n-1], p.freeIntegers[:n-1]
+		b = p.freeIntegers[n-1]
+		p.freeIntegers = p.freeIntegers[:n-1]
 	}
 	return b
 }

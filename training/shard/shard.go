@@ -327,14 +327,18 @@ func (p *Partition) Apply(u Update) error {
 	invariant.Equal(u.Version, p.current.Version+1, "B1")
 	scale, skip := p.cfg.Guard.scale(&u)
 	if skip {
-		u.Records, u.Loss = 0, 0
+		u.Records = 0
+		u.Loss = 0
 		p.skipped++
 	}
 	next := p.allocValues()
 	if invariant.Costly { // No reader sees the version while it is written.
 		invariant.Check(next.numReaders == 0 && next != p.current && !slices.Contains(p.old, next), "P2")
 	}
-	next.Version, next.Records, next.Loss, next.Frozen = u.Version, u.Records, u.Loss, u.Freeze
+	next.Version = u.Version
+	next.Records = u.Records
+	next.Loss = u.Loss
+	next.Frozen = u.Freeze
 	if p.cfg.Reducer != nil {
 		scale = 1 // Rows are not averaged either.
 		u.assign(next.Data)
@@ -356,7 +360,8 @@ func (p *Partition) Apply(u Update) error {
 	} else {
 		p.last = p.last[:0] // Another copy reduced this step, so a late duplicate cannot be compared.
 	}
-	p.previous, p.current = p.current, next
+	p.previous = p.current
+	p.current = next
 	if p.cfg.VerifyVersions {
 		p.chain = extendChain(p.chain, u.Version, p.slots(), p.tables...)
 	}
@@ -366,7 +371,8 @@ func (p *Partition) Apply(u Update) error {
 // allocValues returns a buffer for the next version, reusing a retired one that has no readers.
 func (p *Partition) allocValues() *Values {
 	if p.previous != nil { // A follower receives no contributions, so it retires the previous version here.
-		p.old, p.previous = append(p.old, p.previous), nil
+		p.old = append(p.old, p.previous)
+		p.previous = nil
 	}
 	const limit = 2 // idle buffers: one for the next version, and one to stand in while a snapshot holds another
 	var reused *Values

@@ -31,7 +31,8 @@ func (p *Partition) Add(c Contribution) (complete bool, err error) {
 	}
 	// A contributor to step t has pulled version t from every partition, so version t-1 can be retired (P3).
 	if p.previous != nil {
-		p.old, p.previous = append(p.old, p.previous), nil
+		p.old = append(p.old, p.previous)
+		p.previous = nil
 	}
 	i := p.insert(c)
 	if p.numLeaves == p.cfg.Replicas {
@@ -137,11 +138,15 @@ func (p *Partition) collapse(s Subtree) (collapsed bool, err error) {
 	if p.cfg.Reducer == nil {
 		sum.Gradient = p.Buffer()
 		p.adder.addAll(parts, sum.Gradient)
-	} else if sum.Integers, err = p.mergeIntegers(parts); err != nil {
-		return false, err
+	} else {
+		sum.Integers, err = p.mergeIntegers(parts)
+		if err != nil {
+			return false, err
+		}
 	}
 	if n := len(p.merged); n > 0 { // The last buffer has the rows of sum.
-		p.freeTables, p.merged = append(p.freeTables, p.merged[:n-1]...), p.merged[:0]
+		p.freeTables = append(p.freeTables, p.merged[:n-1]...)
+		p.merged = p.merged[:0]
 	}
 	p.replace(sum)
 	return true, nil
@@ -160,7 +165,8 @@ func (p *Partition) completeAncestor(s Subtree) (node Subtree, parts []Contribut
 			return node, p.contributions[first:end]
 		}
 		left, right := node.Split()
-		if node = right; left.contains(s) {
+		node = right
+		if left.contains(s) {
 			node = left
 		}
 	}
@@ -204,7 +210,10 @@ func (p *Partition) Reduce() Update {
 	invariant.Equal(p.numLeaves, p.cfg.Replicas, "P1")
 	sum := p.fold(Subtree{0, p.cfg.Replicas})
 	slices.SortFunc(p.names, func(a, b Name) int { return a.Lo - b.Lo })
-	p.last, p.names, p.reduced = p.names, p.last[:0], true
+	unused := p.last[:0]
+	p.last = p.names
+	p.names = unused
+	p.reduced = true
 	return Update{
 		Version: p.current.Version + 1, Tables: sum.Tables, Records: sum.Records, Loss: sum.Loss, Control: sum.Control, Freeze: sum.Freeze,
 		Contributions: p.last, numAverages: p.cfg.Averages,
@@ -223,7 +232,10 @@ func (p *Partition) resetStep() {
 	p.freeTables = append(p.freeTables, p.merged...)
 	p.merged = p.merged[:0]
 	clear(p.contributions)
-	p.contributions, p.names, p.numLeaves, p.reduced = p.contributions[:0], p.names[:0], 0, false
+	p.contributions = p.contributions[:0]
+	p.names = p.names[:0]
+	p.numLeaves = 0
+	p.reduced = false
 }
 
 // Abandon drops the step in progress, when another copy takes over.

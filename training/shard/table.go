@@ -88,7 +88,8 @@ func (r *rows) restore(s *sparse.Rows, waiting bool) error {
 	}
 	records.reserve(records.length + n)
 	for i, key := range s.Keys {
-		if records.evict(); i%batchRows == 0 && len(records.index) > 0 {
+		records.evict()
+		if i%batchRows == 0 && len(records.index) > 0 {
 			records.prefetchIndex(s.Keys[i:])
 		}
 		id, created := records.insert(key)
@@ -96,7 +97,8 @@ func (r *rows) restore(s *sparse.Rows, waiting bool) error {
 			return fmt.Errorf("table %s: duplicate key %016x", r.Name, key)
 		}
 		row := records.record(id)
-		row[1], row[2] = s.Counts[i]*countUnit, s.Used[i]
+		row[1] = s.Counts[i] * countUnit
+		row[2] = s.Used[i]
 		expiry.touch(id, 0, row.lastUsed())
 		if !waiting {
 			values := s.Row(i)
@@ -368,12 +370,18 @@ func (r *rows) currentDigest() sparse.Digest {
 
 // reset empties s and keeps its buffers.
 func (r *rows) reset(s *sparse.Rows) {
-	s.Keys, s.Counts, s.Used, s.Values, s.Width = s.Keys[:0], s.Counts[:0], s.Used[:0], s.Values[:0], r.width()
+	s.Keys = s.Keys[:0]
+	s.Counts = s.Counts[:0]
+	s.Used = s.Used[:0]
+	s.Values = s.Values[:0]
+	s.Width = r.width()
 }
 
 // append appends a record to s, without values if s.Width is 0.
 func (r *rows) append(s *sparse.Rows, row record) {
-	s.Keys, s.Counts, s.Used = append(s.Keys, row.key()), append(s.Counts, row.count()), append(s.Used, row.lastUsed())
+	s.Keys = append(s.Keys, row.key())
+	s.Counts = append(s.Counts, row.count())
+	s.Used = append(s.Used, row.lastUsed())
 	if s.Width > 0 {
 		s.Values = append(s.Values, r.modelValues(row)...)
 		s.Values = append(s.Values, row.values()[r.valueWords:r.valueWords+r.stateWidth()]...)

@@ -126,7 +126,8 @@ func (p *Partition) RecycleTables(buffer []RowGradients) {
 // copyBorrowed copies the borrowed memory of a contribution that must outlive the call.
 func (p *Partition) copyBorrowed(c *Contribution) {
 	if c.Borrowed && c.Release == nil {
-		c.Gradient, c.Borrowed = append(p.Buffer()[:0], c.Gradient...), false
+		c.Gradient = append(p.Buffer()[:0], c.Gradient...)
+		c.Borrowed = false
 	}
 	for i := range c.Tables {
 		c.Tables[i].copyBorrowed()

@@ -20,7 +20,8 @@ func (r *rows) newSnapshot(records *records, width int) *tableSnapshot {
 	if d := records.disk; d != nil {
 		units = len(records.blocks)
 		f.buffer = make(record, d.blockBytes/8)
-		if f.err = d.openPreimages(); f.err != nil {
+		f.err = d.openPreimages()
+		if f.err != nil {
 			return f
 		}
 	}

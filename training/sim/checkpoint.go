@@ -54,7 +54,8 @@ func (s *simServer) writeCheckpoint(p int, f *server.Frozen) {
 				Width: rows.Width, Keys: slices.Clone(rows.Keys), Counts: slices.Clone(rows.Counts),
 				Used: slices.Clone(rows.Used), Values: slices.Clone(rows.Values),
 			})
-			if from = after; from == 0 {
+			from = after
+			if from == 0 {
 				table++
 			}
 		default:
@@ -122,7 +123,8 @@ func (s *simServer) restore(g *training.Gang) map[int]*shard.Partition {
 		if version := g.GetRestore().GetVersion(); version > 0 {
 			saved := s.control.saved[version].parts[p]
 			state = saved.state
-			state.Slots, rows = nil, saved.rows
+			state.Slots = nil
+			rows = saved.rows
 			for _, slot := range saved.state.Slots {
 				state.Slots = append(state.Slots, slices.Clone(slot))
 			}

@@ -102,7 +102,8 @@ func (c *control) time() time.Time { return time.Unix(0, 0).Add(c.now * timeScal
 // to the transcript.
 func (c *control) propose(entry *weirv1.Entry, format string, args ...any) bool {
 	c.index++
-	entry.Format, entry.Time = state.Format, timestamppb.New(c.time())
+	entry.Format = state.Format
+	entry.Time = timestamppb.New(c.time())
 	c.reach(beforeEntry, nil)
 	if result := c.machine.Apply(c.index, entry); result.Err != nil {
 		return false
@@ -145,14 +146,16 @@ func (c *control) assign(g *training.Gang) {
 			c.checkRollback()
 			c.checker.reset(c.model)
 		}
-		c.lineage, c.restored = g.GetLineage(), g.GetRestore().GetVersion()
+		c.lineage = g.GetLineage()
+		c.restored = g.GetRestore().GetVersion()
 	}
 	for p := range g.Partitions {
 		if !g.Partitions[p].Same(&c.copies[p]) {
 			c.tracef("  partition %d: %s", p, describe(&g.Partitions[p]))
 		}
 	}
-	c.gang, c.copies = g, g.Partitions
+	c.gang = g
+	c.copies = g.Partitions
 	for _, p := range c.tasks {
 		c.sendAssignment(p)
 	}

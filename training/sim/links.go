@@ -25,7 +25,8 @@ func planLinks(seed uint64) (faults []fault) {
 		return nil
 	}
 	for _, f := range plan(random, 1+random.IntN(4)) {
-		f.kind, f.duration = oneWay, time.Duration(1+random.IntN(60))*time.Millisecond
+		f.kind = oneWay
+		f.duration = time.Duration(1+random.IntN(60)) * time.Millisecond
 		faults = append(faults, f)
 	}
 	return faults
@@ -59,7 +60,8 @@ func (l *link) heldUntil(from, to *process) time.Duration {
 
 func (l *link) reportStall(until time.Duration) {
 	reporter, c := l.ends[0], l.ends[0].control
-	if l.stalled = !l.broken && c.now < until; !l.stalled {
+	l.stalled = !l.broken && c.now < until
+	if !l.stalled {
 		return
 	}
 	c.after(c.delay(), func() {
@@ -106,7 +108,8 @@ func (c *control) applyVerdict(v linkfail.Verdict) {
 		violation := c.checkSetAside(p.id, v.Peer.ID)
 		entry := c.lateEntry(p, "has a failed link")
 		entry.GetLate().Peer = v.Peer.ID
-		if c.late[p.id] = true; !c.propose(entry, "%s is set aside: its link to %s has failed", p.id, v.Peer.ID) {
+		c.late[p.id] = true
+		if !c.propose(entry, "%s is set aside: its link to %s has failed", p.id, v.Peer.ID) {
 			delete(c.late, p.id)
 			return
 		}

@@ -11,7 +11,8 @@ import (
 func newModel(name string, optimizer optim.Spec) *model {
 	m := &model{name: name, seed: 11, replicas: 4, partitions: 4, initial: make([]float32, 64)}
 	var err error
-	if m.optimizer, err = optim.New(optimizer); err != nil {
+	m.optimizer, err = optim.New(optimizer)
+	if err != nil {
 		panic(err)
 	}
 	random := noise(m.seed)
@@ -25,7 +26,8 @@ func newModel(name string, optimizer optim.Spec) *model {
 func models() []*model {
 	dense := newModel("dense", optim.Spec{Name: "momentum", Rate: 0.01})
 	rows := newModel("rows", optim.Spec{Name: "adagrad", Rate: 0.01})
-	rows.dimension, rows.rowOptimizer = 2, rows.optimizer
+	rows.dimension = 2
+	rows.rowOptimizer = rows.optimizer
 	for i := range uint64(12) {
 		rows.keys = append(rows.keys, i*0x1555555555555555+i)
 	}
@@ -39,7 +41,8 @@ func models() []*model {
 func newAsync(name string, staleness uint64) *model {
 	m := newModel(name, optim.Spec{Name: "sgd", Rate: 1})
 	m.optimizer = m.optimizer.Async(m.replicas)
-	m.async, m.staleness = true, staleness
+	m.async = true
+	m.staleness = staleness
 	clear(m.initial)
 	return m
 }

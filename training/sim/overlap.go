@@ -47,7 +47,8 @@ func (c *client) finishPartition() {
 	for i, push := range c.memory.pushes {
 		copy(push.values[first:end], s.gradients[i][first:end])
 	}
-	if c.checkRead(c, c.version); s.final > 0 {
+	c.checkRead(c, c.version)
+	if s.final > 0 {
 		c.doAfter(c.computeTime()/4, c.finishPartition)
 	} else {
 		c.early = nil

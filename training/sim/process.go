@@ -40,7 +40,8 @@ func (p *process) kill() {
 	if p.dead {
 		return
 	}
-	p.dead, p.deferred = true, nil
+	p.dead = true
+	p.deferred = nil
 	for _, l := range p.links {
 		l.close()
 	}
@@ -53,7 +54,8 @@ func (p *process) freeze(d time.Duration) {
 	}
 	p.frozen++
 	p.after(d, func() {
-		if p.frozen--; p.frozen > 0 || p.dead {
+		p.frozen--
+		if p.frozen > 0 || p.dead {
 			return
 		}
 		deferred := p.deferred
@@ -97,7 +99,10 @@ func (l *link) unix() bool { return l.ends[0].node == l.ends[1].node }
 func (w *world) connect(from, to *process) *link {
 	w.connections++
 	l := &link{id: w.connections, ends: [2]*process{from, to}}
-	from.links, to.links = append(from.links, l), append(to.links, l)
+	from.links = append(from.links, l)
+	if to != from { // A worker connects to its own relay too.
+		to.links = append(to.links, l)
+	}
 	if to.dead {
 		w.after(time.Millisecond, l.close) // The connection is refused after a delay.
 	}

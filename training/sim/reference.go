@@ -95,7 +95,9 @@ func (ref *reference) leaf(v *version, step uint64, replica int) *gradient {
 		for i, x := range v.row(ref.model, key) {
 			values[i] = float32(x*random.value()) + random.value()
 		}
-		g.keys, g.counts, g.rows = append(g.keys, key), append(g.counts, 1+uint32(random.next()%2)), append(g.rows, values)
+		g.keys = append(g.keys, key)
+		g.counts = append(g.counts, 1+uint32(random.next()%2))
+		g.rows = append(g.rows, values)
 	}
 	return g
 }
@@ -141,11 +143,14 @@ func add(a, b *gradient) *gradient {
 			for k := range summed {
 				summed[k] = a.rows[i][k] + b.rows[j][k]
 			}
-			sum.rows, sum.counts = append(sum.rows, summed), append(sum.counts, a.counts[i]+b.counts[j])
+			sum.rows = append(sum.rows, summed)
+			sum.counts = append(sum.counts, a.counts[i]+b.counts[j])
 		case inA:
-			sum.rows, sum.counts = append(sum.rows, a.rows[i]), append(sum.counts, a.counts[i])
+			sum.rows = append(sum.rows, a.rows[i])
+			sum.counts = append(sum.counts, a.counts[i])
 		default:
-			sum.rows, sum.counts = append(sum.rows, b.rows[j]), append(sum.counts, b.counts[j])
+			sum.rows = append(sum.rows, b.rows[j])
+			sum.counts = append(sum.counts, b.counts[j])
 		}
 	}
 	return sum

@@ -107,7 +107,8 @@ func (s *simWorker) routeTo(task string) *simRoute {
 	if s.routes[task] == nil {
 		r := &simRoute{host: s, core: relay.NewRoute(s.gang), server: s.servers[task], lineage: s.gang.GetLineage()}
 		r.upstream = s.connect(s.process, r.server.process)
-		r.upstream.route, s.routes[task] = r, r
+		r.upstream.route = r
+		s.routes[task] = r
 	}
 	return s.routes[task]
 }

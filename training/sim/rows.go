@@ -49,7 +49,8 @@ func (c *contribution) fillRows(m *model, p int, dst []shard.RowGradients, borro
 	n = 0
 	for i, key := range c.keys {
 		if m.owner(key) == p {
-			rows.Keys[n], rows.Counts[n] = key, c.counts[i]
+			rows.Keys[n] = key
+			rows.Counts[n] = c.counts[i]
 			copy(rows.Values[n*m.dimension:], c.rowValues[i*m.dimension:(i+1)*m.dimension])
 			n++
 		}

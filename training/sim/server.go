@@ -60,7 +60,8 @@ func (s *simServer) call(p int, done point, do func(*server.Partition, *server.O
 func (s *simServer) out(p int) *server.Out {
 	out := &server.Out{}
 	if n := len(s.outs); n > 0 {
-		out, s.outs = s.outs[n-1], s.outs[:n-1]
+		out = s.outs[n-1]
+		s.outs = s.outs[:n-1]
 	}
 	out.Send = func(task string, h *wire.Header, parts ...[]byte) { s.sendTo(task, *h, parts) }
 	return out
@@ -355,12 +356,14 @@ func (s *simServer) handleServerFrame(from *link, task string, h wire.Header, pa
 		switch h.Type {
 		case training.FrameSum, training.FrameSlot:
 			values := wire.Floats(payload)
-			if f.Payload, err = part.UpdateBuffer(&h, len(values)); err != nil {
+			f.Payload, err = part.UpdateBuffer(&h, len(values))
+			if err != nil {
 				return err
 			}
 			copy(f.Payload.Dense, values)
 		case training.FrameRowSums:
-			if f.Payload, err = part.UpdateBuffer(&h, 0); err != nil {
+			f.Payload, err = part.UpdateBuffer(&h, 0)
+			if err != nil {
 				return err
 			}
 			decodeRowSums(s.model, payload, f.Payload.Rows)
@@ -433,7 +436,8 @@ func (s *simServer) dropBackup() {
 	for p := range s.partitions {
 		dropped := false
 		s.call(p, afterLose, func(part *server.Partition, out *server.Out) error {
-			if dropped = part.DropBackup(out); dropped {
+			dropped = part.DropBackup(out)
+			if dropped {
 				s.tracef("%s gives up its copy of partition %d", s.id, p)
 			}
 			return nil

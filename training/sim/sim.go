@@ -131,14 +131,18 @@ func newWorld(seed uint64, o Options) *world {
 	w.model = w.reference.model
 	w.checker = newChecker(w.model)
 	workers, copies := 1+w.random.Uint32N(4), w.random.IntN(4)
-	if w.window = w.random.IntN(3); w.noJitter {
-		workers, copies, w.window = 2, 2, 0
+	w.window = w.random.IntN(3)
+	if w.noJitter {
+		workers = 2
+		copies = 2
+		w.window = 0
 	}
 	w.overlaps = !w.noJitter && !w.model.async && w.model.keys == nil && w.random.IntN(2) == 0
 	w.relays = !w.noJitter && !w.model.async && w.model.keys == nil && w.random.IntN(2) == 0
 	c := newControl(w, workers)
 	w.control = c
-	if w.faults = slices.Clone(o.faults); o.faults == nil {
+	w.faults = slices.Clone(o.faults)
+	if o.faults == nil {
 		random := rand.New(rand.NewPCG(seed, 2))
 		w.faults = plan(random, numFaults(random))
 		if !o.noLinks {
@@ -237,7 +241,8 @@ func (w *world) config(p int) server.Config {
 
 func (w *world) recordProgress(version uint64) {
 	if version > w.control.progress {
-		w.control.progress, w.control.lastProgress = version, w.now
+		w.control.progress = version
+		w.control.lastProgress = w.now
 		w.control.failedLinks.Progress()
 	}
 }
@@ -254,7 +259,8 @@ func (w *world) run() {
 			w.violate("nothing happens any more")
 			break
 		}
-		if w.events++; w.events > maxEvents || w.now > w.lastFault+recoveryTimeout {
+		w.events++
+		if w.events > maxEvents || w.now > w.lastFault+recoveryTimeout {
 			w.violate("the training stands still: %s", w.describeProgress())
 			break
 		}

@@ -102,7 +102,8 @@ func (s *simWorker) assign(g *training.Gang) {
 		return
 	}
 	if s.lineage != g.GetLineage() {
-		s.lineage, s.requested = g.GetLineage(), 0
+		s.lineage = g.GetLineage()
+		s.requested = 0
 	}
 	isFirst := s.gang == nil
 	moved := !isFirst && g.Moved(s.gang)
@@ -144,10 +145,13 @@ func (c *client) begin() {
 	}
 	c.paused = false
 	c.epoch++
-	if c.joined = len(worker.Replicas(c.gang, c.id)) > 0; !c.joined {
+	c.joined = len(worker.Replicas(c.gang, c.id)) > 0
+	if !c.joined {
 		return
 	}
-	c.finished, c.repeatFinal, c.sent = false, false, 0
+	c.finished = false
+	c.repeatFinal = false
+	c.sent = 0
 	c.next(&worker.Event{Kind: worker.Begin})
 }
 
@@ -202,14 +206,16 @@ func (c *client) move() {
 	old := c.memory
 	c.memory = c.newMemory()
 	for _, push := range old.pushes { // A server may still read the old gradients.
-		push.values, push.rowValues = slices.Clone(push.values), slices.Clone(push.rowValues)
+		push.values = slices.Clone(push.values)
+		push.rowValues = slices.Clone(push.rowValues)
 		c.memory.pushes = append(c.memory.pushes, push)
 	}
 	for p := range c.model.partitions {
 		if !c.machine.Pending(p) {
 			first, end := c.model.span(p)
 			copy(c.memory.values[first:end], old.values[first:end])
-			c.memory.rows[p], c.memory.keys[p] = old.rows[p], old.keys[p]
+			c.memory.rows[p] = old.rows[p]
+			c.memory.keys[p] = old.keys[p]
 		}
 	}
 	for _, task := range slices.Sorted(maps.Keys(c.links)) {
@@ -229,7 +235,9 @@ func (c *client) connectTo(task string) *link {
 	if l == nil {
 		l = c.connect(c.process, c.servers[task].process)
 	}
-	l.client, l.server, l.sharedMemory = c, task, make(map[uint64]*memory)
+	l.client = c
+	l.server = task
+	l.sharedMemory = make(map[uint64]*memory)
 	c.links[task] = l
 	if l.unix() {
 		c.next(&worker.Event{Kind: worker.Connected, From: task})
@@ -281,7 +289,9 @@ func (c *client) request(l *link, r *worker.Request) {
 				to.serve(l, c.id, h, func(part *server.Partition, payload *server.Payload) {
 					*payload = part.PushBuffer(!l.unix())
 					if l.unix() {
-						payload.Dense, payload.Borrowed, payload.Release = dense, true, func() {}
+						payload.Dense = dense
+						payload.Borrowed = true
+						payload.Release = func() {}
 					} else {
 						copy(payload.Dense, dense)
 					}
@@ -401,7 +411,8 @@ func (c *client) complete() {
 	c.checkFrozen()
 	c.checkRead(c, c.version)
 	if c.version >= c.steps {
-		if c.finished = true; c.model.async && slices.Contains(replicas, 0) {
+		c.finished = true
+		if c.model.async && slices.Contains(replicas, 0) {
 			c.next(&worker.Event{Kind: worker.Queried, Query: worker.Query{Type: training.FramePull, Flags: training.FlagLast, Version: c.steps}})
 		}
 		return

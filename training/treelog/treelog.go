@@ -73,7 +73,8 @@ func Step(first int, records []float32, model []byte) shard.RowGradients {
 	var g shard.RowGradients
 	g.Resize(len(rows), Width)
 	for i, r := range rows {
-		g.Keys[i], g.Counts[i] = r.key, 1
+		g.Keys[i] = r.key
+		g.Counts[i] = 1
 		copy(g.Values[i*Width:], r.values)
 	}
 	return g

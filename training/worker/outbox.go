@@ -90,7 +90,8 @@ func (o *Outbox) Take(frames []Request, gate Gate) []Request {
 		case followsPush, inUse, e.offered && !e.granted:
 		case isPush && !e.offered && gate.MustOffer(&e.Request):
 			offer := e.Request
-			offer.Header.Type, e.offered = training.FrameOffer, true
+			offer.Header.Type = training.FrameOffer
+			e.offered = true
 			frames = append(frames, offer)
 		default:
 			frames = append(frames, e.Request)

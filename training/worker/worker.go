@@ -195,17 +195,22 @@ func (w *Worker) Next(e *Event, out *Out) {
 		w.assign(e.Gang, out)
 	case Begin:
 		w.replicas = Replicas(w.gang, w.cfg.Task)
-		w.phase, w.contributions = joining, nil
+		w.phase = joining
+		w.contributions = nil
 		if w.cfg.Async {
 			w.startQuery(Query{Type: training.FrameMarks, Records: e.Query.Records}, out)
 		} else {
 			w.startQuery(Query{Type: training.FrameNewest}, out)
 		}
 	case Computed:
-		w.phase, w.contributions, w.freeze = reading, e.Contributions, e.Freeze
+		w.phase = reading
+		w.contributions = e.Contributions
+		w.freeze = e.Freeze
 		w.startQuery(Query{Type: training.FramePull, Version: w.version + 1}, out)
 	case Queried:
-		w.phase, w.contributions, w.freeze = querying, e.Contributions, e.Freeze
+		w.phase = querying
+		w.contributions = e.Contributions
+		w.freeze = e.Freeze
 		if e.Query.Type == training.FramePull {
 			w.phase = reading
 		}
@@ -224,9 +229,11 @@ func (w *Worker) startQuery(q Query, out *Out) {
 	if q.End == 0 {
 		q.End = len(w.parts)
 	}
-	w.query, w.pending = q, 0
+	w.query = q
+	w.pending = 0
 	if q.Type == training.FrameMarks {
-		w.lowest, w.highest = w.lowest[:0], w.highest[:0]
+		w.lowest = w.lowest[:0]
+		w.highest = w.highest[:0]
 	}
 	for p := q.First; p < q.End; p++ {
 		w.parts[p].pending = true
@@ -243,7 +250,8 @@ func (w *Worker) startQuery(q Query, out *Out) {
 func (w *Worker) send(p int, out *Out) {
 	part, copies := &w.parts[p], &w.gang.Partitions[p]
 	w.request++
-	part.to, part.request = copies.Primary(), w.request
+	part.to = copies.Primary()
+	part.request = w.request
 	if part.to == "" {
 		return // The next assignment will name a primary.
 	}
@@ -254,14 +262,22 @@ func (w *Worker) send(p int, out *Out) {
 			continue
 		}
 		push := h
-		push.Type, push.Version = training.FramePush, w.query.Version-1
-		push.Lo, push.Hi, push.Records, push.Loss = uint32(c.Lo), uint32(c.Hi), uint32(c.Records), c.Loss
-		if push.Flags = w.query.Flags & training.FlagStandIn; w.freeze && c.Lo == 0 {
+		push.Type = training.FramePush
+		push.Version = w.query.Version - 1
+		push.Lo = uint32(c.Lo)
+		push.Hi = uint32(c.Hi)
+		push.Records = uint32(c.Records)
+		push.Loss = c.Loss
+		push.Flags = w.query.Flags & training.FlagStandIn
+		if w.freeze && c.Lo == 0 {
 			push.Flags |= training.FlagFreeze
 		}
 		out.Requests = append(out.Requests, Request{To: part.to, Header: push, Contribution: i})
 	}
-	h.Type, h.Flags, h.Version, h.Records = w.query.Type, w.query.Flags, w.query.Version, w.query.Records
+	h.Type = w.query.Type
+	h.Flags = w.query.Flags
+	h.Version = w.query.Version
+	h.Records = w.query.Records
 	out.Requests = append(out.Requests, Request{To: part.to, Header: h, Contribution: -1})
 }
 
@@ -287,8 +303,10 @@ func (w *Worker) handleResponse(e *Event, out *Out) {
 		w.mergeMarks(e.Marks)
 	}
 	part := &w.parts[h.Partition]
-	part.pending, part.response = false, *h
-	if w.pending--; w.pending == 0 {
+	part.pending = false
+	part.response = *h
+	w.pending--
+	if w.pending == 0 {
 		w.complete(out)
 	}
 }
@@ -309,7 +327,8 @@ func (w *Worker) complete(out *Out) {
 		w.version = w.query.Version
 		out.Join = !slices.Equal(w.replicas, Replicas(w.gang, w.cfg.Task))
 	}
-	w.phase, out.Done = idle, true
+	w.phase = idle
+	out.Done = true
 }
 
 // commonVersion returns the version to resume from: the lowest of all partitions (P3) or, in ssp and async, the lowest
@@ -333,11 +352,13 @@ func (w *Worker) commonVersion() uint64 {
 func (w *Worker) mergeMarks(marks []uint64) {
 	marks = marks[:len(marks)-1]
 	if len(w.lowest) == 0 {
-		w.lowest, w.highest = append(w.lowest, marks...), append(w.highest, marks...)
+		w.lowest = append(w.lowest, marks...)
+		w.highest = append(w.highest, marks...)
 		return
 	}
 	for i, mark := range marks {
-		w.lowest[i], w.highest[i] = min(w.lowest[i], mark), max(w.highest[i], mark)
+		w.lowest[i] = min(w.lowest[i], mark)
+		w.highest[i] = max(w.highest[i], mark)
 	}
 }
 
@@ -423,5 +444,6 @@ func (w *Worker) abort(out *Out) {
 	if out.Move {
 		clear(w.sharesMemory)
 	}
-	w.phase, w.pending = idle, 0
+	w.phase = idle
+	w.pending = 0
 }

@@ -171,10 +171,13 @@ func (p *partition) has(version uint64) bool { return p.latest.Version >= versio
 func (p *partition) enter(f *Frame, step uint64) *sender {
 	i := slices.IndexFunc(p.senders, func(s sender) bool { return s.peer == f.From })
 	if i < 0 {
-		i, p.senders = len(p.senders), append(p.senders, sender{peer: f.From, task: f.Task, step: step})
+		i = len(p.senders)
+		p.senders = append(p.senders, sender{peer: f.From, task: f.Task, step: step})
 	}
 	if s := &p.senders[i]; s.step != step {
-		s.step, s.pushed, s.expected = step, 0, s.pushed
+		s.step = step
+		s.expected = s.pushed
+		s.pushed = 0
 	}
 	return &p.senders[i]
 }
@@ -254,7 +257,8 @@ func (r *Route) flush(p *partition, h wire.Header) {
 			Type: training.FramePush, Flags: training.FlagRelayed, Request: requestOf(h.Version + 1), Fence: h.Fence, Lineage: h.Lineage,
 			Version: h.Version, Partition: h.Partition, Lo: uint32(node.Lo), Hi: uint32(node.Hi), Records: uint32(total.Records), Loss: total.Loss,
 		}
-		if sum.Control = total.Control; total.Freeze {
+		sum.Control = total.Control
+		if total.Freeze {
 			push.Flags |= training.FlagFreeze
 		}
 		r.outbox.Add(worker.Request{Header: push, Contribution: index})
@@ -266,7 +270,8 @@ func (r *Route) flush(p *partition, h wire.Header) {
 func (r *Route) takeSum(length int) (int, *Sum) {
 	i := slices.IndexFunc(r.sums, func(s *Sum) bool { return !s.inUse && len(s.Gradient) == length })
 	if i < 0 {
-		i, r.sums = len(r.sums), append(r.sums, &Sum{Gradient: make([]float32, length)})
+		i = len(r.sums)
+		r.sums = append(r.sums, &Sum{Gradient: make([]float32, length)})
 	}
 	r.sums[i].inUse = true
 	return i, r.sums[i]
@@ -312,7 +317,8 @@ func (r *Route) Respond(h *wire.Header, responses []Response) ([]Response, error
 	p, version := &r.partitions[h.Partition], h.Version
 	var values []float32
 	if h.Type == training.FrameValues {
-		p.latest, values = *h, p.values
+		p.latest = *h
+		values = p.values
 		p.batch = slices.DeleteFunc(p.batch, func(f Frame) bool { return f.Header.Version < version }) // Their senders will overwrite them.
 	}
 	p.requested = slices.DeleteFunc(p.requested, func(v uint64) bool { return v == version })
