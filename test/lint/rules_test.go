@@ -1,6 +1,7 @@
 package lint
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -25,7 +26,9 @@ var (
 	// Both citation patterns start with a literal, which makes scanning the repository fast.
 	ruleInSentence    = regexp.MustCompile(`ules?` + ruleGap + ruleList)
 	ruleInParentheses = regexp.MustCompile(`\(` + ruleList + `\)`)
-	bareRule          = regexp.MustCompile(`\b` + ruleID)
+	// assertion matches a call to package invariant, and its rule if that is a literal on the same line.
+	assertion = regexp.MustCompile(`invariant\.(?:Check|Equal)\((?:.*, "(\w+)"\))?`)
+	bareRule  = regexp.MustCompile(`\b` + ruleID)
 )
 
 // sourceFiles returns the content of the repository's files with one of the extensions, by slash-separated path.
@@ -71,6 +74,9 @@ func citedRules(name, text string, prefixes map[string]bool) []string {
 		if at[0] == 0 || strings.ContainsRune(" \n`", rune(text[at[0]-1])) { // not a function call
 			candidates = append(candidates, bareRule.FindAllString(text[at[0]:at[1]], -1)...)
 		}
+	}
+	for _, match := range assertion.FindAllStringSubmatch(text, -1) {
+		cited = append(cited, cmp.Or(match[1], "a rule that is not a literal"))
 	}
 	if isDesignDocument(name) {
 		candidates = bareRule.FindAllString(text, -1)
@@ -148,6 +154,8 @@ func TestRuleProblemsAreFound(t *testing.T) {
 		{"parentheses", "a.ts", "// Adds (C1, C9).", undefined},
 		{"wrapped list", "a.proto", "// See rules C1, S1 and\n  // C9.", undefined},
 		{"bare id in a design document", "b/DESIGN.md", "As in C9.", undefined},
+		{"assertion", "a.go", `invariant.Check(f(a, "b"), "C9")`, undefined},
+		{"assertion without a literal", "a.go", "invariant.Equal(a, b, id)", "a rule that is not a literal is cited, but no DESIGN.md defines it"},
 		{"duplicate", "b/DESIGN.md", "* **C1.** Again.", "C1 is already defined in DESIGN.md"},
 		{"misplaced", "a.md", "* **C2.** Here.", "C2 is defined outside a DESIGN.md"},
 	} {
