@@ -51,6 +51,7 @@ func TestProtocolMutantsAreCaught(t *testing.T) {
 	soak.Only(t)
 	control := build(t, simulatorDir, t.TempDir(), nil)
 	forEachMutant(t, protocolMutants, func(t *testing.T, m protocolMutant) {
+		t.Parallel()
 		binary := build(t, simulatorDir, t.TempDir(), slices.Concat(m.patches, []patch{noAssertions}))
 		output, _ := runTest(t, binary, simulatorDir, simulatorTest, "-test.timeout=5m", "-schedules=10000", "-minimize=false")
 		found := violation.FindStringSubmatch(output)
