@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
@@ -34,7 +34,7 @@ func appendNorms(b []byte, part, total float64) []byte {
 // UpdateBuffer returns the memory into which to read the payload of a FrameSum, FrameRowSums or FrameSlot from the
 // primary. values is the number of float32 values in the payload.
 func (p *Partition) UpdateBuffer(h *wire.Header, values int) (payload Payload, err error) {
-	if h.Digest != p.session && !planted.Is(planted.AnySession) { // A deposed primary must not overwrite live buffers. Follow refuses its frame.
+	if h.Digest != p.session { // A deposed primary must not overwrite live buffers. Follow refuses its frame.
 		return p.discardBuffer(h, values)
 	}
 	buffer, first := []float32(nil), int(h.Lo)
@@ -74,11 +74,13 @@ func (p *Partition) incomingUpdate(version uint64) *update {
 		return u
 	}
 	if n := len(p.free); p.incoming == nil && n > 0 {
-		p.incoming, p.free = p.free[n-1], p.free[:n-1]
+		p.incoming = p.free[n-1]
+		p.free = p.free[:n-1]
 	} else if p.incoming == nil {
 		p.incoming = &update{dense: make([]float32, p.length()), rows: make([]shard.RowGradients, len(p.cfg.Shard.Tables))}
 	}
-	p.incoming.header, p.incoming.control = wire.Header{Version: version}, nil
+	p.incoming.header = wire.Header{Version: version}
+	p.incoming.control = nil
 	return p.incoming
 }
 
@@ -112,14 +114,18 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 		if err := p.CatchUp(out); err != nil {
 			return err
 		}
-		p.needsSnapshot, p.session = !p.canFollow(h.Version, h.Request), h.Digest
+		p.needsSnapshot = !p.canFollow(h.Version, h.Request)
+		p.session = h.Digest
+		invariant.Check(p.needsSnapshot || p.deterministic() || p.position() == h.Version, "B6")
 		p.sendAck(f, !p.needsSnapshot, out)
 	case training.FrameUpdate:
+		invariant.Equal(h.Digest, p.session, "B6")
 		if len(f.Payload.Bytes) < normsBytes {
 			return fmt.Errorf("%w: received an update without gradient norms", errProtocol)
 		}
 		u := p.incomingUpdate(h.Version)
-		u.header, u.workCounts = *h, f.Payload.Bytes[normsBytes:]
+		u.header = *h
+		u.workCounts = f.Payload.Bytes[normsBytes:]
 		u.norm = norm{version: h.Version, part: math.Float64frombits(binary.LittleEndian.Uint64(f.Payload.Bytes))}
 		u.total = math.Float64frombits(binary.LittleEndian.Uint64(f.Payload.Bytes[8:]))
 		p.incoming = nil
@@ -148,9 +154,9 @@ func (p *Partition) acceptsStream(f *Frame) bool {
 	case f.Task != cmp.Or(p.drainingFrom, p.copies.Primary()) || !p.copies.Has(p.cfg.Task):
 		return false
 	case h.Type == training.FrameFollow || h.Type == training.FrameSnapshot:
-		return !h.Fence.Less(p.copies.Promoted) || planted.Is(planted.MissesMoves)
+		return !h.Fence.Less(p.copies.Promoted)
 	}
-	return h.Digest == p.session || planted.Is(planted.AnySession)
+	return h.Digest == p.session
 }
 
 // canFollow reports whether this copy can continue the stream of a primary at position. If updates are deterministic,
@@ -163,7 +169,7 @@ func (p *Partition) canFollow(position, originFence uint64) bool {
 	switch {
 	case p.state == nil:
 		return false
-	case p.deterministic() || planted.Is(planted.KeepsTail):
+	case p.deterministic():
 		return p.position() >= position
 	}
 	return p.position() == position && p.originFence == originFence
@@ -176,7 +182,9 @@ func (p *Partition) deterministic() bool { return !p.async() && !p.cfg.Shard.Non
 func (p *Partition) sendAck(f *Frame, ok bool, out *Out) {
 	h := wire.Header{Type: training.FrameNeedSnapshot, Request: p.session, Partition: p.index(), Fence: p.copies.Fence}
 	if ok {
-		h.Type, h.Version, h.Digest = training.FrameAck, p.position(), p.oldestVersion
+		h.Type = training.FrameAck
+		h.Version = p.position()
+		h.Digest = p.oldestVersion
 		if n := len(p.unapplied); n > 0 {
 			h.Version = max(h.Version, p.unapplied[n-1].header.Version)
 		}
@@ -227,7 +235,8 @@ func (p *Partition) CatchUp(out *Out) error {
 			continue // This copy applied the update as primary, or the snapshot included it.
 		case p.async():
 			gradient, rows := u.dense, u.rows // The state takes ownership of these buffers.
-			u.dense, u.rows = p.state.Buffer(), p.state.TableBuffer()
+			u.dense = p.state.Buffer()
+			u.rows = p.state.TableBuffer()
 			err := p.applyAsync(shard.Contribution{
 				Name: shard.Name{Subtree: shard.Subtree{Lo: int(h.Lo), Hi: int(h.Hi)}, Records: int(h.Records), Loss: h.Loss},
 				Step: h.Request, Freeze: h.Flags&training.FlagFreeze != 0, Gradient: gradient, Tables: rows, Control: u.control,
@@ -248,7 +257,8 @@ func (p *Partition) CatchUp(out *Out) error {
 			p.recordPoint()
 		}
 		p.counts.add(u.workCounts)
-		p.norm, p.originFence = u.norm, h.Fence.Index
+		p.norm = u.norm
+		p.originFence = h.Fence.Index
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
@@ -155,7 +155,9 @@ type Out struct {
 func (o *Out) Reset() {
 	clear(o.Responses)
 	clear(o.Events)
-	o.Responses, o.Events, o.Behind = o.Responses[:0], o.Events[:0], false
+	o.Responses = o.Responses[:0]
+	o.Events = o.Events[:0]
+	o.Behind = false
 }
 
 // Response is a frame to send in reply to a request.
@@ -273,7 +275,7 @@ func (p *Partition) drop(f *Frame) {
 // and ErrFull also fail the training job.
 func (p *Partition) Handle(f *Frame, out *Out) error {
 	h := &f.Header
-	if !p.acceptsFence(h.Fence) && !planted.Is(planted.OldFence) || p.state == nil {
+	if !p.acceptsFence(h.Fence) || p.state == nil {
 		if h.Type == training.FramePush {
 			p.drop(f)
 		}
@@ -338,12 +340,13 @@ func (p *Partition) acceptsFence(fence wire.Fence) bool {
 	if p.strict {
 		return p.Leads() && !fence.Less(p.copies.Fence)
 	}
-	return p.Leads() && (!fence.Less(p.copies.Promoted) || planted.Is(planted.MissesMoves))
+	return p.Leads() && !fence.Less(p.copies.Promoted)
 }
 
 // reply responds to a frame with a byte payload.
 func (p *Partition) reply(f *Frame, out *Out, h wire.Header, payload []byte) {
-	h.Request, h.Partition = f.Header.Request, f.Header.Partition
+	h.Request = f.Header.Request
+	h.Partition = f.Header.Partition
 	out.Responses = append(out.Responses, Response{To: f.From, Header: h, Bytes: payload})
 }
 
@@ -372,6 +375,7 @@ func (l *Lookup) free() {
 // push adds a contribution. The last one of a training step produces the next version, unless the update must wait for
 // the global norm.
 func (p *Partition) push(f *Frame, out *Out) error {
+	invariant.Check(p.Leads(), "AS1")
 	h, payload := &f.Header, &f.Payload
 	if payload.Pulled != nil && payload.Pulled.readIn != p.layout {
 		for i := range payload.Rows {
@@ -406,7 +410,8 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		if len(u.Contributions) == 1 {
 			p.keepRows(&u)
 		}
-		p.reduced, p.awaitingNorm = u, true
+		p.reduced = u
+		p.awaitingNorm = true
 		p.norm = norm{version: u.Version, part: u.SquaredNorm()}
 		out.Events = append(out.Events, Event{Kind: NormReady, Version: u.Version, Norm: p.norm.part})
 		return nil
@@ -451,9 +456,6 @@ type norm struct {
 
 // Norm returns the partial norm of the latest update, to be resent to a new collector.
 func (p *Partition) Norm() (version uint64, part float64) {
-	if planted.Is(planted.NormForgotten) && !p.awaitingNorm {
-		return 0, 0
-	}
 	return p.norm.version, p.norm.part
 }
 
@@ -475,13 +477,17 @@ func (p *Partition) apply(u *shard.Update, out *Out) error {
 	if hasFollowers {
 		p.broadcastControl(u.Version, u.Control, out)
 		p.broadcastRows(u.Version, u.Tables, out)
-		p.blocks.version, p.blocks.out, u.OnBlock = u.Version, out, p.blocks.send
+		p.blocks.version = u.Version
+		p.blocks.out = out
+		u.OnBlock = p.blocks.send
 	}
 	if err := p.state.Apply(*u); err != nil {
 		return err
 	}
-	if p.originFence = p.copies.Fence.Index; hasFollowers {
-		u.OnBlock, p.blocks.out = nil, nil
+	p.originFence = p.copies.Fence.Index
+	if hasFollowers {
+		u.OnBlock = nil
+		p.blocks.out = nil
 		p.frame = wire.Header{Version: u.Version, Records: uint32(u.Records), Loss: u.Loss}
 		if u.Freeze {
 			p.frame.Flags = training.FlagFreeze
@@ -536,9 +542,7 @@ func (p *Partition) Disconnect(peer training.Peer, out *Out) error {
 	}
 	clear(p.waiting[len(kept):])
 	p.waiting = kept
-	if !planted.Is(planted.GrantLeaks) {
-		p.admission.forget(func(o *offer) bool { return o.from == peer })
-	}
+	p.admission.forget(func(o *offer) bool { return o.from == peer }) // Its grants would keep their room forever (C7).
 	if peer != p.source {
 		return p.admit(out)
 	}

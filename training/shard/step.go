@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"sort"
+
+	"github.com/weir-ml/weir/internal/invariant"
 )
 
 // Add accepts a contribution and reports whether the step is complete, so that Reduce can follow. A duplicate is
@@ -29,7 +31,8 @@ func (p *Partition) Add(c Contribution) (complete bool, err error) {
 	}
 	// A contributor to step t has pulled version t from every partition, so version t-1 can be retired (P3).
 	if p.previous != nil {
-		p.old, p.previous = append(p.old, p.previous), nil
+		p.old = append(p.old, p.previous)
+		p.previous = nil
 	}
 	i := p.insert(c)
 	if p.numLeaves == p.cfg.Replicas {
@@ -101,7 +104,22 @@ func (p *Partition) replace(c Contribution) int {
 	}
 	p.numLeaves += c.numLeaves()
 	p.contributions = slices.Replace(p.contributions, first, end, c)
+	if invariant.Costly {
+		p.checkDisjoint()
+	}
 	return first
+}
+
+// checkDisjoint asserts that the step in progress counts each replica once.
+func (p *Partition) checkDisjoint() {
+	next, leaves := 0, 0
+	for i := range p.contributions {
+		c := &p.contributions[i]
+		invariant.Check(c.Lo >= next, "C2")
+		next = c.Hi
+		leaves += c.numLeaves()
+	}
+	invariant.Equal(p.numLeaves, leaves, "C2")
 }
 
 // collapse replaces the contributions of the largest complete subtree around s by their sum, if that frees memory (C6).
@@ -120,11 +138,15 @@ func (p *Partition) collapse(s Subtree) (collapsed bool, err error) {
 	if p.cfg.Reducer == nil {
 		sum.Gradient = p.Buffer()
 		p.adder.addAll(parts, sum.Gradient)
-	} else if sum.Integers, err = p.mergeIntegers(parts); err != nil {
-		return false, err
+	} else {
+		sum.Integers, err = p.mergeIntegers(parts)
+		if err != nil {
+			return false, err
+		}
 	}
 	if n := len(p.merged); n > 0 { // The last buffer has the rows of sum.
-		p.freeTables, p.merged = append(p.freeTables, p.merged[:n-1]...), p.merged[:0]
+		p.freeTables = append(p.freeTables, p.merged[:n-1]...)
+		p.merged = p.merged[:0]
 	}
 	p.replace(sum)
 	return true, nil
@@ -143,7 +165,8 @@ func (p *Partition) completeAncestor(s Subtree) (node Subtree, parts []Contribut
 			return node, p.contributions[first:end]
 		}
 		left, right := node.Split()
-		if node = right; left.contains(s) {
+		node = right
+		if left.contains(s) {
 			node = left
 		}
 	}
@@ -184,12 +207,13 @@ func (p *Partition) compare(step uint64, c *Name, accepted []Name) error {
 // Reduce returns the update of a complete step, summed along the fixed tree. The dense gradient is summed later; see
 // Update.Gradient. Apply releases the contributions' memory.
 func (p *Partition) Reduce() Update {
-	if p.numLeaves != p.cfg.Replicas {
-		panic(fmt.Sprintf("shard: partition %d reduces step %d with %d of %d replicas", p.cfg.Partition, p.current.Version, p.numLeaves, p.cfg.Replicas))
-	}
+	invariant.Equal(p.numLeaves, p.cfg.Replicas, "P1")
 	sum := p.fold(Subtree{0, p.cfg.Replicas})
 	slices.SortFunc(p.names, func(a, b Name) int { return a.Lo - b.Lo })
-	p.last, p.names, p.reduced = p.names, p.last[:0], true
+	unused := p.last[:0]
+	p.last = p.names
+	p.names = unused
+	p.reduced = true
 	return Update{
 		Version: p.current.Version + 1, Tables: sum.Tables, Records: sum.Records, Loss: sum.Loss, Control: sum.Control, Freeze: sum.Freeze,
 		Contributions: p.last, numAverages: p.cfg.Averages,
@@ -208,7 +232,10 @@ func (p *Partition) resetStep() {
 	p.freeTables = append(p.freeTables, p.merged...)
 	p.merged = p.merged[:0]
 	clear(p.contributions)
-	p.contributions, p.names, p.numLeaves, p.reduced = p.contributions[:0], p.names[:0], 0, false
+	p.contributions = p.contributions[:0]
+	p.names = p.names[:0]
+	p.numLeaves = 0
+	p.reduced = false
 }
 
 // Abandon drops the step in progress, when another copy takes over.

@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/model/sparse"
@@ -89,7 +88,8 @@ func (r *rows) restore(s *sparse.Rows, waiting bool) error {
 	}
 	records.reserve(records.length + n)
 	for i, key := range s.Keys {
-		if records.evict(); i%batchRows == 0 && len(records.index) > 0 {
+		records.evict()
+		if i%batchRows == 0 && len(records.index) > 0 {
 			records.prefetchIndex(s.Keys[i:])
 		}
 		id, created := records.insert(key)
@@ -97,7 +97,8 @@ func (r *rows) restore(s *sparse.Rows, waiting bool) error {
 			return fmt.Errorf("table %s: duplicate key %016x", r.Name, key)
 		}
 		row := records.record(id)
-		row[1], row[2] = s.Counts[i]*countUnit, s.Used[i]
+		row[1] = s.Counts[i] * countUnit
+		row[2] = s.Used[i]
 		expiry.touch(id, 0, row.lastUsed())
 		if !waiting {
 			values := s.Row(i)
@@ -203,7 +204,7 @@ func (r *rows) apply(version, updates uint64, u *RowGradients, scale float32) er
 		prevValues, gradient := r.prevValues[first*d:end*d], u.Values[first*d:end*d]
 		batch := r.records.getBatch(r.ids[first:end], true)
 		r.countReferences(version, batch, r.ids[first:end], u.Counts[first:end])
-		if u.borrowed && !planted.Is(planted.ScalesLent) {
+		if u.borrowed { // The worker may resend this memory (W3).
 			r.block = append(r.block[:0], gradient...)
 			gradient = r.block
 		}
@@ -369,12 +370,18 @@ func (r *rows) currentDigest() sparse.Digest {
 
 // reset empties s and keeps its buffers.
 func (r *rows) reset(s *sparse.Rows) {
-	s.Keys, s.Counts, s.Used, s.Values, s.Width = s.Keys[:0], s.Counts[:0], s.Used[:0], s.Values[:0], r.width()
+	s.Keys = s.Keys[:0]
+	s.Counts = s.Counts[:0]
+	s.Used = s.Used[:0]
+	s.Values = s.Values[:0]
+	s.Width = r.width()
 }
 
 // append appends a record to s, without values if s.Width is 0.
 func (r *rows) append(s *sparse.Rows, row record) {
-	s.Keys, s.Counts, s.Used = append(s.Keys, row.key()), append(s.Counts, row.count()), append(s.Used, row.lastUsed())
+	s.Keys = append(s.Keys, row.key())
+	s.Counts = append(s.Counts, row.count())
+	s.Used = append(s.Used, row.lastUsed())
 	if s.Width > 0 {
 		s.Values = append(s.Values, r.modelValues(row)...)
 		s.Values = append(s.Values, row.values()[r.valueWords:r.valueWords+r.stateWidth()]...)

@@ -8,7 +8,7 @@ package worker
 import (
 	"slices"
 
-	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/shard"
@@ -195,17 +195,22 @@ func (w *Worker) Next(e *Event, out *Out) {
 		w.assign(e.Gang, out)
 	case Begin:
 		w.replicas = Replicas(w.gang, w.cfg.Task)
-		w.phase, w.contributions = joining, nil
+		w.phase = joining
+		w.contributions = nil
 		if w.cfg.Async {
 			w.startQuery(Query{Type: training.FrameMarks, Records: e.Query.Records}, out)
 		} else {
 			w.startQuery(Query{Type: training.FrameNewest}, out)
 		}
 	case Computed:
-		w.phase, w.contributions, w.freeze = reading, e.Contributions, e.Freeze
+		w.phase = reading
+		w.contributions = e.Contributions
+		w.freeze = e.Freeze
 		w.startQuery(Query{Type: training.FramePull, Version: w.version + 1}, out)
 	case Queried:
-		w.phase, w.contributions, w.freeze = querying, e.Contributions, e.Freeze
+		w.phase = querying
+		w.contributions = e.Contributions
+		w.freeze = e.Freeze
 		if e.Query.Type == training.FramePull {
 			w.phase = reading
 		}
@@ -224,9 +229,11 @@ func (w *Worker) startQuery(q Query, out *Out) {
 	if q.End == 0 {
 		q.End = len(w.parts)
 	}
-	w.query, w.pending = q, 0
+	w.query = q
+	w.pending = 0
 	if q.Type == training.FrameMarks {
-		w.lowest, w.highest = w.lowest[:0], w.highest[:0]
+		w.lowest = w.lowest[:0]
+		w.highest = w.highest[:0]
 	}
 	for p := q.First; p < q.End; p++ {
 		w.parts[p].pending = true
@@ -243,7 +250,8 @@ func (w *Worker) startQuery(q Query, out *Out) {
 func (w *Worker) send(p int, out *Out) {
 	part, copies := &w.parts[p], &w.gang.Partitions[p]
 	w.request++
-	part.to, part.request = copies.Primary(), w.request
+	part.to = copies.Primary()
+	part.request = w.request
 	if part.to == "" {
 		return // The next assignment will name a primary.
 	}
@@ -254,14 +262,22 @@ func (w *Worker) send(p int, out *Out) {
 			continue
 		}
 		push := h
-		push.Type, push.Version = training.FramePush, w.query.Version-1
-		push.Lo, push.Hi, push.Records, push.Loss = uint32(c.Lo), uint32(c.Hi), uint32(c.Records), c.Loss
-		if push.Flags = w.query.Flags & training.FlagStandIn; w.freeze && c.Lo == 0 {
+		push.Type = training.FramePush
+		push.Version = w.query.Version - 1
+		push.Lo = uint32(c.Lo)
+		push.Hi = uint32(c.Hi)
+		push.Records = uint32(c.Records)
+		push.Loss = c.Loss
+		push.Flags = w.query.Flags & training.FlagStandIn
+		if w.freeze && c.Lo == 0 {
 			push.Flags |= training.FlagFreeze
 		}
 		out.Requests = append(out.Requests, Request{To: part.to, Header: push, Contribution: i})
 	}
-	h.Type, h.Flags, h.Version, h.Records = w.query.Type, w.query.Flags, w.query.Version, w.query.Records
+	h.Type = w.query.Type
+	h.Flags = w.query.Flags
+	h.Version = w.query.Version
+	h.Records = w.query.Records
 	out.Requests = append(out.Requests, Request{To: part.to, Header: h, Contribution: -1})
 }
 
@@ -287,8 +303,10 @@ func (w *Worker) handleResponse(e *Event, out *Out) {
 		w.mergeMarks(e.Marks)
 	}
 	part := &w.parts[h.Partition]
-	part.pending, part.response = false, *h
-	if w.pending--; w.pending == 0 {
+	part.pending = false
+	part.response = *h
+	w.pending--
+	if w.pending == 0 {
 		w.complete(out)
 	}
 }
@@ -301,10 +319,16 @@ func (w *Worker) complete(out *Out) {
 		w.startQuery(Query{Type: training.FramePull, Version: w.commonVersion()}, out)
 		return
 	case reading:
+		if invariant.Costly {
+			for p := w.query.First; p < w.query.End; p++ {
+				invariant.Check(!w.parts[p].pending, "C3")
+			}
+		}
 		w.version = w.query.Version
 		out.Join = !slices.Equal(w.replicas, Replicas(w.gang, w.cfg.Task))
 	}
-	w.phase, out.Done = idle, true
+	w.phase = idle
+	out.Done = true
 }
 
 // commonVersion returns the version to resume from: the lowest of all partitions (P3) or, in ssp and async, the lowest
@@ -328,11 +352,13 @@ func (w *Worker) commonVersion() uint64 {
 func (w *Worker) mergeMarks(marks []uint64) {
 	marks = marks[:len(marks)-1]
 	if len(w.lowest) == 0 {
-		w.lowest, w.highest = append(w.lowest, marks...), append(w.highest, marks...)
+		w.lowest = append(w.lowest, marks...)
+		w.highest = append(w.highest, marks...)
 		return
 	}
 	for i, mark := range marks {
-		w.lowest[i], w.highest[i] = min(w.lowest[i], mark), max(w.highest[i], mark)
+		w.lowest[i] = min(w.lowest[i], mark)
+		w.highest[i] = max(w.highest[i], mark)
 	}
 }
 
@@ -347,7 +373,7 @@ func (w *Worker) assign(next *training.Gang, out *Out) {
 		w.parts = make([]part, len(next.Partitions))
 		return
 	}
-	if old.GetLineage() != next.GetLineage() || planted.Is(planted.InterruptsAll) {
+	if old.GetLineage() != next.GetLineage() {
 		w.abort(out)
 		out.Join = true
 		return
@@ -366,6 +392,11 @@ func (w *Worker) assign(next *training.Gang, out *Out) {
 		}
 	}
 	w.resend(out, func(part *part, p int) bool { return part.to != next.Partitions[p].Primary() })
+	if invariant.Costly {
+		for p := range w.parts {
+			invariant.Check(!w.parts[p].pending || w.parts[p].to == next.Partitions[p].Primary(), "AS2")
+		}
+	}
 }
 
 // handleDisconnect resends the pending requests to a server.
@@ -379,9 +410,10 @@ func (w *Worker) handleDisconnect(from string, out *Out) {
 	w.resend(out, func(part *part, _ int) bool { return part.to == from })
 }
 
-// abandonServer requests a move if a server whose response is no longer awaited may still access the shared memory.
+// abandonServer requests a move if a server whose response is no longer awaited may still access the shared memory
+// (W3).
 func (w *Worker) abandonServer(server string, out *Out) {
-	if w.sharesMemory[server] && !planted.Is(planted.KeepsRoom) {
+	if w.sharesMemory[server] {
 		out.Move = true
 	}
 }
@@ -412,5 +444,6 @@ func (w *Worker) abort(out *Out) {
 	if out.Move {
 		clear(w.sharesMemory)
 	}
-	w.phase, w.pending = idle, 0
+	w.phase = idle
+	w.pending = 0
 }

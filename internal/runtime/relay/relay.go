@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/fault/planted"
+	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
@@ -171,10 +171,13 @@ func (p *partition) has(version uint64) bool { return p.latest.Version >= versio
 func (p *partition) enter(f *Frame, step uint64) *sender {
 	i := slices.IndexFunc(p.senders, func(s sender) bool { return s.peer == f.From })
 	if i < 0 {
-		i, p.senders = len(p.senders), append(p.senders, sender{peer: f.From, task: f.Task, step: step})
+		i = len(p.senders)
+		p.senders = append(p.senders, sender{peer: f.From, task: f.Task, step: step})
 	}
 	if s := &p.senders[i]; s.step != step {
-		s.step, s.pushed, s.expected = step, 0, s.pushed
+		s.step = step
+		s.expected = s.pushed
+		s.pushed = 0
 	}
 	return &p.senders[i]
 }
@@ -204,6 +207,11 @@ func (r *Route) advance(p *partition) {
 	for _, w := range p.waiters {
 		if !slices.ContainsFunc(p.batch, func(f Frame) bool { return f.Header.Version+1 == w.header.Version }) {
 			r.pull(p, &w.header, w.header.Version)
+		}
+	}
+	if invariant.Costly { // Each pull waits for the server, or for a push that a connected worker still owes.
+		for _, w := range p.waiters {
+			invariant.Check(slices.Contains(p.requested, w.header.Version) || r.awaits(p, w.header.Version-1), "C9")
 		}
 	}
 }
@@ -249,7 +257,8 @@ func (r *Route) flush(p *partition, h wire.Header) {
 			Type: training.FramePush, Flags: training.FlagRelayed, Request: requestOf(h.Version + 1), Fence: h.Fence, Lineage: h.Lineage,
 			Version: h.Version, Partition: h.Partition, Lo: uint32(node.Lo), Hi: uint32(node.Hi), Records: uint32(total.Records), Loss: total.Loss,
 		}
-		if sum.Control = total.Control; total.Freeze && !planted.Is(planted.RelayDropsFreeze) {
+		sum.Control = total.Control
+		if total.Freeze {
 			push.Flags |= training.FlagFreeze
 		}
 		r.outbox.Add(worker.Request{Header: push, Contribution: index})
@@ -261,7 +270,8 @@ func (r *Route) flush(p *partition, h wire.Header) {
 func (r *Route) takeSum(length int) (int, *Sum) {
 	i := slices.IndexFunc(r.sums, func(s *Sum) bool { return !s.inUse && len(s.Gradient) == length })
 	if i < 0 {
-		i, r.sums = len(r.sums), append(r.sums, &Sum{Gradient: make([]float32, length)})
+		i = len(r.sums)
+		r.sums = append(r.sums, &Sum{Gradient: make([]float32, length)})
 	}
 	r.sums[i].inUse = true
 	return i, r.sums[i]
@@ -307,7 +317,8 @@ func (r *Route) Respond(h *wire.Header, responses []Response) ([]Response, error
 	p, version := &r.partitions[h.Partition], h.Version
 	var values []float32
 	if h.Type == training.FrameValues {
-		p.latest, values = *h, p.values
+		p.latest = *h
+		values = p.values
 		p.batch = slices.DeleteFunc(p.batch, func(f Frame) bool { return f.Header.Version < version }) // Their senders will overwrite them.
 	}
 	p.requested = slices.DeleteFunc(p.requested, func(v uint64) bool { return v == version })
@@ -330,7 +341,7 @@ func (w waiter) response(h wire.Header, values []float32) Response {
 func (r *Route) Disconnect(peer training.Peer) {
 	for i := range r.partitions {
 		p := &r.partitions[i]
-		p.senders = slices.DeleteFunc(p.senders, func(s sender) bool { return s.peer == peer && !planted.Is(planted.RelayWaitsForever) })
+		p.senders = slices.DeleteFunc(p.senders, func(s sender) bool { return s.peer == peer })
 		p.batch = slices.DeleteFunc(p.batch, func(f Frame) bool { return f.From == peer })
 		p.waiters = slices.DeleteFunc(p.waiters, func(w waiter) bool { return w.from == peer })
 	}
