@@ -3122,6 +3122,8 @@ export interface components {
             step?: string;
             /** @description Some training steps of all processes, as JSON in the Chrome trace format. */
             trace?: string;
+            /** @description Unset if the workers ran an earlier release. */
+            transfer?: components["schemas"]["TransferPlan"];
             /** @description Unset if no process has reported yet. */
             verdict?: components["schemas"]["Verdict"];
         };
@@ -5993,6 +5995,21 @@ export interface components {
             error?: string;
             /** @description Duration of the request. */
             seconds?: number | string;
+        };
+        /** @description TransferChoice reports whether an optimization is on. */
+        TransferChoice: {
+            on?: boolean;
+            /** @description The reason why it is off. */
+            why_not?: string;
+        };
+        /** @description TransferPlan reports which optimizations the workers of a training job use to transfer gradients. None affects the result. */
+        TransferPlan: {
+            /** @description Adding the gradients of a node's workers before they cross the network. */
+            local_aggregation?: components["schemas"]["TransferChoice"];
+            /** @description Sending gradients to servers on other nodes while the backward pass continues. */
+            overlap?: components["schemas"]["TransferChoice"];
+            /** @description Computing the replicas of stragglers on workers that wait. */
+            speculation?: components["schemas"]["TransferChoice"];
         };
         /** @description Trial is a rollout: a candidate version serves some requests (canary, A/B test) or receives copies of them (shadow). */
         Trial: {
