@@ -20,7 +20,7 @@ from weir import aliases, context, frames, kinds, proposal, serving, source, sub
 from weir.approval import Approval, pending
 from weir.call import model_file
 from weir.client import LOCAL_GATEWAY, Answer, Client
-from weir.errors import Unreachable
+from weir.errors import NotFound, Unreachable
 from weir.logical import format_time
 from weir.notifications import Notifications
 from weir.run import PREFIX, Run, Runs, fetch
@@ -505,7 +505,11 @@ class Cluster:
 
     def predict(self, model: str, records: Any, *, key: str = "", request_id: str = "", explain: bool = False, **ranking: Any) -> Answer:
         """Request predictions from a deployment, or from a model version such as `"flats@2"`. See `Client.predict`."""
-        with Client(*self._gateways(model.partition("@")[0])) as client:
+        gateways = self._gateways(model.partition("@")[0])
+        if not gateways and "@" not in model and not self.call("GET", "/deployments")["deployments"]:
+            # The default address of a Client may belong to another service.
+            raise NotFound(404, f"deployment {model}: not found; deploy a model first, or name a version such as {model}@latest")
+        with Client(*gateways) as client:
             return client.predict(model, records, key=key, request_id=request_id, explain=explain, **ranking)
 
     def _gateways(self, model: str) -> list[str]:

@@ -13,6 +13,9 @@ export function formatterFor(values: readonly unknown[]): (value: number | undef
   return (value) => {
     if (value === undefined) return '–'
     const isTiny = !allIntegers && value !== 0 && Math.abs(value) < 10 ** (2 - digits) && Math.abs(value) < size / 100
-    return value.toLocaleString('en-US', isTiny ? { maximumSignificantDigits: 3 } : { minimumFractionDigits: digits, maximumFractionDigits: digits })
+    return value.toLocaleString(
+      'en-US',
+      isTiny ? { maximumSignificantDigits: 3 } : { minimumFractionDigits: digits, maximumFractionDigits: digits },
+    )
   }
 }

@@ -49,8 +49,7 @@ export default function Evaluation({ version, versions }: { version: Version; ve
               {data.refit_of
                 ? `${name} is a refit on all records of model ${data.refit_of.slice(0, 12)}, which was evaluated in its place by `
                 : `${name} was evaluated by `}
-              <Link href={`/runs/${data.run}?tab=metrics&step=${data.step}`}>run {data.run}</Link>,{' '}
-              <Time at={data.evaluated_at} />.
+              <Link href={`/runs/${data.run}?tab=metrics&step=${data.step}`}>run {data.run}</Link>, <Time at={data.evaluated_at} />.
             </p>
           ) : error?.message.includes('no evaluation report') ? (
             <Empty command={`weir model evaluate ${name} --data TABLE`}>
