@@ -96,7 +96,7 @@ const idleTimeout = 2 * time.Minute
 
 // New returns a server that does not listen yet.
 func New(cfg Config) *Server {
-	s := &Server{cfg: cfg.withDefaults(), fallback: newHandoffListener(), watchdog: watchdog{conns: make(map[*fastConn]*observation)}}
+	s := &Server{cfg: cfg.withDefaults(), fallback: newHandoffListener(), watchdog: newWatchdog()}
 	if cfg.Frames {
 		s.muxServer = mux.NewServer(mux.ServerConfig{
 			Handler: s.cfg.Handler, Limiter: s.cfg.Limiter, MaxBodyBytes: int(s.cfg.MaxBodyBytes), Logger: s.cfg.Logger,
@@ -156,7 +156,6 @@ func (s *Server) Serve(listener net.Listener) error {
 func (s *Server) start() {
 	var ctx context.Context
 	ctx, s.stop = context.WithCancel(context.Background())
-	s.watchdog.updateDate()
 	s.background.Go(func() { s.watchdog.run(ctx, s) })
 	s.background.Go(func() { _ = s.http.Serve(s.fallback) }) // It returns on Shutdown.
 }

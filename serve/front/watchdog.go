@@ -26,8 +26,15 @@ const watchInterval = 100 * time.Millisecond
 type watchdog struct {
 	date atomic.Value // cached value of the Date header
 
+	// firstAdded is signaled when conns stops being empty.
+	firstAdded chan struct{}
+
 	mu    sync.Mutex // guards conns
 	conns map[*fastConn]*observation
+}
+
+func newWatchdog() watchdog {
+	return watchdog{firstAdded: make(chan struct{}, 1), conns: make(map[*fastConn]*observation)}
 }
 
 // observation records how long a connection has been in one state.
@@ -39,6 +46,10 @@ type observation struct {
 func (w *watchdog) add(t *fastConn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if len(w.conns) == 0 {
+		w.updateDate() // It is stale if run was suspended.
+		wait.Notify(w.firstAdded)
+	}
 	w.conns[t] = new(observation)
 }
 
@@ -50,10 +61,11 @@ func (w *watchdog) remove(t *fastConn) {
 
 func (w *watchdog) updateDate() { w.date.Store(time.Now().UTC().Format(http.TimeFormat)) }
 
-// run polls all connections until ctx is done.
+// run polls all connections until ctx is done. It is suspended while there are none.
 func (w *watchdog) run(ctx context.Context, s *Server) {
-	ticks := time.Tick(watchInterval)
-	for wait.Tick(ctx, ticks) {
+	ticker := time.NewTicker(watchInterval)
+	defer ticker.Stop()
+	for wait.Tick(ctx, ticker.C) {
 		w.updateDate()
 		w.mu.Lock()
 		for t, seen := range w.conns {
@@ -64,7 +76,12 @@ func (w *watchdog) run(ctx context.Context, s *Server) {
 			seen.ticks++
 			s.enforceTimeout(t, phase(seen.state%uint64(numPhases)), seen.ticks*watchInterval)
 		}
+		isIdle := len(w.conns) == 0
 		w.mu.Unlock()
+		if isIdle {
+			wait.Until(ctx, w.firstAdded, time.Time{})
+			ticker.Reset(watchInterval)
+		}
 	}
 }
 
