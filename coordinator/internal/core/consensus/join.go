@@ -19,8 +19,8 @@ import (
 	"github.com/weir-ml/weir/internal/wait"
 )
 
-// membershipInterval is how often a coordinator checks its own membership. The check is local unless something is
-// wrong.
+// membershipInterval is the time between a coordinator's checks of its own membership. A settled member checks again only
+// after the state or the leader has changed.
 const membershipInterval = 250 * time.Millisecond
 
 // ErrRemoved is returned by Node.Run when the coordinator is no longer a member of the cluster.
@@ -30,13 +30,27 @@ var ErrRemoved = errors.New("removed from the cluster")
 // no leader. The response also reveals a removal, even one that happened while the coordinator was down, and
 // watchMembership then returns ErrRemoved. It returns nil when ctx is canceled.
 func (n *Node) watchMembership(ctx context.Context) error {
-	ticks := time.Tick(membershipInterval)
+	leaderChanged := make(chan raft.Observation, 1) // Raft drops further observations while one is pending.
+	observer := raft.NewObserver(leaderChanged, false, func(o *raft.Observation) bool {
+		_, ok := o.Data.(raft.LeaderObservation)
+		return ok
+	})
+	n.raft.RegisterObserver(observer)
+	defer n.raft.DeregisterObserver(observer)
+	ticker := time.NewTicker(membershipInterval)
+	defer ticker.Stop()
 	var logged []string
 	for scanned := false; ; {
-		if !wait.Tick(ctx, ticks) {
+		if !wait.Tick(ctx, ticker.C) {
 			return nil
 		}
-		if n.isSettledMember() {
+		if settled, stateChanged := n.isSettledMember(); settled {
+			select {
+			case <-ctx.Done():
+			case <-stateChanged:
+			case <-leaderChanged:
+			}
+			ticker.Reset(membershipInterval)
 			continue
 		}
 		err := n.requestMembership(ctx, false, logged...)
@@ -74,16 +88,17 @@ func (n *Node) loggedAddresses() (addresses []string) {
 	return addresses
 }
 
-func (n *Node) isSettledMember() bool {
+// isSettledMember reports whether this coordinator needs no join request. If so, it also returns a channel that is closed
+// when the state changes.
+func (n *Node) isSettledMember() (settled bool, changed <-chan struct{}) {
 	if _, leader := n.raft.LeaderWithID(); leader == "" {
-		return false
+		return false, nil
 	}
-	settled := false
-	n.store.View(func(m *state.Machine) {
+	changed = n.store.Watch(fsm.TopicAll, func(m *state.Machine) {
 		self := m.Coordinator(n.cfg.Self.ID)
 		settled = self.GetVoter() && n.cfg.Self.hasAddresses(self) || m.Index() == 0
 	})
-	return settled
+	return settled, changed
 }
 
 // requestMembership sends a join request to the leader, which it looks for at the known and the extra addresses. It
