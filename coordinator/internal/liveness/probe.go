@@ -257,12 +257,13 @@ func (p *Prober) probe(w stateview.TrainingStatus, stepTime, slack time.Duration
 // probeJobs reassigns the work of unresponsive training processes, and returns it when they recover. It runs until ctx
 // is canceled.
 func (mon *Monitor) probeJobs(ctx context.Context) {
-	ticks := time.Tick(probeTick)
+	ticker := time.NewTicker(probeTick)
+	defer ticker.Stop()
 	var jobs map[string]bool
 	var listedAt time.Time
 	assigned := make(map[string]jobWatch)
 	for last := time.Now(); ; {
-		if !wait.Tick(ctx, ticks) {
+		if !wait.Tick(ctx, ticker.C) {
 			return
 		}
 		now := time.Now()
@@ -288,6 +289,11 @@ func (mon *Monitor) probeJobs(ctx context.Context) {
 			}
 		}
 		assigned = known
+		if len(jobs) == 0 { // Skip the ticks before the next listing.
+			wait.Until(ctx, nil, listedAt.Add(listInterval-probeTick))
+			ticker.Reset(probeTick)
+			last = time.Now()
+		}
 	}
 }
 
