@@ -6,7 +6,6 @@ import (
 
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/training/optim"
-	"github.com/weir-ml/weir/training/shard"
 )
 
 func TestEmbeddingTableSettings(t *testing.T) {
@@ -31,7 +30,7 @@ steps:
 	if err := json.Unmarshal([]byte(edit.First(w.Steps()[1].Config, `"${steps.split.train}"`, "{}")), &got); err != nil {
 		t.Fatal(err)
 	}
-	want := shard.TableSpec{
+	want := optim.TableSpec{
 		Optimizer:  optim.Spec{Name: "rowwise_adagrad", Rate: 0.5, Epsilon: 1e-10, Schedule: optim.Schedule{Name: "constant"}},
 		AdmitAfter: 3, ExpireAfter: 1000, Precision: "bf16", Memory: 64 << 20, Disk: true,
 	}

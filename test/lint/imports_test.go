@@ -105,3 +105,23 @@ func TestImportsFollowTheArchitecture(t *testing.T) {
 		}
 	}
 }
+
+// More than a third of the test binaries link package workflow, and run again after a change in anything that it imports.
+func TestWorkflowImportsOnlyTheSettingsOfTraining(t *testing.T) {
+	settings := []string{"training", "training/optim"}
+	loaded, seen := loadAll(t), make(map[string]bool)
+	var visit func(path string)
+	visit = func(path string) {
+		for imported := range loaded[path].Imports {
+			target, ours := strings.CutPrefix(imported, module)
+			if !ours || seen[target] {
+				continue
+			}
+			if seen[target] = true; strings.HasPrefix(target, "training/") && !slices.Contains(settings, target) {
+				t.Errorf("workflow depends on %s through %s; move what it needs to one of %v", target, path, settings)
+			}
+			visit(target)
+		}
+	}
+	visit("workflow")
+}

@@ -7,44 +7,8 @@ import (
 	"github.com/weir-ml/weir/training/optim"
 )
 
-// TableSpec configures the storage of an embedding table. The zero value creates a row at its first update and keeps it
-// forever, in full precision.
-type TableSpec struct {
-	// Optimizer updates the rows. Without a name, the dense optimizer is used.
-	Optimizer optim.Spec `json:"optimizer,omitzero"`
-	// AdmitAfter is the number of references that a key needs before it gets a row. 0 is equivalent to 1.
-	AdmitAfter int `json:"admit_after,omitempty"`
-	// ExpireAfter is the number of versions after which an unreferenced row is deleted; 0 means never.
-	ExpireAfter int `json:"expire_after,omitempty"`
-	// Precision is the storage format of the values: "fp32" (or empty), "fp16" or "bf16". Optimizer state is always
-	// fp32.
-	Precision string `json:"precision,omitempty"`
-	// Memory limits the size of the rows over all partitions, in bytes; 0 means no limit.
-	Memory int64 `json:"memory,omitempty"`
-	// Disk spills the least recently used rows to disk when they exceed Memory.
-	Disk bool `json:"disk,omitempty"`
-	// Clock is the number of training steps before version 0, after a warm start. It is added to versions wherever rows
-	// depend on them: for their last use, their expiry and their rounding.
-	Clock uint64 `json:"-"`
-}
-
-// New validates the spec and returns the optimizer for the rows. dense is the optimizer of the other parameters.
-func (s TableSpec) New(dense optim.Spec) (optim.Optimizer, error) {
-	if _, ok := precisions[s.Precision]; !ok {
-		return optim.Optimizer{}, fmt.Errorf("table: unknown precision %q (available: fp32, fp16, bf16)", s.Precision)
-	}
-	if s.Disk && s.Memory == 0 {
-		return optim.Optimizer{}, errors.New("table: 'disk' requires the 'memory' setting, which limits the size of the rows kept in RAM")
-	}
-	if s.Optimizer.Name == "" {
-		return optim.New(dense)
-	}
-	o, err := optim.ForRows(s.Optimizer)
-	if err != nil {
-		return o, fmt.Errorf("table: %w", err)
-	}
-	return o, nil
-}
+// TableSpec configures the storage of an embedding table.
+type TableSpec = optim.TableSpec
 
 // ErrFull reports that a table exceeds its memory limit. Rows are never evicted, so the training job fails (S8).
 var ErrFull = errors.New("the table is full")

@@ -8,7 +8,6 @@ import (
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
-	"github.com/weir-ml/weir/training/shard"
 )
 
 // TrainConfig holds the settings of a training job, with references resolved and defaults filled in.
@@ -17,7 +16,7 @@ type TrainConfig struct {
 	Model     model.Spec         `json:"model"`
 	Optimizer optim.Spec         `json:"optimizer"`
 	// Table configures the embedding table of the categorical features.
-	Table shard.TableSpec `json:"table,omitzero"`
+	Table optim.TableSpec `json:"table,omitzero"`
 	// Catalog makes the model a retrieval model, and Negatives selects its negative examples.
 	Catalog   *training.Catalog  `json:"catalog,omitempty"`
 	Negatives training.Negatives `json:"negatives,omitzero"`
