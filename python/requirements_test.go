@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/test/python"
 )
 
@@ -19,6 +20,7 @@ func FuzzRequirementsScanner(f *testing.F) {
 	}
 	f.Add(int64(1))
 	f.Fuzz(func(t *testing.T, seed int64) {
+		budget.FullOnly(t)
 		command := exec.CommandContext(t.Context(), interpreter, "-B", filepath.Join(packageDir, "testdata", "requirements.py"), fmt.Sprint(seed))
 		command.Dir, command.Env = t.TempDir(), append(os.Environ(), "PYTHONPATH="+packageDir)
 		if output, err := command.CombinedOutput(); err != nil {

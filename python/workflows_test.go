@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/test/python"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -69,6 +70,9 @@ func TestDefinitionErrorsReportTheirLine(t *testing.T) {
 		"no step":             {"pass", "the workflow has no steps"},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "wrong kind" {
+				budget.FullOnly(t)
+			}
 			dir := t.TempDir()
 			text := "import weir\nfrom flats import clean, halve\n\n@weir.workflow\ndef wrong(raw: weir.Table, rate: float):\n    " + test.body + "\n"
 			flats, err := os.ReadFile("testdata/flats.py")

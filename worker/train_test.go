@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -115,7 +116,7 @@ func TestRollbackRestoresOptimizerState(t *testing.T) {
 
 func TestBrokenConnectionsDoNotChangeResult(t *testing.T) {
 	want := trainWithoutFaults(t)
-	for seed := range uint64(5) {
+	for seed := range budget.Size[uint64](2, 5) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := newGang(t, trainConfig(t))

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker"
 	"github.com/weir-ml/weir/workflow"
@@ -156,7 +157,7 @@ func TestBestVersionIsIndependentOfFaults(t *testing.T) {
 		g.begin(1, 1)
 		want = g.waitValidated(t)
 	})
-	for seed := range uint64(12) {
+	for seed := range budget.Size[uint64](3, 12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				random := rand.New(rand.NewPCG(seed, 1))

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
@@ -175,7 +176,7 @@ func randomSettings(random *rand.Rand) workflow.TrainConfig {
 // Jobs that are chained by from have the same digest as one job over the same steps. The chain reads daily files, a
 // growing directory or shuffled epochs, and changes the number of partitions between jobs.
 func TestChainedJobsEqualOneJob(t *testing.T) {
-	seeds := soak.Size(uint64(45), 1500)
+	seeds := soak.Size(budget.Size[uint64](9, 45), 1500)
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -153,7 +154,7 @@ func (h *scheduleHistory) act() {
 // each trigger of the schedule after it, has exactly one run or one alert (V13, V14).
 func TestEveryIntervalHasOneRunOrOneAlert(t *testing.T) {
 	t.Parallel()
-	histories, backfilled := soak.Size(200, 1000), 0
+	histories, backfilled := soak.Size(budget.Size(30, 200), 1000), 0
 	for seed := range uint64(histories) {
 		h := &scheduleHistory{log: newLog(), t: t, random: rand.New(rand.NewPCG(seed, 0)), runs: make(map[string][]*weirv1.LogicalTime)}
 		h.now = time.Date(2026, 3, 20, 0, 0, 0, 0, time.UTC) // The clocks change on March 29.

@@ -13,6 +13,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/budget"
 )
 
 // nightly is a cluster with one schedule of that name. Virtual time starts on 2000-01-01 at midnight UTC.
@@ -97,7 +98,7 @@ func TestBackfillRunsEachIntervalOnceDespiteLeaderChanges(t *testing.T) {
 		n.network.SetLatency(5 * time.Millisecond)
 		n.backfill(&weirv1.StartBackfillRequest{From: "1999-09-01", To: "1999-11-29", Concurrency: 3})
 		rng := random.New(random.NewPCG(1, 0))
-		for kill := range 20 {
+		for kill := range budget.Size(4, 20) {
 			// Stop the leader just after a run has ended, while it is submitting the next one.
 			for done := n.progress().Succeeded; n.progress().Succeeded == done && done < 90; {
 				<-time.After(50 * time.Millisecond)

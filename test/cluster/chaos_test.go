@@ -10,6 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -18,7 +19,7 @@ import (
 func TestTrainingSurvivesManyFaults(t *testing.T) {
 	t.Parallel()
 	digest := referenceDigest(t)
-	seeds := []uint64{1, 2, 3}
+	seeds := budget.Size([]uint64{1}, []uint64{1, 2, 3})
 	for range soak.Size(0, 20) {
 		seeds = append(seeds, rand.Uint64N(1_000_000))
 	}

@@ -28,6 +28,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/memnet"
 	"github.com/weir-ml/weir/internal/test/soak"
@@ -444,7 +445,7 @@ func TestSingleFaultDoesNotChangeDigest(t *testing.T) {
 func TestTrainingSurvivesAKillAtAnyMoment(t *testing.T) {
 	t.Parallel()
 	digest := referenceDigest(t)
-	step := soak.Size(90*time.Millisecond, 7*time.Millisecond)
+	step := soak.Size(budget.Size(270*time.Millisecond, 90*time.Millisecond), 7*time.Millisecond)
 	victims := []string{"ps/0", "worker/0", "ps/1", "worker/1"}
 	for i, delay := 0, time.Duration(0); delay < 540*time.Millisecond; i, delay = i+1, delay+step {
 		victim := victims[i%len(victims)]

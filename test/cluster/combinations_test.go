@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 )
 
@@ -43,6 +44,7 @@ func TestRetryOfAReusedLoopLeavesTheItemsOfTheSourceRunAlone(t *testing.T) {
 
 // The index of the item is not its position in the loop's window. The team is not the default one.
 func TestReproduceReplaysASearchInALargeLoop(t *testing.T) {
+	budget.FullOnly(t)
 	t.Parallel()
 	const spec = `{apiVersion: weir/v1, kind: Workflow, name: nested, steps: {outer: {each: 0..1000, steps: {trial: {
   when: each == 500, each: {x: 0.0..1.0}, search: {sampler: tpe, samples: 20, prune: {metric: lowest loss}}, best: lowest loss,

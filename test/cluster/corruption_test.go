@@ -12,6 +12,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/test/budget"
 )
 
 // largestObject returns the key of the largest object in a directory.
@@ -75,6 +76,9 @@ func TestCorruptCheckpointFallsBackToPrevious(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "bit flip in a chunk" {
+				budget.FullOnly(t)
+			}
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 1)
 				c.network.SetLatency(5 * time.Millisecond)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 )
 
@@ -77,6 +78,7 @@ func minCopySpread(step *weirv1.Step) int {
 // TestCopiesAreRebalancedWhenANodeReturns forces all servers onto one node by taking the other out of service. When
 // that node returns, a server must move there, so that the job survives the loss of the first node.
 func TestCopiesAreRebalancedWhenANodeReturns(t *testing.T) {
+	budget.FullOnly(t)
 	t.Parallel()
 	spec := edit.First(withCopies, "epochs: 3", "epochs: 40")
 	drain := func(c *cluster, n *launcher) (restore func()) {

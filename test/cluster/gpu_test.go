@@ -13,6 +13,7 @@ import (
 
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/budget"
 )
 
 // gpuTracker records which running tasks can see each GPU, and fails the test if two gangs share one.
@@ -72,7 +73,8 @@ steps:
 func TestGPUsAreNeverDoubleAllocated(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		const gpus, runs = 4, 24
+		const gpus = 4
+		runs, rounds := budget.Size(12, 24), budget.Size(2, 6)
 		c := newCluster(t, 1)
 		tracker := &gpuTracker{t: t, holders: make(map[string][]string)}
 		c.onTaskStart = tracker.taskStarted
@@ -93,7 +95,7 @@ func TestGPUsAreNeverDoubleAllocated(t *testing.T) {
 			submitted = append(submitted, c.submit(client, fmt.Sprintf(gpuSpec, 1+i%2, 20+7*i, gang), nil).Id)
 		}
 		ctx := t.Context()
-		for round := range 6 {
+		for round := range rounds {
 			time.Sleep(20 * time.Second)
 			node, other := nodes[round%3], nodes[(round+1)%3]
 			switch round % 3 {

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -11,6 +12,7 @@ import (
 // The surviving trial must be bit-for-bit identical to the same trial without halving, even with a learning rate
 // schedule that spans the whole job and with best-checkpoint selection.
 func TestHalvingMatchesUninterruptedTraining(t *testing.T) {
+	budget.FullOnly(t)
 	t.Parallel()
 	fullSpec := edit.All(sweepSpec,
 		"[8, 16, 32, 64]", "[8, 16, 32]", "[0.001, 0.003, 0.01, 0.03, 0.1]", "[0.001, 0.01, 0.1]",

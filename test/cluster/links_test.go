@@ -9,6 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 )
 
@@ -58,11 +59,11 @@ func TestTrainingRoutesAroundAFailedLink(t *testing.T) {
 	t.Parallel()
 	const clipped = ", clip_norm: 0.5"
 	digests := make(map[string]string)
-	for _, model := range []string{"", clipped} {
+	for _, model := range budget.Size([]string{""}, []string{"", clipped}) {
 		run, _ := trainWithFailedLink(t, "workers: 2"+model)
 		digests[model] = run.Steps[1].Outputs["digest"]
 	}
-	for _, test := range []struct {
+	for i, test := range []struct {
 		name, settings, model, a, b string
 		waits                       bool
 	}{
@@ -74,6 +75,9 @@ func TestTrainingRoutesAroundAFailedLink(t *testing.T) {
 		{"two only copies that exchange norms", "workers: 2, copies: 1", clipped, "/ps/0/", "/ps/2/", true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
+			if i >= 2 {
+				budget.FullOnly(t)
+			}
 			run, waited := trainWithFailedLink(t, test.settings+test.model, test.a, test.b)
 			step := run.Steps[1]
 			if got := step.Outputs["digest"]; got != digests[test.model] {

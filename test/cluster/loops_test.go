@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/budget"
 )
 
 // loopSpec loops over a list input. To keep the test short, only every hundredth item starts a process.
@@ -36,7 +37,7 @@ func loopInputs(count, limit int) map[string]string {
 
 func TestLoopToleratesFailuresAcrossALeaderChange(t *testing.T) {
 	t.Parallel()
-	for _, count := range []int{200, 1010} {
+	for _, count := range budget.Size([]int{200}, []int{200, 1010}) {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCluster(t, 3)
 			c.startNode("n1")

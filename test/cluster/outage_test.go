@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
@@ -83,7 +84,7 @@ func TestStalledAgentOrLeaderLosesNoTasks(t *testing.T) {
 	if soak.Enabled() {
 		pauses = append(pauses, 5*time.Second, 20*time.Second, time.Minute)
 	}
-	for _, target := range []string{"agent", "leader"} {
+	for _, target := range budget.Size([]string{"leader"}, []string{"agent", "leader"}) {
 		for _, pause := range pauses {
 			t.Run(fmt.Sprintf("%s for %v", target, pause), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
@@ -106,7 +107,7 @@ func (c *cluster) preemptRepeatedly(client *control.Client, spec string, times u
 
 func TestPreemptionKeepsDigestAndRepeatsNoStep(t *testing.T) {
 	t.Parallel()
-	times := soak.Size(uint32(6), 50)
+	times := soak.Size(budget.Size[uint32](2, 6), 50)
 	spec := oneCPUTraining(2*int(times) + 2)
 	digest := digestAlone(t, spec)
 	withCluster(t, 1, []uint32{4}, func(c *cluster, client *control.Client, _ []*launcher) {
@@ -195,7 +196,7 @@ func TestElasticJobUsesAndReleasesIdleCapacity(t *testing.T) {
 // its last checkpoint.
 func TestRandomPreemptionsAndKillsDoNotChangeDigest(t *testing.T) {
 	t.Parallel()
-	seeds := soak.Size(uint64(2), 40)
+	seeds := soak.Size(budget.Size[uint64](1, 2), 40)
 	modes := []string{"mode: sync", "model_parallel: {shards: 2}\n      model: {layers: [{type: dense, units: 8}]}"}
 	digests := make([]string, len(modes))
 	for seed := range seeds {

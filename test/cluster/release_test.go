@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/test/budget"
 )
 
 var record = flag.Bool("record", false, "record the data directory of a cluster in the middle of a training job")
@@ -50,7 +51,7 @@ func TestResumesDataOfEarlierReleases(t *testing.T) {
 	if err != nil || len(releases) == 0 {
 		t.Fatalf("no release: %v", err)
 	}
-	for _, release := range releases {
+	for _, release := range budget.Size(releases[len(releases)-1:], releases) {
 		t.Run(filepath.Base(release), func(t *testing.T) {
 			digest, err := os.ReadFile(filepath.Join(release, "digest"))
 			if err != nil {

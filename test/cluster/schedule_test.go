@@ -16,6 +16,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 
@@ -51,7 +52,7 @@ func TestSchedulesFireExactlyOnce(t *testing.T) {
 		c.schedule(ctx, client, "by-run", `{run: by-data}`)
 		start := time.Now().Truncate(time.Minute)
 
-		kills := soak.Size(8, 20)
+		kills := soak.Size(budget.Size(2, 8), 20)
 		rng := random.New(random.NewPCG(1, 0))
 		for i := range kills {
 			leader := c.leader()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -44,6 +45,7 @@ steps:
 
 // TestFaultsDoNotChangeSweepResult kills a process in half of 20 trials. All scores and the winner must be unchanged.
 func TestFaultsDoNotChangeSweepResult(t *testing.T) {
+	budget.FullOnly(t)
 	t.Parallel()
 	baseline, _ := runSweep(t, sweepSpec, false)
 	faulted, killed := runSweep(t, sweepSpec, true)

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/internal/runtime/trainspec"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/model"
@@ -247,7 +248,7 @@ func TestTreesSurviveKills(t *testing.T) {
 	t.Parallel()
 	inputs := treesInputs(t, 500)
 	for seed := range soak.Size(uint64(1), 4) {
-		for _, gang := range treesGangs {
+		for _, gang := range budget.Size(treesGangs[:1], treesGangs) {
 			t.Run(fmt.Sprint(gang, " seed ", seed), func(t *testing.T) {
 				job := treesJob{label: "late", model: "{trees: {rounds: 60, leaves: 6}}", settings: gang + " checkpoint_every: 2,"}
 				killWhileTraining(t, job, inputs, seed, 1)

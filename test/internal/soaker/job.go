@@ -66,7 +66,7 @@ func (j job) scripts() (setup, run string) {
 		// the simulator. The benchmarks' tests are too slow under the race detector.
 		packages := `$(go list -f '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' ` + j.race +
 			` | grep -E '[[ /]sync[]/ ]' | cut -d ' ' -f 1 | grep -vE '/(coordinator/state|training/sim|cmd/weir/internal/bench)$')`
-		return "CGO_ENABLED=1 " + compile + "-race " + packages, "CGO_ENABLED=1 " + goTest + "-race -short -skip ^TestPython " + packages
+		return "CGO_ENABLED=1 " + compile + "-race " + packages, "CGO_ENABLED=1 CI=true " + goTest + "-race -short -skip ^TestPython " + packages
 	}
 	packages := "./" + strings.Join(slices.Sorted(maps.Keys(j.tests)), " ./")
 	setup, environment := "make build && "+compile+packages, soak.Variable+`=1 WEIR_TEST_BINARY="$PWD/bin/weir" `

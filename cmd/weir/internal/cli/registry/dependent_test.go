@@ -10,12 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 var chosenLoss = regexp.MustCompile(`(?m)^  \w+ +(\S+) .*\(chosen\)$`)
 
 func TestInitOnDependentRecords(t *testing.T) {
+	budget.FullOnly(t)
 	// level returns a fixed random number for each key.
 	level := func(key int) float64 { return rand.New(rand.NewPCG(uint64(key), 7)).NormFloat64() }
 	for name, c := range map[string]struct {
