@@ -1,4 +1,4 @@
-package taskenv
+package agent_test
 
 import (
 	"slices"
@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/taskenv"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
 func TestThreadCountFollowsCPURequest(t *testing.T) {
-	got := filterVariables(WithThreads([]string{"MKL_NUM_THREADS=9"}, 2500), "OMP", "MKL")
+	got := filterVariables(taskenv.WithThreads([]string{"MKL_NUM_THREADS=9"}, 2500), "OMP", "MKL")
 	if got != "MKL_NUM_THREADS=9 OMP_NUM_THREADS=3" {
 		t.Errorf("environment for 2.5 CPUs = %s", got)
 	}
@@ -32,7 +33,7 @@ func filterVariables(environment []string, prefixes ...string) string {
 func TestSecretsDoNotConfigureWorkers(t *testing.T) {
 	for role, want := range map[weirv1.Role]bool{weirv1.Role_ROLE_COMMAND: true, weirv1.Role_ROLE_WORKER: false} {
 		launch := process.Launch{Spec: &weirv1.TaskSpec{Role: role, Secrets: []*weirv1.TaskSecret{{Variable: "AWS_ENDPOINT_URL", Value: []byte("value")}}}}
-		hidden, err := SecretsOf(launch.Spec)
+		hidden, err := taskenv.SecretsOf(launch.Spec)
 		if err != nil {
 			t.Fatal(err)
 		}

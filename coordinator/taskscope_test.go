@@ -1,9 +1,10 @@
-package taskscope
+package coordinator_test
 
 import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/taskscope"
 )
 
 func TestTaskReportsOnlyOnItsOwnRun(t *testing.T) {
@@ -14,7 +15,7 @@ func TestTaskReportsOnlyOnItsOwnRun(t *testing.T) {
 			{Report: &weirv1.TaskReport_Damage{Damage: &weirv1.CheckpointDamage{Training: training}}},
 			{Report: &weirv1.TaskReport_Copy{Copy: &weirv1.CopyReport{Training: training}}},
 		} {
-			if err := CheckTraining("r/train/1/worker/0/1", report); (err == nil) != allowed {
+			if err := taskscope.CheckTraining("r/train/1/worker/0/1", report); (err == nil) != allowed {
 				t.Errorf("%v: got %v", report, err)
 			}
 		}
@@ -26,7 +27,7 @@ func TestExportRegistersOnlyFilesInItsScope(t *testing.T) {
 	for prefix, allowed := range map[string]bool{
 		"models/own/1": true, "models/shared/1": true, "models/shared/2": false, "models/other/1": false, "models/own/../other/1": false,
 	} {
-		if err := CheckExport(spec, map[string]string{"model": `{"name": "own", "prefix": "` + prefix + `"}`}); (err == nil) != allowed {
+		if err := taskscope.CheckExport(spec, map[string]string{"model": `{"name": "own", "prefix": "` + prefix + `"}`}); (err == nil) != allowed {
 			t.Errorf("%s: got %v", prefix, err)
 		}
 	}

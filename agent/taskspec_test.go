@@ -1,8 +1,9 @@
-package taskspec
+package agent_test
 
 import (
 	"testing"
 
+	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
@@ -18,7 +19,7 @@ func TestCPUShare(t *testing.T) {
 		{"a worker without a request", weirv1.Role_ROLE_WORKER, 0, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := CPUShare(&weirv1.TaskSpec{Role: c.role, Resources: &weirv1.Resources{CpuMillis: c.millis}}); got != c.want {
+			if got := taskspec.CPUShare(&weirv1.TaskSpec{Role: c.role, Resources: &weirv1.Resources{CpuMillis: c.millis}}); got != c.want {
 				t.Errorf("got %d, want %d", got, c.want)
 			}
 		})

@@ -1,4 +1,4 @@
-package progress
+package coordinator_test
 
 import (
 	"testing"
@@ -6,10 +6,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/core/progress"
 )
 
 func TestReachedReportsCurrentAttempt(t *testing.T) {
-	p := NewTracker(func(string) {})
+	p := progress.NewTracker(func(string) {})
 	for _, version := range []uint64{100, 140} {
 		p.Record("A/train/2/worker/0/1", &weirv1.Progress{Version: version})
 	}

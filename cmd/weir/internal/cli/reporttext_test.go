@@ -1,10 +1,11 @@
-package reporttext
+package cli_test
 
 import (
 	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/reporttext"
 	"github.com/weir-ml/weir/internal/model/evaluation"
 )
 
@@ -19,7 +20,7 @@ func reportOf(probability float64) *evaluation.Report {
 
 func TestClassNamesCannotControlTheTerminal(t *testing.T) {
 	r := reportOf(0.7)
-	for _, text := range []string{Full("a", r), SideBySide("a", "b", r, r)} {
+	for _, text := range []string{reporttext.Full("a", r), reporttext.SideBySide("a", "b", r, r)} {
 		if strings.Contains(text, "\x1b") || !regexp.MustCompile(`\[2Jyes +1 +1\n`).MatchString(text) {
 			t.Errorf("expected a row of the confusion matrix and no escape sequence, got\n%s", text)
 		}
@@ -29,11 +30,11 @@ func TestClassNamesCannotControlTheTerminal(t *testing.T) {
 func TestBetterModelIsNamedOnlyOnEqualRecords(t *testing.T) {
 	a, b := reportOf(0.99), reportOf(0.7)
 	verdict := regexp.MustCompile(`log_loss .* second\n`)
-	if text := SideBySide("first", "second", a, b); !verdict.MatchString(text) {
+	if text := reporttext.SideBySide("first", "second", a, b); !verdict.MatchString(text) {
 		t.Errorf("the lower loss is not named as better:\n%s", text)
 	}
 	b.Data.Digest = "other"
-	if text := SideBySide("first", "second", a, b); verdict.MatchString(text) {
+	if text := reporttext.SideBySide("first", "second", a, b); verdict.MatchString(text) {
 		t.Errorf("a model is named as better on other records:\n%s", text)
 	}
 }
@@ -43,7 +44,7 @@ func TestPinballLossesAreComparedOnlyAtOneQuantile(t *testing.T) {
 		return &evaluation.Report{Quantile: quantile, Metrics: map[string]float64{evaluation.PinballLoss: loss}}
 	}
 	for quantile, want := range map[float64]bool{0.9: true, 0.5: false} {
-		text := SideBySide("first", "second", report(0.9, 2), report(quantile, 1))
+		text := reporttext.SideBySide("first", "second", report(0.9, 2), report(quantile, 1))
 		if regexp.MustCompile(`pinball_loss .* second\n`).MatchString(text) != want {
 			t.Errorf("quantile %v:\n%s", quantile, text)
 		}
@@ -53,7 +54,7 @@ func TestPinballLossesAreComparedOnlyAtOneQuantile(t *testing.T) {
 func TestMetricsOfDifferentClassesAreNotCompared(t *testing.T) {
 	a, b := reportOf(0.99), reportOf(0.7)
 	b.Positive, b.Metrics["precision"] = "no", 0.5
-	text := SideBySide("first", "second", a, b)
+	text := reporttext.SideBySide("first", "second", a, b)
 	for _, want := range []string{`second: .*positive class no\n`, `\n  precision +1 +0.5 +- +-\n`, `log_loss .* second\n`} {
 		if !regexp.MustCompile(want).MatchString(text) {
 			t.Errorf("no match for %s in\n%s", want, text)
@@ -73,7 +74,7 @@ func TestMismatchSaysWhatDiffers(t *testing.T) {
 	} {
 		b := reportOf(0.7)
 		change(b)
-		if got := Mismatch("a", "b", reportOf(0.9), b); !regexp.MustCompile(want).MatchString(got) {
+		if got := reporttext.Mismatch("a", "b", reportOf(0.9), b); !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("got %q, want a match for %s", got, want)
 		}
 	}
@@ -83,7 +84,7 @@ func TestRequestedMetricsAreShown(t *testing.T) {
 	for _, name := range []string{"ndcg@5", "mrr", "normalized_entropy"} {
 		r := reportOf(0.7)
 		r.Metrics[name] = 0.125
-		for _, text := range []string{Full("a", r), SideBySide("a", "b", reportOf(0.7), r)} {
+		for _, text := range []string{reporttext.Full("a", r), reporttext.SideBySide("a", "b", reportOf(0.7), r)} {
 			if !regexp.MustCompile(`\n  ` + name + ` .*0.125`).MatchString(text) {
 				t.Errorf("no row for %s in\n%s", name, text)
 			}
@@ -96,7 +97,7 @@ func TestTweedieDeviancesAreComparedOnlyAtOnePower(t *testing.T) {
 		return &evaluation.Report{VariancePower: power, Metrics: map[string]float64{evaluation.TweedieDeviance: loss}}
 	}
 	for power, want := range map[float64]bool{1.5: true, 1.2: false} {
-		text := SideBySide("first", "second", report(1.5, 2), report(power, 1))
+		text := reporttext.SideBySide("first", "second", report(1.5, 2), report(power, 1))
 		if regexp.MustCompile(`tweedie_deviance .* second\n`).MatchString(text) != want {
 			t.Errorf("power %v:\n%s", power, text)
 		}

@@ -1,4 +1,4 @@
-package timeline
+package explain_test
 
 import (
 	"strings"
@@ -6,6 +6,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/explain/timeline"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
@@ -52,7 +53,7 @@ func TestAttemptsAndPauses(t *testing.T) {
 			newEvent(1050, "", "succeeded"),
 		},
 	}
-	times := Of(run, noon.Add(time.Hour))
+	times := timeline.Of(run, noon.Add(time.Hour))
 	if len(times.Steps) != 2 || times.Steps[0].Step != "load" {
 		t.Fatalf("steps are %v", times.Steps)
 	}
@@ -75,7 +76,7 @@ func TestActiveRun(t *testing.T) {
 		State: weirv1.RunState_RUN_STATE_RUNNING, Steps: []*weirv1.Step{{Name: "train"}},
 		Events: []*weirv1.Event{newEvent(0, "", "is running"), newEvent(0, "train", "is queued")},
 	}
-	times := Of(run, noon.Add(time.Minute))
+	times := timeline.Of(run, noon.Add(time.Minute))
 	if got := formatSpans(times.Steps[0]); got != "waited 0-" || times.End.AsTime() != noon.Add(time.Minute) || times.Summary != "1 min of waiting so far" {
 		t.Errorf("%s until %v: %s", got, times.End.AsTime(), times.Summary)
 	}
@@ -90,7 +91,7 @@ func TestTruncatedEventsFallBackToStep(t *testing.T) {
 		}},
 		Events: []*weirv1.Event{newEvent(900, "train", "failed: no"), newEvent(900, "", "failed")},
 	}
-	if got := formatSpans(Of(run, noon).Steps[0]); got != "waited 1-3, worked 3-15m0 failed" {
+	if got := formatSpans(timeline.Of(run, noon).Steps[0]); got != "waited 1-3, worked 3-15m0 failed" {
 		t.Error(got)
 	}
 }
