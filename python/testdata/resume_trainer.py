@@ -17,6 +17,7 @@ import torch
 import transformers
 import weir
 from transformers.trainer_utils import get_last_checkpoint
+from weir.callbacks.trainer import _differences
 
 EPOCHS, BATCHES = 4, 4
 WITHIN_EPOCH = "a dataset or collator draws"
@@ -38,7 +39,7 @@ STATELESS = """
 """
 # These upload a copy of a finished checkpoint, which a restart does not read.
 UPLOADS = "push_to_hub hub_always_push hub_model_id hub_private_repo hub_revision hub_strategy hub_token"
-# These change the content of a checkpoint, but only on GPUs. docs/reference/deep-learning.md lists them as untested.
+# These change the content of a checkpoint, but only on GPUs. They get a note.
 NEED_GPUS = "deepspeed fp16 fsdp fsdp_config parallelism_config"
 
 checked: set[str] = set()
@@ -196,6 +197,11 @@ noted("draws another order", train_sampling_strategy="group_by_length", **within
 noted("draws another order", accelerator_config={"use_seedable_sampler": False}, **within)
 noted("remove dataloader_persistent_workers", noise=0.1, dataloader_num_workers=1, dataloader_persistent_workers=True)
 noted("depends on timing", by_chance=True, dataloader_num_workers=2, dataloader_in_order=False)
+
+for name in set(NEED_GPUS.split()) - {"fsdp_config"}:  # It has no effect without fsdp.
+    arguments = transformers.TrainingArguments(use_cpu=True, report_to=[])
+    setattr(arguments, name, True)
+    assert [name in cause for cause, _ in _differences(arguments, transformers.TrainerState(epoch=1))] == [True], name
 
 refused(save_only_model=True)
 refused(save_only_model=True, save_strategy="no", enable_jit_checkpoint=True)

@@ -71,3 +71,18 @@ func TestTrainOnTableFromPython(t *testing.T) {
 		}
 	}
 }
+
+// The default address of a client may belong to another service, so the records must not go there.
+func TestPredictFromPythonWithoutDeployments(t *testing.T) {
+	t.Parallel()
+	python, err := exec.LookPath("python3")
+	if err != nil {
+		t.Skip("SKIPPED: python3 is not installed")
+	}
+	// Without the class Client, a regression cannot send a request.
+	const program = "import weir.cluster\nweir.cluster.Client = None\nweir.predict('flats', {'rooms': 2})"
+	environment := append(newCluster(t).environment, "PYTHONPATH="+absPath(t, "..", "..", "python"), "PYTHONDONTWRITEBYTECODE=1")
+	if r := run(t, python, environment, "-c", program); !strings.Contains(r.stderr, "NotFound: deployment flats: not found") {
+		t.Errorf("exit code %d\n%s", r.code, r.stderr)
+	}
+}

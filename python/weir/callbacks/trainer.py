@@ -116,6 +116,9 @@ def _differences(args: Any, state: Any) -> Iterator[tuple[str, str]]:
         yield "the random state of the data loader's workers was not restored", "remove dataloader_persistent_workers"
     if args.dataloader_num_workers > 1 and not getattr(args, "dataloader_in_order", True):
         yield "the order of batches depends on timing", "remove dataloader_in_order=False"
+    for name in ("deepspeed", "fp16", "fsdp", "parallelism_config"):  # They need GPUs.
+        if getattr(args, name, None):
+            yield f"Weir has not verified what a checkpoint restores with {name}", "check your script with 'weir drill'"
 
     by_epoch = 'set save_strategy="epoch"'
     by_length = getattr(args, "train_sampling_strategy", "") == "group_by_length" or getattr(args, "group_by_length", False)
