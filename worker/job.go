@@ -21,7 +21,8 @@ type job interface {
 
 	// awaitStep waits for the data of the step that reads a version. It returns false if that version is the last.
 	awaitStep(ctx context.Context, version uint64) (more bool, err error)
-	// beforeStep runs while no partition can publish the next version. It returns false to end the job early.
+	// beforeStep does what needs the current version, such as scoring it: no partition can replace that version until this
+	// worker contributes. It returns false to end the job early.
 	beforeStep(ctx context.Context, version uint64) (more bool, err error)
 	// yield precedes each step of a preempted job. It returns nil if that step is still needed, and otherwise blocks until
 	// the worker is stopped or reassigned.
@@ -134,7 +135,7 @@ func (j *gradientJob) published(step *trainingStep) error {
 	if step.summary.Frozen {
 		j.recordRequest(step)
 	}
-	if step.summary.Frozen && step.digests {
+	if step.summary.Frozen && step.completesCheckpoint {
 		if err := j.digestCheckpoint(next); err != nil {
 			return err
 		}

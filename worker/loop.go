@@ -30,14 +30,15 @@ type trainingStep struct {
 	// wantsCheckpoint is this worker's decision about the next version. freeze asks the servers for that checkpoint, which
 	// only a worker with replica 0 may do (H1).
 	wantsCheckpoint, freeze bool
-	// holdsLead is set if the lead worker may be late on purpose, so that no other may compute replica 0 in its place (T3).
-	holdsLead  bool
-	start, end time.Time // of the computation
+	// forbidsSpeculation is set if the lead worker may stop the job by not contributing. No other worker must then compute
+	// replica 0 in its place (T3).
+	forbidsSpeculation bool
+	start, end         time.Time // of the computation
 
 	// These are known once the next version is published.
 	summary paramserver.Summary
-	// digests is set if this worker completes the checkpoint of that version, provided that the servers have frozen it.
-	digests bool
+	// completesCheckpoint is set if this worker reports the digest of that version, provided that the servers have frozen it.
+	completesCheckpoint bool
 }
 
 // run trains from the newest version that all partitions have to the last one. The lead worker then returns the job's
@@ -144,7 +145,7 @@ func (l *loop) beginWait(step *trainingStep) {
 		l.cfg.Faults.Spoil(fault.Pushing, step.version, step.contributions[0].Gradient)
 	}
 	computeTime := step.end.Sub(step.start)
-	if step.holdsLead || l.orders.preempted.Load() {
+	if step.forbidsSpeculation || l.orders.preempted.Load() {
 		computeTime = noSpeculation
 	}
 	l.speculator.beginWait(step.version, step.wantsCheckpoint, computeTime)
@@ -154,7 +155,7 @@ func (l *loop) beginWait(step *trainingStep) {
 func (l *loop) endWait(step *trainingStep) {
 	next := step.version + 1
 	l.meter.Step(next, len(l.assigned))
-	step.digests = l.speculator.endWait(next) || l.isLead
+	step.completesCheckpoint = l.speculator.endWait(next) || l.isLead
 	l.cfg.metrics.observeStep(step.contributions, step.end.Sub(step.start), time.Since(step.end))
 	l.cfg.Faults.At(fault.StepEnded, next)
 	l.cfg.Faults.At(fault.Published, next)
@@ -163,7 +164,7 @@ func (l *loop) endWait(step *trainingStep) {
 // conclude follows the last step. It returns errReassigned if the worker must rejoin.
 func (l *loop) conclude(ctx context.Context, job job) (outputs map[string]any, err error) {
 	l.cfg.Faults.Conclude()
-	l.meter.Set(timing.Start, true)
+	l.meter.Set(timing.Start, true) // That phase covers all time outside the steps.
 	l.reportTiming()
 	if err := l.membership.endSteps(); err != nil {
 		return nil, err

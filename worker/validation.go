@@ -73,7 +73,7 @@ func (j *validatedJob) beforeStep(ctx context.Context, version uint64) (more boo
 }
 
 func (j *validatedJob) compute(ctx context.Context, step *trainingStep) error {
-	step.holdsLead = j.isScored(step.version)
+	step.forbidsSpeculation = j.isScored(step.version)
 	return j.job.compute(ctx, step)
 }
 
@@ -85,7 +85,7 @@ func (j *validatedJob) wantsCheckpoint(version uint64) (bool, error) {
 }
 
 func (j *validatedJob) published(step *trainingStep) error {
-	step.digests = step.digests && !j.isScored(step.version+1) // Its digest is reported with its score.
+	step.completesCheckpoint = step.completesCheckpoint && !j.isScored(step.version+1) // Its digest is reported with its score.
 	return j.job.published(step)
 }
 
