@@ -164,7 +164,7 @@ func (l *loop) endWait(step *trainingStep) {
 // conclude follows the last step. It returns errReassigned if the worker must rejoin.
 func (l *loop) conclude(ctx context.Context, job job) (outputs map[string]any, err error) {
 	l.cfg.Faults.Conclude()
-	l.meter.Set(timing.Start, true) // That phase covers all time outside the steps.
+	l.meter.Set(timing.Start, true) // The time from here on belongs to no step.
 	l.reportTiming()
 	if err := l.membership.endSteps(); err != nil {
 		return nil, err
