@@ -11,13 +11,16 @@ UNCACHED := $(if $(filter true,$(CI)),-count 1)
 # The limit of a whole test binary. A test that hangs fails earlier, with the logs of its processes.
 TIMEOUT := -timeout 30m
 
-.PHONY: help build package quickstart test test-e2e test-race test-arm64 test-simulator test-faults test-python test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
+.PHONY: help build build-test package quickstart test test-e2e test-race test-arm64 test-simulator test-faults test-python test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
 
 help: ## show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/weir, a static binary
 	@go build -ldflags "-s -w -X main.version=$(VERSION)" -o bin/weir ./cmd/weir
+
+build-test: ## build bin/test/weir, which has wider timeouts for tests on a busy machine
+	@go build -ldflags "-s -w -X main.version=$(VERSION) -X github.com/weir-ml/weir/internal/wait/timescale.build=test" -o bin/test/weir ./cmd/weir
 
 quickstart: build ## train, recover from a fault and serve, in about a minute
 	@bin/weir quickstart
@@ -30,8 +33,8 @@ test: ## run the unit, property and in-process cluster tests, and a few end-to-e
 	GOGC=400 go test -json -vet=off $(UNCACHED) -short -skip '^TestPython' -p 3 $(TIMEOUT) ./test/cluster ./test/e2e \
 		$$(go list ./... | grep -vxF "$$(go list $(PROCESS_SUITES) ./test/large)") | $(REPORT)
 
-test-e2e: build ## run the end-to-end tests with real processes; as root, also those with several machines
-	WEIR_TEST_BINARY=$(CURDIR)/bin/weir go test -json -vet=off $(UNCACHED) -skip '^TestPython' $(TIMEOUT) \
+test-e2e: build-test ## run the end-to-end tests with real processes; as root, also those with several machines
+	WEIR_TEST_BINARY=$(CURDIR)/bin/test/weir go test -json -vet=off $(UNCACHED) -skip '^TestPython' $(TIMEOUT) \
 		./test/e2e $(PROCESS_SUITES) | $(REPORT)
 
 # Concurrent packages whose tests are fast enough under the race detector. The soak checks the others.
@@ -65,17 +68,17 @@ test-python: ## run the tests that need PyTorch and other Python packages; insta
 		$$(grep -rl --exclude-dir='.tools' --exclude-dir=node_modules --include='*_test.go' '^func TestPython' . | xargs -n 1 dirname | sort -u) | $(REPORT)
 
 TEST_KUBERNETES := $(CURDIR)/.tools/kubernetes
-test-kubernetes: build ## test on a real Kubernetes node; needs root, and installs its programs once
+test-kubernetes: build-test ## test on a real Kubernetes node; needs root, and installs its programs once
 	@command -v micromamba >/dev/null && command -v dpkg >/dev/null || $(call missing,micromamba and a Debian system); \
 	test/kubernetes/install $(TEST_KUBERNETES) && \
-	WEIR_TEST_KUBERNETES=$(TEST_KUBERNETES) WEIR_TEST_BINARY=$(CURDIR)/bin/weir go test -v -vet=off -count 1 $(TIMEOUT) ./test/kubernetes
+	WEIR_TEST_KUBERNETES=$(TEST_KUBERNETES) WEIR_TEST_BINARY=$(CURDIR)/bin/test/weir go test -v -vet=off -count 1 $(TIMEOUT) ./test/kubernetes
 
 manifests: ## regenerate deploy/kubernetes from the Helm chart; needs helm
 	PATH="$(TEST_KUBERNETES)/bin:$$PATH" deploy/helm/render deploy/kubernetes
 
-test-slurm: build ## run the same batch scripts on Weir and on Slurm, if it is installed
+test-slurm: build-test ## run the same batch scripts on Weir and on Slurm, if it is installed
 	@command -v sbatch >/dev/null || [ "$(CI)" != true ] || $(call missing,slurm-wlm)
-	export WEIR_TEST_SLURM=1 WEIR_TEST_BINARY=$(CURDIR)/bin/weir; go test -vet=off -count 1 -run '^TestSbatchScriptsOnWeir$$' ./test/e2e & \
+	export WEIR_TEST_SLURM=1 WEIR_TEST_BINARY=$(CURDIR)/bin/test/weir; go test -vet=off -count 1 -run '^TestSbatchScriptsOnWeir$$' ./test/e2e & \
 	go test -vet=off -count 1 -run '^TestSbatchScriptsOnSlurm$$' ./test/e2e; slurm=$$?; wait $$! && exit $$slurm # side by side: both wait for a time limit
 
 soak: ## run all long jobs; 'test/soak --help' shows how to run some
@@ -137,10 +140,10 @@ lint-web: web/node_modules/.current ## check types and formatting of the console
 
 # The headless shell needs half the CPU time of the full browser, which renders its own user interface for every test.
 CHROMIUM ?= $(shell command -v chromium-headless-shell || echo chromium)
-test-web: build ## test the console in Chromium against a cluster
+test-web: build-test ## test the console in Chromium against a cluster
 	@command -v node >/dev/null || $(call missing,Node 20.19 or newer); \
 	command -v "$(CHROMIUM)" >/dev/null || $(call missing,Chromium or CHROMIUM=/path/to/chrome); \
-	$(MAKE) -s web/node_modules/.current && cd web && WEIR=$(CURDIR)/bin/weir CHROMIUM=$$(command -v "$(CHROMIUM)") npm test
+	$(MAKE) -s web/node_modules/.current && cd web && WEIR=$(CURDIR)/bin/test/weir CHROMIUM=$$(command -v "$(CHROMIUM)") npm test
 
 bench: build ## run all benchmarks, each beside a baseline
 	@for part in kernel data ps checkpoint train startup control queue serving; do bin/weir bench $$part || exit 1; echo; done

@@ -45,6 +45,7 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/telemetry"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 )
 
 // Config describes a node and the settings that it passes to its tasks.
@@ -306,7 +307,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.supervisors.Wait()
 
 	close(a.drained)
-	timeout := time.AfterFunc(finalReportTimeout, disconnect)
+	timeout := time.AfterFunc(timescale.Of(finalReportTimeout), disconnect)
 	defer timeout.Stop()
 	connWG.Wait()
 	return nil

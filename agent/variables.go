@@ -20,6 +20,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -111,7 +112,7 @@ func (r *runner) withMLflow(ctx context.Context, spec *weirv1.TaskSpec, w *workd
 // firstReachable returns the first address that accepts connections, or else the first one. The MLflow client takes a
 // single address, and every coordinator forwards to the leader.
 func firstReachable(ctx context.Context, addresses []string) string {
-	dialer := net.Dialer{Timeout: time.Second}
+	dialer := net.Dialer{Timeout: timescale.Of(time.Second)}
 	for _, address := range addresses {
 		if conn, err := dialer.DialContext(ctx, "tcp", address); err == nil {
 			_ = conn.Close() // nothing was written

@@ -43,6 +43,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/backoff"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 )
 
@@ -101,7 +102,7 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 	var markerWG sync.WaitGroup
 	markerAttempted := make(chan struct{})
 	markerWG.Go(func() { l.writeMarker(ctx, markerAttempted) })
-	wait.Until(ctx, markerAttempted, time.Now().Add(markerTimeout))
+	wait.Until(ctx, markerAttempted, time.Now().Add(timescale.Of(markerTimeout)))
 	c.setLeading(l)
 	defer c.setLeading(nil)
 	c.logger.Info("leading", "term", l.Number())

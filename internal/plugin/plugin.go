@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 )
 
 // Config specifies the program to run.
@@ -171,7 +172,7 @@ func (p *Process) ExitError() error {
 	select {
 	case <-p.exited:
 		status = fmt.Sprintf(" (%s)", p.exitStatus) // The last output line may be unrelated to the exit.
-	case <-time.After(time.Second):
+	case <-time.After(timescale.Of(time.Second)):
 	}
 	return fmt.Errorf("exited%s: %s", status, p.output)
 }
@@ -187,7 +188,7 @@ func (p *Process) Stop() error {
 	err := p.requests.Close()
 	select {
 	case <-p.exited:
-	case <-time.After(time.Second):
+	case <-time.After(timescale.Of(time.Second)):
 		p.Kill()
 		<-p.exited
 	}

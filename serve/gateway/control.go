@@ -14,6 +14,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 )
 
 // listenControl opens the Unix socket for the agent. It atomically replaces the socket of a previous gateway, which may
@@ -70,7 +71,7 @@ func (g *Gateway) serveControl(ctx context.Context, control, listener net.Listen
 			g.cfg.Logger.Info("cannot pass the socket to another gateway", "error", err)
 		}
 	})
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: time.Second}
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: timescale.Of(time.Second)}
 	stop := context.AfterFunc(ctx, func() { _ = server.Close() })
 	defer stop()
 	_ = server.Serve(control) // It returns when ctx is done.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 )
 
 // A new gateway takes over the listening socket of a gateway whose supervisor was killed (X6). If it bound a second
@@ -67,7 +68,7 @@ func Inherit(dir, address string) (socket *os.File, err error) {
 		return nil, err
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(time.Second)) // fails only if the connection is closed
+	_ = conn.SetDeadline(time.Now().Add(timescale.Of(time.Second))) // fails only if the connection is closed
 	if _, err := io.WriteString(conn, "GET /socket HTTP/1.0\r\n\r\n"); err != nil {
 		return nil, err
 	}

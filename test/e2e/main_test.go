@@ -16,6 +16,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/inputs"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
@@ -145,7 +146,7 @@ func buildWeir(t *testing.T, level string) string {
 	if _, err := os.Stat(binary); err == nil {
 		return binary
 	}
-	build := exec.Command("go", "build", "-ldflags", "-s -w", "-o", binary, "./cmd/weir")
+	build := exec.Command("go", "build", "-ldflags", hang.LinkerFlags(), "-o", binary, "./cmd/weir")
 	build.Dir = filepath.Join("..", "..")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOAMD64="+level)
 	if output, err := build.CombinedOutput(); err != nil {

@@ -234,7 +234,7 @@ var build = sync.OnceValues(func() (string, error) {
 		return "", err
 	}
 	binary := filepath.Join(dir, "weir")
-	build := exec.Command("go", "build", "-ldflags", "-s -w", "-o", binary, "./cmd/weir")
+	build := exec.Command("go", "build", "-ldflags", hang.LinkerFlags(), "-o", binary, "./cmd/weir")
 	build.Dir = "../.."
 	if output, err := build.CombinedOutput(); err != nil {
 		return "", errors.Join(fmt.Errorf("%w\n%s", err, output), os.RemoveAll(dir))

@@ -17,6 +17,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/inputs"
 )
 
@@ -49,7 +50,8 @@ func Build(t *testing.T, command, pkg string) string {
 		t.Fatal(err)
 	}
 	binary, script := filepath.Join(dir, "weir"), filepath.Join(dir, "weir-without-proc")
-	compile := exec.CommandContext(t.Context(), "go", append(strings.Fields(command), "-overlay", overlay, "-ldflags", "-s -w", "-o", binary, pkg)...)
+	arguments := append(strings.Fields(command), "-overlay", overlay, "-ldflags", hang.LinkerFlags(), "-o", binary, pkg)
+	compile := exec.CommandContext(t.Context(), "go", arguments...)
 	compile.Dir = root
 	if output, err := compile.CombinedOutput(); err != nil {
 		t.Fatalf("go %s %s with the files for macOS: %v\n%s", command, pkg, err, output)

@@ -28,6 +28,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 )
 
 // Host is what a job needs from the node that runs it.
@@ -249,7 +250,7 @@ func (j *Job) Close() {
 	j.end()
 	j.markKilled()
 	// Let clients receive their final messages, but do not let one that has stopped reading block the shutdown.
-	timeout := time.AfterFunc(time.Second, j.server.Stop)
+	timeout := time.AfterFunc(timescale.Of(time.Second), j.server.Stop)
 	defer timeout.Stop()
 	j.server.GracefulStop()
 	if j.main == nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/series/usage"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 )
 
 const sampleInterval = time.Second
@@ -72,7 +73,7 @@ func (n *Node) Run(ctx context.Context, name string, store blob.Store, reserved 
 		}
 	}
 	wait.All(ctx, sampleLoop, saveLoop)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalSaveTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timescale.Of(finalSaveTimeout))
 	defer cancel()
 	save(ctx)
 }

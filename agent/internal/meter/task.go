@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/series/usage"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 )
 
 const (
@@ -61,7 +62,7 @@ func (n *Node) Track(spec *weirv1.TaskSpec, store blob.Store, logger *slog.Logge
 		cancel()
 		saver.Wait()
 		if time.Since(t.start) >= minSaveInterval {
-			ctx, cancel := context.WithTimeout(context.Background(), finalSaveTimeout)
+			ctx, cancel := context.WithTimeout(context.Background(), timescale.Of(finalSaveTimeout))
 			defer cancel()
 			save(ctx)
 		}

@@ -15,6 +15,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 )
 
 const (
@@ -64,7 +65,7 @@ func (r StackReader) Read(ctx context.Context) (stacks []*weirv1.RankStack) {
 		}
 		stacks = append(stacks, stack)
 	}
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timescale.Of(readTimeout))
 	defer cancel()
 	for _, p := range tree {
 		if ctx.Err() == nil && !slices.Contains(ranks, p) && isPython(p) {
@@ -108,7 +109,7 @@ func (r StackReader) dump(ctx context.Context, p proc) string {
 		p.signal(syscall.SIGCONT)
 	}
 	end, grewAt := start, time.Time{}
-	for began := time.Now(); time.Since(began) < dumpTimeout && wait.Sleep(ctx, pollInterval); {
+	for began := time.Now(); time.Since(began) < timescale.Of(dumpTimeout) && wait.Sleep(ctx, pollInterval); {
 		if size, _ := r.File.Seek(0, io.SeekEnd); size > end {
 			end, grewAt = size, time.Now()
 		} else if end > start && time.Since(grewAt) >= settleTime {

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 )
 
 // A training job that publishes no versions may be waiting for a long training step, for the blob store, or for a
@@ -113,7 +114,7 @@ func (l *probeLog) unresponsive(status stateview.TrainingStatus, stepTime, slack
 
 // timeoutFor returns the probe timeout of a process, which is roughly the cost of continuing without it.
 func timeoutFor(task stateview.TrainingTask, w stateview.TrainingStatus, stepTime time.Duration, now time.Time) time.Duration {
-	timeout := max(probeTimeout<<min(task.Lapses, maxLapses), stepTime/2)
+	timeout := max(timescale.Of(probeTimeout)<<min(task.Lapses, maxLapses), stepTime/2)
 	if !task.Redundant { // No other process can take over, so it would be replaced.
 		timeout *= 2
 	}
@@ -225,7 +226,7 @@ func (p *Prober) isOverdue(task string, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	probedAt, open := p.log.probedAt[task]
-	return open && now.Sub(probedAt) >= probeTimeout
+	return open && now.Sub(probedAt) >= timescale.Of(probeTimeout)
 }
 
 // slack is probeLog.slack.

@@ -27,6 +27,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 	"github.com/weir-ml/weir/workflow"
 	"golang.org/x/sync/errgroup"
 )
@@ -95,7 +96,7 @@ func Reuse(ctx context.Context, t *leader.Term, lookups *Lookups, pending []stat
 }
 
 func lookUp(ctx context.Context, t *leader.Term, lookups *Lookups, steps []stateview.StepResult) (found []*weirv1.Reuse) {
-	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timescale.Of(lookupTimeout))
 	defer cancel()
 	var mu sync.Mutex // guards found
 	var group errgroup.Group

@@ -17,6 +17,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 )
 
 // ErrBroken is returned if the connection to a process failed or could not be established. The request can be retried
@@ -312,7 +313,7 @@ func (c *clientConn) read(r *bufio.Reader) error {
 // keepalive pings a silent process, and closes the connection if it hangs. It counts ticks rather than elapsed time,
 // because the gateway itself may have been paused.
 func (c *clientConn) keepalive(done <-chan struct{}) {
-	ticks := time.Tick(keepaliveInterval)
+	ticks := time.Tick(timescale.Of(keepaliveInterval))
 	var framesRead uint64
 	silentTicks := 0
 	for {

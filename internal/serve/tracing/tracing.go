@@ -21,6 +21,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/weir-ml/weir/internal/serve/grpcstatus"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -43,7 +44,7 @@ func (t *Tracer) Close() {
 	if t == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), flushTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), timescale.Of(flushTimeout))
 	defer cancel()
 	_ = t.provider.Shutdown(ctx) // The process is exiting, so the spans are lost in any case.
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weir-ml/weir/internal/control/overload"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 )
 
 // Raft detects a failed leader only after one to three heartbeat timeouts, because the leader may just be slow. A dead
@@ -54,7 +55,7 @@ func (p *electionPolicy) timeouts(s raftStatus, stalls time.Duration, now time.T
 	}
 	p.term = s.term
 	slack := min(stalls+p.repeats.Slack(now), overload.MaxSlack)
-	heartbeat, election, lease = p.profile.heartbeat, p.profile.election, p.profile.lease+slack
+	heartbeat, election, lease = p.profile.heartbeat, p.profile.election, timescale.Of(p.profile.lease)+slack
 	switch {
 	case s.state == raft.Leader: // Raft derives the interval of its heartbeats from the timeout, so that must not grow.
 		return heartbeat, election, lease
@@ -62,8 +63,10 @@ func (p *electionPolicy) timeouts(s raftStatus, stalls time.Duration, now time.T
 		return p.profile.lease, p.profile.lease + slack, lease // the lowest heartbeat timeout that Raft accepts
 	case s.state == raft.Candidate: // It may become the leader at any time.
 		return heartbeat, election + slack, lease
+	case s.lastContact.IsZero(): // It has no leader to mistake for dead, so a test build starts as fast as any other.
+		return heartbeat + slack, election + slack, lease
 	}
-	return heartbeat + slack, election + slack, lease
+	return timescale.Of(heartbeat) + slack, timescale.Of(election) + slack, lease
 }
 
 // Slack returns the time by which failure detectors extend their timeouts, because this process has recently stalled.

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/timescale"
 )
 
 const (
@@ -139,7 +140,7 @@ func (s *Shipper) upToDate(head Head) bool {
 
 // drain ships the last entries of a term, so that a clean shutdown loses nothing.
 func (s *Shipper) drain(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timescale.Of(drainTimeout))
 	defer cancel()
 	head, _, err := s.source.Head()
 	if err != nil || head.Key == nil || s.stream != head.stream() || s.extent.index == 0 || s.extent.index >= head.Index {
