@@ -26,9 +26,8 @@ func TestRestoreFromTheStoreAfterTotalLoss(t *testing.T) {
 }
 
 // destroyAndRestore kills three coordinators while runs are being submitted, deletes their directories, and restores
-// the cluster from the store and the secret alone.
+// the cluster from the store and the secret alone. TestRestoreFromTheStore in test/cluster bounds the age of a lost run.
 func destroyAndRestore(t *testing.T, submissions int, interval time.Duration) {
-	const lossWindow = 5 * time.Second
 	p := startControlPlane(t, "local", threeTempDirs(t))
 	ctx, cancel := context.WithTimeout(t.Context(), 2*hang.Timeout)
 	defer cancel()
@@ -76,6 +75,7 @@ func destroyAndRestore(t *testing.T, submissions int, interval time.Duration) {
 	case <-ctx.Done():
 		t.Fatal("timed out waiting for the submissions")
 	}
+	storedBefore := time.Now() // A revocation without a warning stores all earlier entries.
 	revoke("revoked-last")
 	time.Sleep(3 * interval) // Let some submissions follow the upload that the revocation forced.
 	destroyedAt := time.Now()
@@ -120,8 +120,8 @@ func destroyAndRestore(t *testing.T, submissions int, interval time.Duration) {
 		}
 	}
 	t.Logf("%d runs acknowledged, %d lost, the oldest of them %v before the failure", len(submitted), lost, oldestLost)
-	if oldestLost > lossWindow {
-		t.Errorf("a run that was acknowledged %v before the failure is lost", oldestLost)
+	if tokens["revoked-last"] != nil && oldestLost > destroyedAt.Sub(storedBefore) {
+		t.Errorf("a run that was acknowledged before the last revocation, %v before the failure, is lost", oldestLost)
 	}
 	for user, token := range tokens {
 		client, err := control.New(control.Config{Addresses: p.addresses[:1], Token: token.Token})

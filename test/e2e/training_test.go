@@ -146,11 +146,19 @@ func TestModelParallelismDoesNotChangeResult(t *testing.T) {
 	table := newTrainingTable(t, "SPLIT\tWORKERS")
 	table.add("none\t2", want, 0)
 	for _, split := range []string{"layers", "pipeline"} {
-		got, restarts := train(t, c, "-p", "shards=2", "-p", "divide="+split, "-p", "workers=4", "--fault", fmt.Sprintf("train/worker/3@%d", want.Versions/2))
-		table.add(split+"\t4", got, restarts)
-		got.EveryVersion = want.EveryVersion // The partition boundaries differ.
-		if got != want || restarts == 0 {
-			t.Errorf("%s: %+v after %d restarts, want %+v", split, got, restarts, want)
+		// A worker that stalls loses its work to the others, and may not reach its fault in that run.
+		const maxRuns = 5
+		for runs, replaced := 0, 0; replaced == 0; runs++ {
+			if runs == maxRuns {
+				t.Fatalf("%s: no worker was replaced in %d runs", split, runs)
+			}
+			got, restarts := train(t, c, "-p", "shards=2", "-p", "divide="+split, "-p", "workers=4", "--fault", fmt.Sprintf("train/worker/3@%d", want.Versions/2))
+			table.add(split+"\t4", got, restarts)
+			got.EveryVersion = want.EveryVersion // The partition boundaries differ.
+			if got != want {
+				t.Errorf("%s: %+v after %d restarts, want %+v", split, got, restarts, want)
+			}
+			replaced = restarts
 		}
 	}
 }

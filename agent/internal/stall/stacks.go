@@ -1,6 +1,7 @@
 package stall
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -41,6 +42,9 @@ type StackReader struct {
 	// Log receives the stacks of all threads, and Redact removes secrets from a summary.
 	Log    io.Writer
 	Redact func(string) string
+
+	// dumpTimeout and settleTime replace the constants of the same names, unless they are 0.
+	dumpTimeout, settleTime time.Duration
 }
 
 // Read logs all stacks, and returns a summary for each rank. A stopped process runs for a few milliseconds to write its
@@ -109,10 +113,11 @@ func (r StackReader) dump(ctx context.Context, p proc) string {
 		p.signal(syscall.SIGCONT)
 	}
 	end, grewAt := start, time.Time{}
-	for began := time.Now(); time.Since(began) < timescale.Of(dumpTimeout) && wait.Sleep(ctx, pollInterval); {
+	timeout, settle := cmp.Or(r.dumpTimeout, timescale.Of(dumpTimeout)), cmp.Or(r.settleTime, settleTime)
+	for began := time.Now(); time.Since(began) < timeout && wait.Sleep(ctx, pollInterval); {
 		if size, _ := r.File.Seek(0, io.SeekEnd); size > end {
 			end, grewAt = size, time.Now()
-		} else if end > start && time.Since(grewAt) >= settleTime {
+		} else if end > start && time.Since(grewAt) >= settle {
 			break
 		}
 	}

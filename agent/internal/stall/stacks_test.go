@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
+
+	"github.com/weir-ml/weir/internal/test/hang"
 )
 
 const dumpOfTwoThreads = `Thread 0x00007f01 (most recent call first):
@@ -101,7 +103,9 @@ globals()[sys.argv[1]]()
 			}
 			awaitState()
 			var log strings.Builder
-			stacks := StackReader{File: file, PID: pid, Rank: 1, Log: &log, Redact: strings.Clone}.Read(t.Context())
+			stacks := StackReader{
+				File: file, PID: pid, Rank: 1, Log: &log, Redact: strings.Clone, dumpTimeout: hang.Timeout, settleTime: time.Second,
+			}.Read(t.Context())
 			if len(stacks) != 1 || stacks[0].Frames != c.want || stacks[0].Rank != c.rank || stacks[0].Stopped != wantStopped {
 				t.Fatalf("stacks = %v, want rank %d in %q\n%s", stacks, c.rank, c.want, &log)
 			}

@@ -59,8 +59,8 @@ var jobs = []job{
 		TestRunsAvoidFaultyNodes`)},
 	{name: "pauses", minutes: 5, contents: "paused processes", tests: e2e("TestPauses TestSuspendedProcessDoesNotStallTraining")},
 	{name: "overload", minutes: 4, contents: "training on an overloaded machine", tests: e2e("TestOverloadDoesNotStopTraining")},
-	{name: "coordinators", minutes: 3, contents: "leader kills, full disks and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
-		TestFullDisksLoseNoAcceptedRuns TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
+	{name: "coordinators", minutes: 3, contents: "leader kills, full disks, 500 clients and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
+		TestFullDisksLoseNoAcceptedRuns TestThunderingHerd TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
 	{name: "upgrade", minutes: 5, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
 		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestTrainingContinuesDuringUpgrade
 		TestLegacyPortsServeAfterAnUpgrade`)},
