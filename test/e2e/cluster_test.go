@@ -32,6 +32,8 @@ type cluster struct {
 	dev    *exec.Cmd
 	output bytes.Buffer // output of dev; read it only after exited is closed
 	exited chan struct{}
+	// stopPauses ends the random pauses. A test calls it before it suspends a process itself.
+	stopPauses func()
 }
 
 // startCluster starts a cluster and waits until it is ready. environment is added to that of all its processes. The
@@ -44,7 +46,7 @@ func startCluster(t *testing.T, binary, directory string, environment ...string)
 // startDev is startCluster with further flags for 'weir dev'.
 func startDev(t *testing.T, binary, directory string, flags []string, environment ...string) *cluster {
 	t.Helper()
-	c := &cluster{binary: binary, directory: directory, exited: make(chan struct{})}
+	c := &cluster{binary: binary, directory: directory, exited: make(chan struct{}), stopPauses: func() {}}
 	c.environment = baseEnvironment(filepath.Join(directory, "home"), "TMPDIR="+c.tempDir(), "WEIR_CONTEXT="+filepath.Join(directory, "context.json"))
 	c.environment = slices.Clip(append(c.environment, environment...))
 	for _, dir := range []string{c.tempDir(), filepath.Join(directory, "home")} {
@@ -77,6 +79,7 @@ func startDev(t *testing.T, binary, directory string, flags []string, environmen
 	}()
 	select {
 	case <-ready:
+		c.stopPauses = startRandomPauses(c.pausableProcesses)
 	case <-c.exited:
 		t.Fatalf("weir dev exited before the cluster was ready:\n%s", &c.output)
 	case <-time.After(hang.Timeout):
@@ -97,6 +100,7 @@ func (c *cluster) tempDir() string { return filepath.Join(c.directory, "tmp") }
 
 // stop interrupts the cluster like Ctrl-C, waits for it to exit, and reports leaked files and processes.
 func (c *cluster) stop() error {
+	c.stopPauses()
 	_ = c.dev.Process.Signal(os.Interrupt) // An earlier exit is reported below.
 	select {
 	case <-c.exited:
@@ -145,7 +149,11 @@ func (c *cluster) leakedProcesses() error {
 // processes returns the command lines of the cluster's processes by PID. It identifies them by their HOME variable,
 // which user commands inherit too. It returns none on systems without /proc.
 func (c *cluster) processes() map[int]string {
-	home := []byte("HOME=" + filepath.Join(c.directory, "home") + "\x00")
+	return processesWithHome(filepath.Join(c.directory, "home"))
+}
+
+func processesWithHome(directory string) map[int]string {
+	home := []byte("HOME=" + directory + "\x00")
 	found := make(map[int]string)
 	dirs, _ := filepath.Glob("/proc/[0-9]*") // The pattern is valid.
 	for _, dir := range dirs {

@@ -73,6 +73,7 @@ func startControlPlaneWith(t *testing.T, binary, profile string, dirs []string) 
 		p.start(id)
 	}
 	p.awaitStable()
+	t.Cleanup(startRandomPauses(p.pausableProcesses))
 	return p
 }
 

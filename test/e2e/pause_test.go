@@ -226,6 +226,8 @@ func startProber(t *testing.T, endpoint string) *prober {
 func pausableDevCluster(t *testing.T) *pausableCluster {
 	t.Helper()
 	c := pooledCluster(t)
+	c.stopPauses()
+	t.Cleanup(func() { c.stopPauses = startRandomPauses(c.pausableProcesses) }) // for the next test that gets it
 	p := &pausableCluster{nodes: 1, client: c.connect(t)}
 	find := func(command string) int {
 		for pid, line := range c.processes() {

@@ -99,6 +99,7 @@ func TestKilledDevClusterLeavesNoProcesses(t *testing.T) {
 	t.Parallel()
 	files, _ := writeStubbornDrill(t, "")
 	c := startCluster(t, files.binary, files.directory)
+	c.stopPauses()
 	c.startRun(t, filepath.Join(c.directory, "stubborn.yaml"))
 	c.killWhilePaused(t, c.dev.Process)
 	<-c.exited
