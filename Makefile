@@ -38,8 +38,7 @@ test-e2e: build-test ## run the end-to-end tests with real processes; as root, a
 		./test/e2e $(PROCESS_SUITES) | $(REPORT)
 
 # Concurrent packages whose tests are fast enough under the race detector. The soak checks the others.
-RACE ?= ./coordinator/internal/core/consensus ./internal/serve/mux ./internal/transport ./paramserver ./serve/gateway \
-	./training/server ./training/worker
+RACE ?= ./worker ./coordinator/internal/core/consensus ./internal/serve/mux ./internal/transport ./paramserver ./serve/gateway
 test-race: ## run the concurrent packages under the race detector; needs a C compiler
 	@command -v $$(go env CC) >/dev/null || $(call missing,a C compiler); \
 	CGO_ENABLED=1 go test -json -vet=off -race -short -count 1 $(TIMEOUT) $(RACE) | $(REPORT)
