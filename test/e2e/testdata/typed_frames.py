@@ -32,12 +32,13 @@ same = polars.from_pandas(table.astype({"depot": str})).with_columns(polars.col(
 
 with warnings.catch_warnings(record=True) as caught:
     warnings.simplefilter("always")
-    run = weir.train(table, label="cost", deploy="depots", settings={"split.hold_out": "last"}).wait(quiet=True)
+    run = weir.train(table, label="cost", name="depots", settings={"split.hold_out": "last"}).wait(quiet=True)
 messages = [str(warning.message) for warning in caught]
 assert any(message.startswith("column ticket: ignored.") for message in messages), messages
 assert any(message.startswith("column load: 7777777 ") for message in messages), messages
 assert run["evaluate.rmse"] < 2, run["evaluate.rmse"]  # The noise has a standard deviation of 1, and the label of about 14.
 
+weir.deploy(run, "depots")  # This is the evaluated model, whereas the argument deploy would refit it.
 records = table.drop(columns=["ticket", "cost"])
 served = numpy.array(weir.predict("depots", records)["prediction"])
 assert numpy.isclose(numpy.sqrt(numpy.mean((served - cost)[TRAINED:] ** 2)), run["evaluate.rmse"], rtol=1e-3)
