@@ -18,7 +18,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/portmux"
 	"github.com/weir-ml/weir/coordinator/internal/routesync"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"google.golang.org/grpc/codes"

@@ -2,7 +2,7 @@
 // serves users, agents and tasks while it leads, and redirects them to the leader otherwise.
 //
 // This package starts, stops and connects the components in coordinator/internal, and serves the streams of agents and
-// tasks. Decisions are made in the pure packages coordinator/state and coordinator/schedule. DESIGN.md has a map.
+// tasks. Decisions are made in the pure packages internal/state and coordinator/schedule. DESIGN.md has a map.
 //
 // Start with New and Coordinator.Run. Everything that needs leadership is created for one term, in leader.go.
 package coordinator
@@ -42,7 +42,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/retention"
 	"github.com/weir-ml/weir/coordinator/internal/service/admin"
 	"github.com/weir-ml/weir/coordinator/runs"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/fault"
@@ -51,6 +50,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/series/history"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/telemetry"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/web"

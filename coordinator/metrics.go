@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/metrics"
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
 	"github.com/weir-ml/weir/coordinator/internal/profiler"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/telemetry"
 )
 

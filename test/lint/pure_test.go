@@ -12,7 +12,7 @@ import (
 // pure packages make decisions and perform no I/O, so that they can be replayed and simulated. The rule extends to
 // everything that they import from this module.
 var pure = []string{
-	"coordinator/state", "coordinator/schedule", "coordinator/schedule/trace",
+	"internal/state", "coordinator/schedule", "coordinator/schedule/trace",
 	"coordinator/runs/filter", "coordinator/runs/summary", "coordinator/runs/tensorboard",
 	"coordinator/internal/driftsummary", "internal/state/stateview", "internal/state/runnames", "internal/model/evaluation",
 	"training", "training/codec", "training/ledger", "training/capacity", "training/profile", "training/optim", "training/server", "training/shard",

@@ -124,7 +124,7 @@ var protocolMutants = map[string][]protocolMutant{
 	},
 	"coordinator": {
 		{"the job rolls back although a joining copy is in sync (B9)", []patch{
-			{"coordinator/state/assignment.go", "current = training.Inherit(current, servers)", ""},
+			{"internal/state/assignment.go", "current = training.Inherit(current, servers)", ""},
 		}},
 		{"a deposed primary fails the job (I4)", []patch{
 			{
@@ -134,10 +134,10 @@ var protocolMutants = map[string][]protocolMutant{
 			},
 		}},
 		{"a failed link costs the last copy of a partition (L7)", []patch{
-			{"coordinator/state/late.go", `if proc.LastCopies(o.Step)[o.Task.Id] && (!late.LastCopy || late.Peer != "") {`, "if false {"},
+			{"internal/state/late.go", `if proc.LastCopies(o.Step)[o.Task.Id] && (!late.LastCopy || late.Peer != "") {`, "if false {"},
 		}},
 		{"both ends of a failed link are set aside (L7)", []patch{
-			{"coordinator/state/late.go", "if !slices.ContainsFunc(others, func(t *weirv1.Task) bool { return t.Id == late.Peer }) {", "if false {"},
+			{"internal/state/late.go", "if !slices.ContainsFunc(others, func(t *weirv1.Task) bool { return t.Id == late.Peer }) {", "if false {"},
 		}},
 	},
 }

@@ -23,7 +23,7 @@ var (
 	// restless makes the coordinators promote a backup in about half of the partitions with every assignment. That is not
 	// a bug, since the protocol must tolerate any move. It exercises moves away and back, which are otherwise too rare.
 	restless = patch{
-		"coordinator/state/assignment.go",
+		"internal/state/assignment.go",
 		"topology.LeaveToSuccessors(copies, current)\n\t}",
 		`topology.LeaveToSuccessors(copies, current)
 		}

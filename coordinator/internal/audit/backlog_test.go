@@ -14,8 +14,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/audit"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/state"
 )
 
 // sharedState is a state machine that successive leaders share.

@@ -14,10 +14,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/looppages"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"

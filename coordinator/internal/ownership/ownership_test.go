@@ -8,9 +8,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	teamscope "github.com/weir-ml/weir/internal/security/scope"
+	"github.com/weir-ml/weir/internal/state"
 )
 
 // accessFixture is the state of a TLS-only cluster, with helpers that change its access rules.

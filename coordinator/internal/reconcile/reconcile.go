@@ -18,8 +18,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/audit"
 	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
 	"github.com/weir-ml/weir/coordinator/runs"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/state"
 )
 
 // Evidence is what the blob store records about the time after a restored state.

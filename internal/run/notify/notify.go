@@ -1,5 +1,5 @@
 // Package notify defines notifications: their events, the retry policy, and the requests that carry them to a webhook.
-// It is pure. Package coordinator/state holds the outbox, and package coordinator/internal/notifier sends the requests.
+// It is pure. Package internal/state holds the outbox, and package coordinator/internal/notifier sends the requests.
 //
 // Start with Matches, which decides who is notified, and Endpoint.Request.
 package notify

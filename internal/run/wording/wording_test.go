@@ -19,7 +19,7 @@ var wrappedLiteral = regexp.MustCompile(`" ?\+\n\t+"`)
 // A failure of this test usually means that text in the replicated state was edited at its source.
 func TestStoredPhrasesExistInSource(t *testing.T) {
 	var source strings.Builder
-	for _, dir := range []string{"coordinator/state", "internal/state/*", "workflow", "workflow/internal/*", "serve/traffic"} {
+	for _, dir := range []string{"internal/state", "internal/state/*", "workflow", "workflow/internal/*", "serve/traffic"} {
 		files, _ := filepath.Glob(filepath.Join("../../..", dir, "*.go"))
 		for _, file := range files {
 			content, err := os.ReadFile(file)

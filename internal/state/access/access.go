@@ -1,5 +1,5 @@
 // Package access is the part of the replicated state that controls access: users, teams, tokens, joined machines, bucket
-// grants and secrets. A Directory reads it, and a Change applies one entry to it. Package coordinator/state calls both,
+// grants and secrets. A Directory reads it, and a Change applies one entry to it. Package internal/state calls both,
 // and its contract of determinism applies.
 package access
 

@@ -1,5 +1,5 @@
 // Package rules lists the rules of each log format, and holds what all transitions of the state machine share: the
-// reasons for rejecting an entry, and the handling of bounded lists. Package coordinator/state explains how to add a rule.
+// reasons for rejecting an entry, and the handling of bounded lists. Package internal/state explains how to add a rule.
 package rules
 
 // Rule is a feature gate for state transitions. Its value is the format that introduced the behavior. A transition

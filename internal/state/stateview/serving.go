@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/state/rules"

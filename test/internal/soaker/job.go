@@ -65,7 +65,7 @@ func (j job) scripts() (setup, run string) {
 		// A package that imports nothing from sync, even in its tests, is taken to be sequential. So are the state machine and
 		// the simulator. The benchmarks' tests are too slow under the race detector.
 		packages := `$(go list -f '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' ` + j.race +
-			` | grep -E '[[ /]sync[]/ ]' | cut -d ' ' -f 1 | grep -vE '/(coordinator/state|training/sim|cmd/weir/internal/bench)$')`
+			` | grep -E '[[ /]sync[]/ ]' | cut -d ' ' -f 1 | grep -vE '/(internal/state|training/sim|cmd/weir/internal/bench)$')`
 		return "CGO_ENABLED=1 " + compile + "-race " + packages, "CGO_ENABLED=1 CI=true " + goTest + "-race -short -skip ^TestPython " + packages
 	}
 	packages := "./" + strings.Join(slices.Sorted(maps.Keys(j.tests)), " ./")

@@ -30,9 +30,9 @@ var jobs = []job{
 		"coordinator/internal/gc": "TestMemoryDoesNotGrowWithTheStore",
 		"coordinator/schedule/replay": `TestAllJobsFinishWithoutOvercommit TestBackfillNeverMovesAReservedStart TestLargeJobDoesNotStarve
 			TestLaterWorkDoesNotDelayTheHead TestLimitsAreEnforced TestQuotasAreGuaranteed TestReplayIsDeterministic TestSharesFollowWeights`,
-		"coordinator/state": "TestEveryIntervalHasOneRunOrOneAlert",
-		"training":          "TestArrangeConvergesUnderRandomChanges",
-		"worker":            "TestChainedJobsEqualOneJob",
+		"internal/state": "TestEveryIntervalHasOneRunOrOneAlert",
+		"training":       "TestArrangeConvergesUnderRandomChanges",
+		"worker":         "TestChainedJobsEqualOneJob",
 	}},
 	{name: "statistics", minutes: 6, contents: "error rates of rollout verdicts, and autoscaling", tests: map[string]string{
 		"serve/traffic": `TestCanaries TestFalsePositiveRateIsBounded TestHalvedConversionIsRolledBack TestOnePointImprovementIsDetected

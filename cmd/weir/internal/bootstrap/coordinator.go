@@ -21,12 +21,12 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/coordinator"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/state"
 )
 
 // Files in the data directory of a coordinator that created a cluster or joined one with a token.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/wait"
 )
 

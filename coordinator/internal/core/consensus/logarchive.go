@@ -9,8 +9,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/pki"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/rules"
 )

@@ -1,4 +1,4 @@
-// Package fsm adapts the pure state machine (coordinator/state) to Raft, and shares it between goroutines.
+// Package fsm adapts the pure state machine (internal/state) to Raft, and shares it between goroutines.
 //
 // Raft applies entries to a Store and takes snapshots of it. Everything else reads it with Store.View, or with
 // Store.Watch to wait until a Topic changes. A Store shows all teams; API handlers read through leader.Term instead.
@@ -14,8 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/snapshot"
 	"github.com/weir-ml/weir/internal/state/stateview"

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/state"
 )
 
 // Select returns the newest stream of the cluster that has this key. If several clusters have it, cluster selects one.

@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/state"
 )
 
 const (

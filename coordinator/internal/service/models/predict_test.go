@@ -18,7 +18,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/test/memnet"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/dismissal"
 	"github.com/weir-ml/weir/coordinator/internal/driftsummary"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"golang.org/x/sync/errgroup"

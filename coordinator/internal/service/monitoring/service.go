@@ -21,8 +21,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/internal/rollout"
 	"github.com/weir-ml/weir/coordinator/internal/utilization"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/series/usage"
+	"github.com/weir-ml/weir/internal/state"
 )
 
 // Handler implements this package's methods of weirv1.ControlServer.

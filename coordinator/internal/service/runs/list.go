@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"

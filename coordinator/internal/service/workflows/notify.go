@@ -5,8 +5,8 @@ import (
 	"context"
 
 	"github.com/weir-ml/weir/coordinator/internal/auth"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state"
 )
 
 // destinationChecker returns the function for workflow.Options.Destinations. It is nil for the run of a schedule: a

@@ -5,7 +5,7 @@ import (
 	"io"
 	"testing"
 
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state"
 )
 
 // After any entry, the index equals one rebuilt from the state. A snapshot is unaffected by the entries applied before

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state"
 )
 
 func TestCensusCountsRunsStepsAndNodes(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/state"
+	"github.com/weir-ml/weir/internal/state"
 )
 
 func TestBestCheckpointIsRetained(t *testing.T) {

@@ -20,8 +20,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus/wal"
-	"github.com/weir-ml/weir/coordinator/state"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
@@ -39,7 +39,7 @@ type recordedEntry struct {
 //
 // To add a release, record its data directory in test/cluster, copy the tests of this package to its worktree and run:
 //
-//	go test ./coordinator/state -run TestReleasesAgree -record
+//	go test ./internal/state -run TestReleasesAgree -record
 func TestReleasesAgree(t *testing.T) {
 	if *record {
 		writeHistory(t, fmt.Sprintf("testdata/format-%d.history.gz", state.Format), randomHistory(t))
