@@ -17,9 +17,9 @@ import (
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/uid"
-	"github.com/weir-ml/weir/internal/runtime/checkpoint/command"
 	"github.com/weir-ml/weir/internal/wait"
 )
 

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-ml/weir/internal/runtime/trainspec"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
+	"github.com/weir-ml/weir/internal/training/trainspec"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 )

@@ -13,7 +13,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/runtime/warmstart"
+	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/runtime/relay"
 	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/relay"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"

@@ -6,7 +6,7 @@ import (
 	"log/slog"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/runtime/trainspec"
+	"github.com/weir-ml/weir/internal/training/trainspec"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/server"
 )

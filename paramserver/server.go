@@ -27,11 +27,11 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/runtime/trainspec"
-	"github.com/weir-ml/weir/internal/runtime/warmstart"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
+	"github.com/weir-ml/weir/internal/training/trainspec"
+	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 )

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/runtime/checkpoint/reader"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"

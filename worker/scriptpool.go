@@ -16,12 +16,12 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
-	"github.com/weir-ml/weir/internal/runtime/checkpoint/modelspec"
-	"github.com/weir-ml/weir/internal/runtime/warmstart"
+	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/weir-ml/weir/internal/runtime/single"
+	"github.com/weir-ml/weir/internal/training/single"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"

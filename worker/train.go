@@ -9,11 +9,11 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/runtime/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/runtime/warmstart"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
+	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training"

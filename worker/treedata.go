@@ -10,7 +10,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/model/boost"
-	"github.com/weir-ml/weir/internal/runtime/trainspec"
+	"github.com/weir-ml/weir/internal/training/trainspec"
 	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )

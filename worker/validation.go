@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/runtime/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/telemetry/timing"

@@ -116,10 +116,10 @@ var protocolMutants = map[string][]protocolMutant{
 			{"training/worker/outbox.go", " || !isPush && gate.SharesMemory()", ""},
 		}},
 		{"a relay waits for a worker that has disconnected (C9)", []patch{
-			{"internal/runtime/relay/relay.go", "p.senders = slices.DeleteFunc(p.senders, func(s sender) bool { return s.peer == peer })", ""},
+			{"internal/transport/relay/relay.go", "p.senders = slices.DeleteFunc(p.senders, func(s sender) bool { return s.peer == peer })", ""},
 		}},
 		{"a relayed sum lacks the request for a checkpoint (C9)", []patch{
-			{"internal/runtime/relay/relay.go", "push.Flags |= training.FlagFreeze", ""},
+			{"internal/transport/relay/relay.go", "push.Flags |= training.FlagFreeze", ""},
 		}},
 	},
 	"coordinator": {

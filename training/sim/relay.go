@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/runtime/relay"
+	"github.com/weir-ml/weir/internal/transport/relay"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"

@@ -16,9 +16,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-ml/weir/agent/internal/workdir"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/host/uid"
-	"github.com/weir-ml/weir/internal/runtime/checkpoint/command"
 	"github.com/weir-ml/weir/internal/text/glob"
 	"github.com/weir-ml/weir/internal/wait"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/runtime/checkpoint/command"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
 	"github.com/weir-ml/weir/internal/wait"
 )
 

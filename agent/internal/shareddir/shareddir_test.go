@@ -13,8 +13,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
 	"github.com/weir-ml/weir/internal/host/uid"
-	"github.com/weir-ml/weir/internal/runtime/checkpoint/command"
 	"github.com/weir-ml/weir/internal/test/edit"
 )
 

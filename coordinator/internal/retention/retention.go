@@ -24,7 +24,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/runtime/checkpoint/command"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/runtime/checkpoint/modelspec"
+	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/model"
 )
 

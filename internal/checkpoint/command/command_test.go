@@ -10,7 +10,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/runtime/checkpoint/command"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
 )
 
 func put(t *testing.T, store blob.Store, version uint64, content string) *weirv1.Checkpoint {
