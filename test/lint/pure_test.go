@@ -22,8 +22,8 @@ var pure = []string{
 	"internal/serve/auth", "internal/serve/sample",
 	"internal/text/datetime", "internal/text/datetime/cron", "internal/text/datetime/timetable",
 	"internal/text/apijson", "internal/humanize", "internal/text/formula", "internal/wait/backoff",
-	"internal/run/explain", "internal/run/explain/health", "internal/run/explain/timeline",
-	"internal/model/drift", "internal/series/usage", "cmd/weir/internal/drill", "internal/fault", "internal/transport/linkfail", "internal/run/notify", "internal/security/rbac",
+	"internal/run/explain", "internal/health", "internal/run/explain/timeline",
+	"internal/model/drift", "internal/series/usage", "cmd/weir/internal/drill", "internal/fault", "internal/transport/linkfail", "internal/notify", "internal/security/rbac",
 	"internal/control/overload", "internal/kernel", "internal/kernel/random", "internal/slurm", "internal/slurm/format",
 	"internal/model/forest", "internal/model/forest/lightgbm", "internal/model/forest/xgboost",
 }

@@ -5,7 +5,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/run/notify"
+	"github.com/weir-ml/weir/internal/notify"
 )
 
 // maxSubscriptions limits the entries of a "notify" setting, and so the notifications of one event.

@@ -27,7 +27,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/scheduler"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/internal/run/explain/health"
+	"github.com/weir-ml/weir/internal/health"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"

@@ -17,7 +17,7 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/run/notify"
+	"github.com/weir-ml/weir/internal/notify"
 	"github.com/weir-ml/weir/internal/security/login"
 )
 
