@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/internal/serve/queue"
+	"github.com/weir-ml/weir/serve/internal/queue"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 

@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/history"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/series"
-	"github.com/weir-ml/weir/internal/series/history"
 )
 
 // Limits of one batch.

@@ -35,7 +35,7 @@ var areas = []area{
 	{"workflow", "workflow", "model data training slurm inference"},
 	{"runtime", "internal/runtime", "platform model data checkpoint training inference workflow"},
 	{
-		"state", "internal/state coordinator/schedule coordinator/runs internal/state internal/run/explain internal/slurm/format",
+		"state", "internal/state coordinator/schedule coordinator/runs internal/state internal/run/explain cmd/weir/internal/cli/slurm/format",
 		"platform model training slurm inference workflow",
 	},
 

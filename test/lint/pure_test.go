@@ -18,13 +18,13 @@ var pure = []string{
 	"training", "training/codec", "training/ledger", "training/capacity", "training/profile", "training/optim", "training/server", "training/shard",
 	"training/treelog", "training/worker", "internal/transport/relay", "internal/training/trainspec",
 	"workflow", "workflow/proposal", "model",
-	"internal/serve/measure", "serve/protocol", "internal/serve/queue", "internal/serve/route", "serve/traffic",
+	"internal/serve/measure", "serve/protocol", "serve/internal/queue", "internal/serve/route", "serve/traffic",
 	"internal/serve/auth", "internal/serve/sample",
 	"internal/text/datetime", "internal/text/datetime/cron", "internal/text/datetime/timetable",
 	"internal/text/apijson", "internal/humanize", "internal/text/formula", "internal/wait/backoff",
 	"internal/run/explain", "internal/health", "internal/run/explain/timeline",
 	"internal/model/drift", "internal/series/usage", "cmd/weir/internal/drill", "internal/fault", "internal/transport/linkfail", "internal/notify", "internal/security/rbac",
-	"internal/control/overload", "internal/kernel", "internal/kernel/random", "internal/slurm", "internal/slurm/format",
+	"internal/control/overload", "internal/kernel", "internal/kernel/random", "internal/slurm", "cmd/weir/internal/cli/slurm/format",
 	"internal/model/forest", "internal/model/forest/lightgbm", "internal/model/forest/xgboost",
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/model/private"
-	"github.com/weir-ml/weir/internal/model/seen"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/worker/internal/seen"
 )
 
 // unknownRecords is the reason why the training records of a model cannot be recognized.

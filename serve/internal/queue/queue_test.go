@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-ml/weir/internal/serve/queue"
+	"github.com/weir-ml/weir/serve/internal/queue"
 )
 
 type item = queue.Item[string, int]
