@@ -19,8 +19,8 @@ type area struct {
 // areas is the architecture, from the bottom up.
 var areas = []area{
 	// Libraries that depend on no other area, the generated API and embedded files.
-	{"base", `api python web examples internal/edition internal/humanize internal/invariant internal/kernel internal/run
-		internal/test internal/text internal/wait`, ""},
+	{"base", `api python web examples internal/edition internal/health internal/humanize internal/invariant internal/kernel
+		internal/notify internal/run internal/test internal/text internal/wait`, ""},
 	// Storage, the operating system, the network and security.
 	{"platform", `internal/blob internal/control internal/fault internal/host internal/plugin internal/security
 		internal/series internal/telemetry internal/transport`, ""},
@@ -29,15 +29,12 @@ var areas = []area{
 	{"model", "model internal/model", "platform"},
 	{"data", "dataloader internal/data", "platform model"},
 	{"checkpoint", "checkpoint", "platform model"},
-	{"training", "training", "platform model"},
+	{"training", "training internal/transport/relay", "platform model"},
 	{"slurm", "slurm internal/slurm", ""},
-	{"inference", "internal/serve serve/door serve/protocol serve/traffic", "platform model"},
+	{"inference", "internal/serve serve/internal serve/door serve/protocol serve/traffic", "platform model"},
 	{"workflow", "workflow", "model data training slurm inference"},
-	{"runtime", "internal/runtime", "platform model data checkpoint training inference workflow"},
-	{
-		"state", "internal/state coordinator/schedule coordinator/runs internal/state internal/run/explain cmd/weir/internal/cli/slurm/format",
-		"platform model training slurm inference workflow",
-	},
+	{"runtime", "internal/runtime internal/checkpoint internal/training", "platform model data checkpoint training inference workflow"},
+	{"state", "internal/state internal/run/explain coordinator/schedule coordinator/runs", "platform model training slurm inference workflow"},
 
 	// Libraries for users' programs.
 	{"client", "client", "platform model data workflow"},
@@ -49,7 +46,10 @@ var areas = []area{
 	{"serve", "serve", "platform model data inference runtime"},
 	{"agent", "agent", "platform data slurm inference workflow runtime"},
 	{"core", "coordinator/internal/core", "platform model state"},
-	{"http", "coordinator/console coordinator/httpapi coordinator/mlflow coordinator/signin", "platform inference workflow state client"},
+	{
+		"http", "coordinator/console coordinator/httpapi coordinator/mlflow coordinator/signin coordinator/internal/history",
+		"platform inference workflow state client",
+	},
 	{
 		"control", "coordinator/internal coordinator/backup coordinator/runlog",
 		"platform model data checkpoint training slurm inference workflow runtime state core http",
@@ -59,7 +59,7 @@ var areas = []area{
 
 	{"cli", "cmd", `platform model data checkpoint training slurm inference workflow runtime state client paramserver worker
 		serve agent http control coordinator`},
-	{"tools", "test training/sim web/notices web/openapi examples/experts", "platform model training workflow runtime state sdk http"},
+	{"tools", "test training/sim web/notices web/openapi examples/experts", "platform model training workflow state sdk http"},
 }
 
 // areaOf returns the index of the area that contains a package, or -1.
