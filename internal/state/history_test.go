@@ -19,10 +19,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/core/consensus/wal"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/internal/wal"
 )
 
 var record = flag.Bool("record", false, "record a history with this release")

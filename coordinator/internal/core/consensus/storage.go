@@ -12,8 +12,8 @@ import (
 	"go.etcd.io/bbolt"
 	bolterrors "go.etcd.io/bbolt/errors"
 
-	"github.com/weir-ml/weir/coordinator/internal/core/consensus/wal"
 	"github.com/weir-ml/weir/internal/host/atomicfile"
+	"github.com/weir-ml/weir/internal/wal"
 )
 
 // Names in the data directory, which also holds the snapshots.

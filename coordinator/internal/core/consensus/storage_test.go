@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
-	"github.com/weir-ml/weir/coordinator/internal/core/consensus/wal"
+	"github.com/weir-ml/weir/internal/wal"
 )
 
 func readEntries(t *testing.T, log raft.LogStore) (entries []string) {
