@@ -169,6 +169,9 @@ const (
 	// message.
 	maxEntryBytes = 2 * control.MaxMessageBytes
 	raftPool      = 3 // idle connections to each peer
+	// commitNotice is the time after which an idle leader sends its commit index to a follower, again and again. Only the
+	// leader serves requests, so it delays no client.
+	commitNotice = 400 * time.Millisecond
 )
 
 // Open starts Raft. A node without a log first joins Config.Join, or else bootstraps a cluster of Config.Peers if
@@ -201,6 +204,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 	cfg.LocalID = raft.ServerID(n.cfg.Self.ID)
 	t := profiles[n.cfg.Profile]
 	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = t.heartbeat, t.election, t.lease
+	cfg.CommitTimeout = commitNotice
 	cfg.Logger, cfg.LogLevel = logger, ""
 	cfg.ShutdownOnRemove = false // watchMembership stops the whole coordinator instead
 	cfg.BatchApplyCh = true      // group commit (K1)
