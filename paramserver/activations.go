@@ -62,7 +62,7 @@ func (r *reader) handleActivation(g *gang) error {
 	g.activations.mu.Unlock()
 	r.host.deliver(nil, r.host.currentGang(g), out, &r.wakeups)
 	if err != nil {
-		return permanentError{err}
+		return permanentError{g.nameSuspects(err)}
 	}
 	if h.Type == training.FrameFetch {
 		r.host.cfg.Faults.At(fault.ActivationTaken, h.Version)

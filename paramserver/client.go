@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 	"sync"
@@ -73,6 +74,8 @@ type ClientConfig struct {
 	Learned func(a *weirv1.Assignment)
 	// Meter, if not nil, counts the transfers.
 	Meter *stopwatch.Meter
+	// Logger, if not nil, gets the reason of each lost connection.
+	Logger *slog.Logger
 }
 
 // Client pushes gradients to, and pulls parameters from, all partitions of a training job. It keeps one connection per

@@ -16,6 +16,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/transport"
+	"github.com/weir-ml/weir/internal/transport/linkfail"
 	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
@@ -26,13 +27,13 @@ import (
 // isRemote reports whether payloads go through the connection, as far as is known.
 func (p *peer) isRemote() bool { return p.memory == nil }
 
-// open dials the server and reads its challenge.
-func (p *peer) open() error {
+// open dials the server, reads its challenge, and starts to watch the connection.
+func (p *peer) open(patience patience) error {
 	server := p.destination()
 	if dial := server.Dial; p.via == "" {
 		defer p.reportAfter(transport.FallbackTime + pingInterval)() // Until then the network may only block raw frames (W6).
 		server.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			defer p.reportAfter(2 * pingInterval)()
+			defer p.reportAfter(linkfail.ReportAfter)()
 			return dial(ctx, address)
 		}
 	}
@@ -44,17 +45,21 @@ func (p *peer) open() error {
 	defer p.mu.Unlock()
 	p.conn, p.r, p.w = stream, stream.Reader, transport.NewWriter(stream)
 	p.r.Meter, p.w.Meter = p.cfg.Meter, p.cfg.Meter
+	p.watchdog = startWatchdog(p.ctx, stream, patience)
 	return nil
 }
 
 // reportAfter reports the server after a delay, and then once a second until stop is called. An attempt to connect may
 // take ten seconds to fail, and new assignments may interrupt each one before its end.
 func (p *peer) reportAfter(delay time.Duration) (stop func()) {
+	if !p.failingSince.IsZero() { // The leader acts only on reports without a gap.
+		delay = linkfail.ReportEvery
+	}
 	ctx, cancel := context.WithCancel(p.ctx)
 	server, start := p.server.GetTaskId(), time.Now()
 	var reporter sync.WaitGroup
 	reporter.Go(func() {
-		for ; wait.Sleep(ctx, delay); delay = pingInterval {
+		for ; wait.Sleep(ctx, delay); delay = linkfail.ReportEvery {
 			p.cfg.Accuse(server, fmt.Sprintf("no connection for %v", time.Since(start).Round(time.Second)))
 		}
 	})
@@ -73,7 +78,7 @@ func (p *peer) connect() error {
 		return errInterrupted
 	}
 	defer p.endDial()
-	if err := p.open(); err != nil {
+	if err := p.open(p.patience()); err != nil {
 		return err
 	}
 	p.cfg.Faults.At(fault.ServersConnected, fault.LatestVersion)
@@ -131,6 +136,7 @@ func (p *peer) disconnect() {
 	if p.conn == nil {
 		return
 	}
+	p.watchdog.stop()
 	_ = p.conn.Close() // No I/O is in progress.
 	if c := p.client; c != nil {
 		for i := range c.parts {
@@ -142,7 +148,7 @@ func (p *peer) disconnect() {
 	_ = p.memory.Close() // The server has a separate mapping and may still write to it.
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.conn, p.memory = nil, nil
+	p.conn, p.memory, p.watchdog = nil, nil, nil
 }
 
 const (

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -133,6 +135,25 @@ type partitionError struct {
 
 func (e partitionError) Unwrap() error { return e.error }
 
+// nameSuspects adds the two nodes to a mismatch. Two results cannot tell which of them is faulty (C2).
+func (g *gang) nameSuspects(err error) error {
+	var mismatch *shard.MismatchError
+	if !errors.As(err, &mismatch) {
+		return err
+	}
+	var nodes []string
+	for _, task := range mismatch.Tasks {
+		node := "the node of task " + task // It has left the job, or the leader is of an earlier release.
+		for _, w := range g.GetWorkers() {
+			if w.GetTaskId() == task && w.GetNode() != "" {
+				node = "node " + w.GetNode()
+			}
+		}
+		nodes = append(nodes, node)
+	}
+	return fmt.Errorf("%w; check %s for faulty memory or a faulty CPU", err, strings.Join(slices.Compact(nodes), " and "))
+}
+
 // classifyError marks the errors that fail the job as permanent.
 func (s *host) classifyError(err error, p *partition, g *gang) error {
 	if errors.Is(err, shard.ErrNotFinite) && s.spec.Codec == codec.Float16 {
@@ -141,7 +162,7 @@ func (s *host) classifyError(err error, p *partition, g *gang) error {
 	if !errors.Is(err, shard.ErrMismatch) && !errors.Is(err, shard.ErrNotFinite) && !errors.Is(err, shard.ErrFull) {
 		return err
 	}
-	err = permanentError{err}
+	err = permanentError{g.nameSuspects(err)}
 	if g.Replicated {
 		return partitionError{err, p.index, g.GetCopies()[p.index].GetFence()}
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -24,15 +25,11 @@ import (
 var reconnectBackoff = backoff.Exponential{Initial: 10 * time.Millisecond, Max: 500 * time.Millisecond}
 
 const (
-	// pingInterval is the silence after which a server is pinged, and then repeatedly reported as unresponsive. A
-	// server that is merely waiting for a version responds to pings.
+	// pingInterval is the time without a frame after which a server is pinged. One that is merely waiting for a version
+	// responds, so its connection is not silent.
 	pingInterval = time.Second
-	// silenceTimeout is the base of the timeouts after which a connection is abandoned.
-	silenceTimeout = transport.IdleTimeout
 	// suspectAfter is how long a server may be unreachable before it is reported to the coordinators.
 	suspectAfter = time.Second
-	// minBytesPerSecond is the minimum transfer rate of a payload.
-	minBytesPerSecond = 1 << 20
 )
 
 // peer is a client's connection to one server. One goroutine uses it at a time, except for reassign and interrupt.
@@ -47,7 +44,6 @@ type peer struct {
 	assignment *weirv1.Assignment
 	server     *weirv1.Member
 	secret     []byte // overrides that of assignment, because one returned by a server has none
-	onFrame    func() // may be nil
 	routing
 
 	pending int // queries without a response, sent or not
@@ -60,6 +56,8 @@ type peer struct {
 	respondedAt time.Time     // when its last concurrent round trip ended
 
 	conn         *transport.ClientConn // nil while disconnected
+	watchdog     *watchdog             // of conn
+	waits        atomic.Int32          // goroutines that wait for the server
 	memory       *shm.Memory           // message buffer shared with a local server, or nil
 	vectors      *vectors              // the client's vectors, which a local server shares too
 	r            *transport.Reader
@@ -133,8 +131,11 @@ func (p *peer) roundTrip(x *exchange) error {
 			p.respondedAt = time.Now()
 			return nil
 		}
-		if p.via != "" && !needsDecision(err) {
-			p.leaveRelay()
+		if !needsDecision(err) {
+			err = p.explainLoss(err)
+			if p.via != "" {
+				p.leaveRelay()
+			}
 		}
 		if needsDecision(err) || p.client != nil && p.memory != nil {
 			p.client.interrupt()
@@ -147,7 +148,7 @@ func (p *peer) roundTrip(x *exchange) error {
 		if p.failingSince.IsZero() {
 			p.failingSince, p.retries = time.Now(), 0
 		}
-		if errors.Is(err, errSilent) || errors.Is(err, errStuck) || time.Since(p.failingSince) >= suspectAfter {
+		if errors.Is(err, errSilent) || time.Since(p.failingSince) >= suspectAfter {
 			p.cfg.Accuse(p.server.GetTaskId(), err.Error())
 		}
 		p.requeue(x)
@@ -155,6 +156,15 @@ func (p *peer) roundTrip(x *exchange) error {
 			return errInterrupted
 		}
 	}
+}
+
+// explainLoss returns why an attempt has failed with err, and logs that if it costs a connection.
+func (p *peer) explainLoss(err error) error {
+	err = p.watchdog.explain(err)
+	if p.conn != nil && p.ctx.Err() == nil && p.cfg.Logger != nil {
+		p.cfg.Logger.Info("connection to a parameter server lost; sending its requests again", "server", p.server.GetTaskId(), "err", err)
+	}
+	return err
 }
 
 // requeue queues the pending requests again, for a new connection.
@@ -239,8 +249,6 @@ func isReassigned(err error) bool {
 }
 
 var (
-	errSilent        = fmt.Errorf("no response for %v", 2*silenceTimeout)
-	errStuck         = errors.New("the peer has stopped reading from the connection")
 	errNoResponseYet = errors.New("no response yet")
 	errInterrupted   = errors.New("interrupted by a state change")
 )
@@ -289,29 +297,13 @@ func (p *peer) reuseMemory() {
 	}
 }
 
-// flush writes the buffered frames. A write that blocks gets a deadline, because the server may have stopped reading.
+// flush writes the buffered frames.
 func (p *peer) flush() error {
-	size := p.w.Pending()
-	if p.memory != nil { // Only headers are sent, and a healthy server may spend long on each. The leader detects a frozen one.
-		return p.w.Flush()
+	if p.memory == nil { // A local server gets only headers, and may spend long on each. The leader detects a frozen one.
+		p.waits.Add(1)
+		defer p.waits.Add(-1)
 	}
-	if size < transport.PipelineBytes && p.w.TryFlush() {
-		return nil
-	}
-	if err := p.conn.SetWriteDeadline(time.Now().Add(transferTimeout(size))); err != nil {
-		return err
-	}
-	if err := p.w.Flush(); errors.Is(err, os.ErrDeadlineExceeded) {
-		return errStuck
-	} else if err != nil {
-		return err
-	}
-	return p.conn.SetWriteDeadline(time.Time{})
-}
-
-// transferTimeout returns the time allowed for a payload.
-func transferTimeout(size int) time.Duration {
-	return silenceTimeout + time.Duration(size/minBytesPerSecond)*time.Second
+	return p.w.Flush()
 }
 
 // receive reads until every request has its response. timeout is the silence after which the server is pinged.
@@ -319,6 +311,8 @@ func (p *peer) receive(x *exchange, timeout time.Duration) error {
 	if len(x.contributions) > 0 {
 		p.cfg.Faults.At(fault.Pushed, x.version-1)
 	}
+	p.waits.Add(1)
+	defer p.waits.Add(-1)
 	for p.pending > 0 {
 		if err := p.readHeader(timeout); err != nil {
 			return err
@@ -337,7 +331,6 @@ func (p *peer) receive(x *exchange, timeout time.Duration) error {
 // readHeader reads the next header other than a pong into p.received, and pings a silent server. If timeout is below
 // pingInterval, it returns errNoResponseYet instead of pinging, and the response may still arrive.
 func (p *peer) readHeader(timeout time.Duration) error {
-	silence := time.Duration(0)
 	for {
 		if err := p.beginWait(timeout); err != nil {
 			return err
@@ -348,9 +341,6 @@ func (p *peer) readHeader(timeout time.Duration) error {
 		err := p.r.Next(&p.received)
 		interrupted := p.endWait()
 		p.gotFrame = p.gotFrame || err == nil
-		if err == nil && p.onFrame != nil {
-			p.onFrame()
-		}
 		switch {
 		case err == nil && p.received.Type == training.FramePong:
 			if p.received.PayloadBytes > 0 {
@@ -359,36 +349,29 @@ func (p *peer) readHeader(timeout time.Duration) error {
 			if p.received.Flags&training.FlagSilent != 0 {
 				p.cfg.Accuse(p.server.GetTaskId(), "no response to the node's relay")
 			}
-			silence = 0
 		case err == nil:
-			return p.limitPayload()
+			return p.awaitPayload()
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return err
 		case interrupted:
 			return errInterrupted
 		case timeout < pingInterval:
 			return errNoResponseYet
-		case p.writeMu.TryLock(): // During a write the server may be silent until it has read everything, and flush has a deadline.
-			err := p.ping(silence)
-			if p.writeMu.Unlock(); err != nil {
+		default:
+			if err := p.ping(); err != nil {
 				return err
 			}
-			silence += timeout
 		}
 	}
 }
 
-// ping probes a server that has not responded to earlier pings for the given time.
-func (p *peer) ping(silence time.Duration) error {
-	if silence > 0 && p.via != "" {
-		return errRelaySilent
+// ping asks the server for a sign of life, unless the ping would wait behind other data. The delivery of that data is
+// the sign then.
+func (p *peer) ping() error {
+	if p.conn.HasBacklog() || !p.writeMu.TryLock() {
+		return nil
 	}
-	if silence >= 2*silenceTimeout {
-		return errSilent
-	}
-	if silence > 0 {
-		p.cfg.Accuse(p.server.GetTaskId(), fmt.Sprintf("no response for %v", silence))
-	}
+	defer p.writeMu.Unlock()
 	ping := p.header(training.FramePing)
 	p.w.Frame(&ping, nil)
 	return p.flush()
@@ -404,11 +387,10 @@ func (p *peer) injectLinkStall(timeout time.Duration) {
 	})
 }
 
-// limitPayload sets the read deadline for a payload unless data is already buffered, because setting a deadline costs
-// as much as a small frame.
-func (p *peer) limitPayload() error {
-	if !p.r.Idle() {
+// awaitPayload lifts the deadline of a header, unless the payload is already buffered: that costs as much as a small frame.
+func (p *peer) awaitPayload() error {
+	if p.received.PayloadBytes == 0 || !p.r.Idle() {
 		return nil
 	}
-	return p.conn.SetReadDeadline(time.Now().Add(transferTimeout(int(p.received.PayloadBytes))))
+	return p.conn.SetReadDeadline(time.Time{})
 }

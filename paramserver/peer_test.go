@@ -3,7 +3,10 @@ package paramserver
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,7 +48,7 @@ func attachPipe(t *testing.T, p *peer) net.Conn {
 		_, _ = serverConn.Read(make([]byte, 100)) // the preface; open reports any error
 		_ = w.Flush()
 	}()
-	if err := p.open(); err != nil {
+	if err := p.open(p.patience()); err != nil {
 		t.Fatal(err)
 	}
 	return serverConn
@@ -106,8 +109,8 @@ func TestSmallWriteHasDeadline(t *testing.T) {
 		p := newUnconnectedClient(t, withCopies(4, localOnly, localOnly)).peers[0]
 		attachPipe(t, p)
 		p.w.Frame(&wire.Header{Type: training.FramePull})
-		if err := p.flush(); !errors.Is(err, errStuck) {
-			t.Errorf("write to a server that does not read: got %v, want errStuck", err)
+		if err := p.flush(); !errors.Is(p.explainLoss(err), errSilent) {
+			t.Errorf("write to a server that does not read: got %v, want errSilent", err)
 		}
 	})
 }
@@ -132,4 +135,51 @@ func TestMalformedResponsesAreRejected(t *testing.T) {
 			}
 		})
 	}
+}
+
+// trickle calls move with 16 KiB at a time, ten times a second.
+func trickle(b []byte, move func([]byte) (int, error)) {
+	for piece := range slices.Chunk(b, 16<<10) {
+		time.Sleep(100 * time.Millisecond)
+		if _, err := move(piece); err != nil {
+			return
+		}
+	}
+}
+
+// Each transfer takes 25 seconds.
+func TestTransferThatAdvancesIsNeverAbandoned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newUnconnectedClient(t, withCopies(4, localOnly, localOnly)).peers[0]
+		p.cfg.Accuse = func(_, reason string) { t.Errorf("the server was reported: %s", reason) }
+		server, payload := attachPipe(t, p), make([]byte, 4<<20)
+		frame := (&wire.Header{Type: training.FrameValues, PayloadBytes: uint32(len(payload))}).Append(nil)
+		frame = append(frame, payload...)
+
+		go trickle(make([]byte, len(frame)), func(b []byte) (int, error) { return io.ReadFull(server, b) })
+		p.w.Frame(&wire.Header{Type: training.FramePush}, payload)
+		if err := p.flush(); err != nil {
+			t.Fatalf("push: %v", err)
+		}
+
+		go trickle(frame, server.Write)
+		p.waits.Add(1)
+		if err := errors.Join(p.readHeader(pingInterval), p.r.Payload(payload)); err != nil {
+			t.Fatalf("pull: %v", err)
+		}
+	})
+}
+
+func TestPayloadThatStopsIsReportedAndAbandoned(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newUnconnectedClient(t, withCopies(4, localOnly, localOnly)).peers[0]
+		var reports atomic.Int32
+		p.cfg.Accuse = func(string, string) { reports.Add(1) }
+		go attachPipe(t, p).Write((&wire.Header{Type: training.FrameValues, PayloadBytes: 1 << 20}).Append(nil))
+		p.waits.Add(1)
+		err := errors.Join(p.readHeader(pingInterval), p.r.Discard())
+		if err = p.explainLoss(err); !errors.Is(err, errSilent) || reports.Load() != 8 {
+			t.Errorf("got %v after %d reports, want errSilent after 8", err, reports.Load())
+		}
+	})
 }

@@ -58,7 +58,7 @@ func (s *host) handleConn(ctx context.Context, nc net.Conn) error {
 		return err
 	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, io.EOF) {
-		s.cfg.Logger.Debug("connection lost", "peer", nc.RemoteAddr(), "err", err)
+		s.cfg.Logger.Info("connection lost", "peer", nc.RemoteAddr(), "err", err)
 	}
 	return nil
 }

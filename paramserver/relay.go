@@ -36,7 +36,9 @@ type route struct {
 	cancel   context.CancelFunc
 	upstream *peer
 	lineage  uint32
-	silent   atomic.Bool // the server was reported, and has sent nothing since
+	// unreachable is set if connecting to the server takes long enough to be reported. watchdog takes over afterward.
+	unreachable atomic.Bool
+	watchdog    atomic.Pointer[watchdog]
 
 	mu        sync.Mutex // guards the fields below
 	core      *relay.Route
@@ -90,8 +92,7 @@ func (h *relayHost) routeTo(task string) (*route, error) {
 		r := &route{host: h, lineage: g.GetLineage(), core: relay.NewRoute(g), readers: make(map[training.Peer]*reader)}
 		r.ctx, r.cancel = context.WithCancel(c.ctx)
 		r.upstream = &peer{ctx: r.ctx, cfg: c.cfg, assignment: g.Assignment, secret: c.secret, server: member, released: make(chan struct{}, 1)}
-		r.upstream.cfg.Accuse = func(string, string) { r.silent.Store(true) }
-		r.upstream.onFrame = func() { r.silent.Store(false) }
+		r.upstream.cfg.Accuse = func(string, string) { r.unreachable.Store(true) }
 		h.routes[task] = r
 		c.relays.Go(r.run)
 		return r, nil
@@ -133,6 +134,14 @@ func (h *relayHost) serve(_ context.Context, from *reader, nonce, hello []byte) 
 	}
 }
 
+// isSilent reports whether the server is to be reported.
+func (r *route) isSilent() bool {
+	if w := r.watchdog.Load(); w != nil {
+		return w.isSilent.Load()
+	}
+	return r.unreachable.Load()
+}
+
 // update changes the route, which may give it frames to send.
 func (r *route) update(change func()) {
 	r.mu.Lock()
@@ -148,7 +157,7 @@ func (r *route) handle(from *reader) (err error) {
 	switch from.control = nil; f.Header.Type {
 	case training.FramePing:
 		pong := wire.Header{Type: training.FramePong}
-		if r.silent.Load() { // Each worker reports the server, because the leader must route all of them around the link.
+		if r.isSilent() { // Each worker reports the server, because the leader must route all of them around the link.
 			pong.Flags = training.FlagSilent
 		}
 		from.reply(pong)
@@ -206,6 +215,9 @@ func (r *route) run() {
 		return
 	}
 	defer r.upstream.disconnect()
+	r.watchdog.Store(r.upstream.watchdog)
+	r.upstream.waits.Add(1)
+	defer r.upstream.waits.Add(-1)
 	var sender sync.WaitGroup
 	sender.Go(func() {
 		defer r.cancel()
@@ -218,7 +230,7 @@ func (r *route) run() {
 		}
 	})
 	var wakeups wakeList
-	for r.upstream.readHeader(pingInterval) == nil && r.receive(&wakeups) == nil {
+	for r.receive(&wakeups) == nil {
 		wakeups.wake()
 	}
 	r.cancel()
@@ -264,9 +276,17 @@ func (r *route) push(request *worker.Request) error {
 	return err
 }
 
-// receive reads the payload of the server's frame, and passes it on.
+// receive reads a frame of the server, and passes it on.
 func (r *route) receive(wakeups *wakeList) (err error) {
 	p, h := r.upstream, &r.upstream.received
+	defer func() {
+		if err != nil {
+			err = p.explainLoss(err)
+		}
+	}()
+	if err := p.readHeader(pingInterval); err != nil {
+		return err
+	}
 	var payload, into []byte
 	if h.Type != training.FrameValues {
 		payload = make([]byte, h.PayloadBytes)

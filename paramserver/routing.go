@@ -2,7 +2,6 @@ package paramserver
 
 import (
 	"crypto/sha256"
-	"errors"
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/transport"
@@ -14,9 +13,6 @@ import (
 
 // maxRelayBackoff is the most exchanges for which a relay is avoided, such as that of a release that has none.
 const maxRelayBackoff = 256
-
-// errRelaySilent is no evidence against the server behind the relay.
-var errRelaySilent = errors.New("the node's relay does not respond")
 
 // routing is a peer's choice between the relay and a direct connection.
 type routing struct {

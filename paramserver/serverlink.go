@@ -1,9 +1,11 @@
 package paramserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -31,8 +33,6 @@ const (
 	// of one partition (B6).
 	maxBacklogBytes = 256 << 20
 	maxBacklogSteps = 4
-	// linkTimeout is the silence after which another server is pinged, and then reported as unresponsive.
-	linkTimeout = time.Second
 )
 
 // serverLinks holds the outgoing connections to the other servers of a gang.
@@ -154,6 +154,8 @@ type serverLink struct {
 
 	wake chan struct{} // signals the writer
 	peer *peer         // current connection, owned by run
+	// failingSince is when the first of the latest attempts to connect failed, or zero. It is owned by run.
+	failingSince time.Time
 
 	writeMu sync.Mutex        // guards sendBuf and, together with mu, the swap of fillBuf; acquired before mu
 	sendBuf *transport.Writer // nil while disconnected
@@ -272,7 +274,7 @@ func (l *serverLink) run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		l.host.cfg.Logger.Debug("connection to another server lost", "task", l.member.GetTaskId(), "err", err)
+		l.host.cfg.Logger.Log(ctx, l.lossLevel(), "connection to another server lost", "task", l.member.GetTaskId(), "err", err)
 		if err := l.failStreams(err); err != nil {
 			return err
 		}
@@ -286,6 +288,14 @@ func (l *serverLink) run(ctx context.Context) error {
 		wakeups.wake()
 	}
 	return nil
+}
+
+// lossLevel returns the log level of a failure. Attempts to connect repeat too often to be shown.
+func (l *serverLink) lossLevel() slog.Level {
+	if l.failingSince.IsZero() {
+		return slog.LevelInfo
+	}
+	return slog.LevelDebug
 }
 
 // failStreams notifies all partitions that the connection has failed. It repeats if one of them starts a new stream
@@ -342,13 +352,15 @@ func (l *serverLink) runConn(ctx context.Context) (err error) {
 	l.mu.Lock()
 	l.cancelConn = cancel
 	l.mu.Unlock()
-	l.peer = &peer{ctx: ctx, assignment: g.Assignment, server: l.member, cfg: ClientConfig{
+	l.peer = &peer{ctx: ctx, assignment: g.Assignment, server: l.member, failingSince: l.failingSince, cfg: ClientConfig{
 		TaskID: l.host.cfg.TaskID, Dial: l.host.cfg.Dial, Fallbacks: l.host.fallbacks, Accuse: l.reportUnresponsive,
 	}}
-	if err := l.peer.connectToServer(); err != nil {
+	defer l.peer.disconnect()
+	if err := l.peer.connectToServer(l.patience()); err != nil {
+		l.failingSince = cmp.Or(l.failingSince, time.Now())
 		return err
 	}
-	defer l.peer.disconnect()
+	l.failingSince = time.Time{}
 	defer l.detach()
 	readErr := make(chan error, 1)
 	l.host.group.Go(func() error { // Start reading first, so that a hung write is reported, even the first one.
@@ -429,13 +441,13 @@ func (l *serverLink) flush() error {
 func (l *serverLink) readLoop() error {
 	var wakeups wakeList
 	defer wakeups.wake()
-	var h wire.Header
+	h := &l.peer.received
 	task := l.member.GetTaskId()
 	for {
 		if l.peer.r.Idle() || l.host.cfg.Faults.Planned() {
 			wakeups.wake()
 		}
-		if err := l.readHeader(&h); err != nil {
+		if err := l.readHeader(h); err != nil {
 			return err
 		}
 		if err := l.peer.r.Discard(); err != nil {
@@ -448,7 +460,7 @@ func (l *serverLink) readLoop() error {
 			if p == nil {
 				continue
 			}
-			if err := l.host.handleAck(p, task, &h, &wakeups); err != nil {
+			if err := l.host.handleAck(p, task, h, &wakeups); err != nil {
 				return err
 			}
 		case training.FrameNormTotal:
@@ -470,41 +482,49 @@ func (l *serverLink) readLoop() error {
 	}
 }
 
-// readHeader reads the next header. If a response is due and the server is silent, it pings the server, and reports it
-// if the ping times out too.
+// readHeader reads the next header. It pings a server from which a response is due.
 func (l *serverLink) readHeader(h *wire.Header) error {
-	pinged := false
 	for {
 		if l.peer.r.Idle() { // Setting a deadline costs as much as a small frame.
-			if err := l.peer.conn.SetReadDeadline(time.Now().Add(linkTimeout)); err != nil {
+			if err := l.peer.conn.SetReadDeadline(time.Now().Add(pingInterval)); err != nil {
 				return err
 			}
 			if faults, task := l.host.cfg.Faults, l.member.GetTaskId(); faults.Drops(task) {
-				deadline := time.Now().Add(linkTimeout)
+				deadline := time.Now().Add(pingInterval)
 				faults.Hold(task, func() bool { return l.peer.ctx.Err() != nil || time.Now().After(deadline) })
 			}
 		}
 		err := l.peer.r.Next(h)
 		l.host.cfg.Faults.Pass()
-		l.mu.Lock()
-		expected := l.expectsResponse
-		if err == nil {
-			l.expectsResponse = false
-		}
-		l.mu.Unlock()
 		switch {
 		case err == nil:
-			return nil
+			l.mu.Lock()
+			l.expectsResponse = false
+			l.mu.Unlock()
+			return l.peer.awaitPayload()
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return err
-		case pinged:
-			l.reportUnresponsive(l.member.GetTaskId(), fmt.Sprintf("no response to another server for %v", 2*linkTimeout))
-		case expected || l.host.waitsFor(l.member.GetTaskId()): // One response does not mean that all partitions have theirs.
+		case l.isWaiting():
 			l.add(&wire.Header{Type: training.FramePing}, nil)
 			l.signal()
-			pinged = true
 		}
 	}
+}
+
+// isWaiting reports whether a response is due. One response does not mean that all partitions have theirs.
+func (l *serverLink) isWaiting() bool {
+	l.mu.Lock()
+	expected := l.expectsResponse
+	l.mu.Unlock()
+	return expected || l.host.waitsFor(l.member.GetTaskId())
+}
+
+// patience returns that of a server with another. It never closes the connection, which would cost a snapshot of every
+// partition on it: the leader decides.
+func (l *serverLink) patience() patience {
+	return patience{isWaiting: l.isWaiting, report: func(silence time.Duration) {
+		l.reportUnresponsive(l.member.GetTaskId(), fmt.Sprintf("no response to another server for %v", silence))
+	}}
 }
 
 // waitsFor reports whether any partition is blocked on its copy on task.
@@ -524,8 +544,8 @@ func (l *serverLink) reportUnresponsive(task, reason string) {
 }
 
 // connectToServer connects without shared memory and sends the hello.
-func (p *peer) connectToServer() error {
-	if err := p.open(); err != nil {
+func (p *peer) connectToServer(patience patience) error {
+	if err := p.open(patience); err != nil {
 		return err
 	}
 	hello := p.header(training.FrameHello)

@@ -126,7 +126,7 @@ func TestPeerFrozenBetweenAcksIsReported(t *testing.T) {
 	withFrozenPeer(t, wideModel, withCopies(4, localAndPeer, localAndPeer), func(t *testing.T, f *frozenPeer) {
 		synctest.Wait()
 		f.sendFromPeer(t, ack(0))
-		if time.Sleep(3 * linkTimeout); !f.reported.Load() {
+		if time.Sleep(3 * time.Second); !f.reported.Load() {
 			t.Error("the server that blocks partition 1 was not reported")
 		}
 	})
@@ -135,7 +135,7 @@ func TestPeerFrozenBetweenAcksIsReported(t *testing.T) {
 func TestPeerFrozenAfterChallengeIsReported(t *testing.T) {
 	withFrozenPeer(t, wideModel, withCopies(4, localOnly, localOnly), func(t *testing.T, f *frozenPeer) {
 		f.send(otherTask, &wire.Header{Type: training.FrameSum}, make([]byte, 1<<20)) // more than the network buffers
-		if time.Sleep(3 * linkTimeout); !f.reported.Load() {
+		if time.Sleep(3 * time.Second); !f.reported.Load() {
 			t.Error("the frozen server was not reported")
 		}
 	})

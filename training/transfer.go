@@ -59,14 +59,18 @@ func unless(obstacles ...obstacle) Choice {
 // PlanTransfer plans a job for workers with a limit of memory bytes each; 0 means no limit.
 func PlanTransfer(job Shape, memory uint64) Transfer {
 	workers := max(job.Workers, 1)
-	needed := 4 * uint64(job.Parameters) * uint64(spareVectors+(job.Replicas+workers-1)/workers)
+	perWorker := (job.Replicas + workers - 1) / workers
+	lacks := func(vectors int) obstacle {
+		needed := 4 * uint64(job.Parameters) * uint64(vectors)
+		return obstacle{memory > 0 && memory < needed, fmt.Sprintf("its buffers do not fit; raise resources.memory to %dMiB", needed>>20+1)}
+	}
 	var (
 		trees   = obstacle{job.HasTrees, "trees exchange histograms, not gradients"}
 		sharded = obstacle{job.IsSharded, "the model is sharded by model_parallel"}
 		async   = obstacle{job.IsAsync, "replicas do not wait for each other in this mode"}
 		table   = obstacle{job.HasTable, "embedding rows differ between workers, and are final last"}
 		small   = obstacle{job.Parameters < minLargeValues, fmt.Sprintf("it does not pay below %d parameters", minLargeValues)}
-		tight   = obstacle{memory > 0 && memory < needed, fmt.Sprintf("its buffers do not fit; raise resources.memory to %dMiB", needed>>20+1)}
+		tight   = lacks(spareVectors + perWorker)
 	)
 	standIn := unless(trees, sharded, async, obstacle{job.IsScript, "each replica of a script has its own process and data"})
 	return Transfer{
@@ -80,7 +84,8 @@ func PlanTransfer(job Shape, memory uint64) Transfer {
 			obstacle{job.IsCompressed, "a codec must see each gradient before any sum"},
 			obstacle{job.Speculates, "with speculate_after, a straggler must not hold back the gradients of its neighbors"},
 			tight),
-		Speculate: unless(obstacle{!standIn.On, standIn.WhyNot}, obstacle{!job.Speculates, "speculate_after is not set"}),
-		StandsIn:  standIn.On,
+		Speculate: unless(obstacle{!standIn.On, standIn.WhyNot}, obstacle{!job.Speculates, "speculate_after is not set"},
+			lacks(2*(1+perWorker))), // A stand-in has parameters and gradients for itself and for a straggler.
+		StandsIn: standIn.On,
 	}
 }

@@ -5,6 +5,16 @@ import (
 	"testing"
 )
 
+func TestSpeculationNeedsMemoryForTheStragglersReplicas(t *testing.T) {
+	job := Shape{Parameters: 1 << 20, Replicas: 16, Workers: 2, Speculates: true}
+	if got := PlanTransfer(job, 71<<20).Speculate; got.On || !strings.Contains(got.WhyNot, "73MiB") {
+		t.Errorf("with too little memory: %+v", got)
+	}
+	if got := PlanTransfer(job, 73<<20).Speculate; !got.On {
+		t.Errorf("with the advised memory: %+v", got)
+	}
+}
+
 func TestPlanTransfer(t *testing.T) {
 	const parameters, enough = 1 << 20, 4 << 20 * (spareVectors + 2)
 	// Each reason is a part of WhyNot, or empty for an optimization that is on.

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
+	"github.com/weir-ml/weir/training/shard"
 	protocol "github.com/weir-ml/weir/training/worker"
 )
 
@@ -52,7 +53,10 @@ func (t *trainer) startSpeculator(ctx context.Context, running *sync.WaitGroup, 
 	if !t.transfer.StandsIn || len(assigned) == 0 || len(assigned) == t.plan.Replicas {
 		return nil
 	}
-	sp := &speculator{trainer: t, assignment: assignment, factor: t.config.DoubleAfter, wakeup: make(chan struct{}, 1)}
+	sp := &speculator{trainer: t, assignment: assignment, wakeup: make(chan struct{}, 1)}
+	if t.transfer.Speculate.On {
+		sp.factor = t.config.DoubleAfter
+	}
 	sp.timer = time.AfterFunc(time.Hour, sp.wake)
 	sp.timer.Stop() // beginWait arms it.
 	running.Go(func() {
@@ -155,8 +159,27 @@ func (sp *speculator) run(ctx context.Context) {
 	}
 }
 
-// computeMissing computes missing replicas of a training step one at a time, until none is left for this worker: those in
-// adopted or, if that is empty, those for which it is this worker's turn.
+// next returns the missing replicas to compute together, or nil: one of adopted or, if that is empty, a subtree for which it
+// is this worker's turn.
+func (sp *speculator) next(missing, adopted []uint32, turn int) []uint32 {
+	t := sp.trainer
+	if len(adopted) > 0 {
+		missing = slices.DeleteFunc(missing, func(replica uint32) bool { return !slices.Contains(adopted, replica) })
+		return missing[:min(len(missing), 1)]
+	}
+	mine := protocol.StandIns(t.orders.latest(), t.cfg.TaskID, missing, turn, func(owned []uint32) (pushes []shard.Subtree) {
+		for _, s := range t.cover(owned) {
+			pushes = append(pushes, s.Subtree)
+		}
+		return pushes
+	})
+	if len(mine) == 0 {
+		return nil
+	}
+	return protocol.Leaves(mine[0])
+}
+
+// computeMissing computes missing replicas of a training step, until none is left for this worker.
 func (sp *speculator) computeMissing(client *paramserver.Client, version uint64, freeze bool, turn int, adopted []uint32) error {
 	t := sp.trainer
 	var parameters []float32
@@ -166,27 +189,22 @@ func (sp *speculator) computeMissing(client *paramserver.Client, version uint64,
 	}
 	for {
 		missing, err := findMissing(version)
-		if len(adopted) > 0 {
-			missing = slices.DeleteFunc(missing, func(replica uint32) bool { return !slices.Contains(adopted, replica) })
-		} else {
-			missing = protocol.StandIns(t.orders.latest(), t.cfg.TaskID, missing, turn)
-		}
-		if err != nil || len(missing) == 0 {
+		replicas := sp.next(missing, adopted, turn)
+		if err != nil || len(replicas) == 0 {
 			return err
 		}
 		parameters = sparse.Resize(parameters, t.model.NumParameters())
-		index := missing[0]
-		s := newReplicaSet(&t.objective, []uint32{index})
+		s := newReplicaSet(&t.objective, replicas)
 		if _, err := client.Pull(version, parameters, s.prepare(version)...); err != nil || s.starved { // A stream has moved on.
 			return err
 		}
 		if len(adopted) > 0 {
-			t.cfg.Logger.Info("computed a gradient on behalf of a lost worker", "replica", index, "step", version)
+			t.cfg.Logger.Info("computed a gradient on behalf of a lost worker", "replica", replicas[0], "step", version)
 		} else {
-			t.cfg.Logger.Info("speculatively computed a gradient on behalf of a straggler", "replica", index, "step", version)
-			t.cfg.metrics.speculated.Inc()
+			t.cfg.Logger.Info("speculatively computed a gradient on behalf of a straggler", "replicas", replicas, "step", version)
+			t.cfg.metrics.speculated.Add(float64(len(replicas)))
 		}
-		if index == 0 {
+		if replicas[0] == 0 {
 			sp.leadVersion.Store(version + 1)
 		}
 		contributions, err := s.compute(version, parameters)

@@ -87,7 +87,7 @@ func NewFallbacks(logger *slog.Logger) *Fallbacks {
 
 const (
 	dialTimeout = 5 * time.Second
-	// IdleTimeout is how long a server may be silent before it is pinged, and again before it is considered dead.
+	// IdleTimeout is how long a server may take to respond to a new connection.
 	IdleTimeout = 5 * time.Second
 )
 
@@ -152,7 +152,10 @@ type ClientConn struct {
 	// Flags are the flags of that challenge.
 	Flags uint16
 
-	stopAutoClose func() bool // cancels the automatic Close when the context is done
+	// socket is the connection below TLS. source counts what is received: it is socket, unless that also carries the
+	// control frames of HTTP/2, or is not read through.
+	socket, source *countingConn
+	stopAutoClose  func() bool // cancels the automatic Close when the context is done
 }
 
 // Close closes the connection. If the context is closing it concurrently, Close waits for that.
@@ -203,17 +206,21 @@ func (s *Server) attempt(ctx context.Context, via transport, timeout time.Durati
 	if err != nil {
 		return nil, outcomeUnreachable, err
 	}
+	socket := newCountingConn(conn)
 	_, isUnix := conn.(*net.UnixConn)
-	if isUnix {
+	switch {
+	case isUnix:
 		timeout = 2 * IdleTimeout // No network can interfere with a local connection.
-	} else if len(s.Certificate) > 0 {
-		conn = newTLSClient(conn, s.Certificate, via)
+	case len(s.Certificate) > 0:
+		conn = newTLSClient(socket, s.Certificate, via)
+	default:
+		conn = socket
 	}
 	handshakeCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	// Closing interrupts any read or write in progress.
 	stopTimeout := context.AfterFunc(handshakeCtx, func() { _ = conn.Close() })
-	c, err := s.handshake(ctx, conn, via)
+	c, err := s.handshake(ctx, conn, socket, via)
 	if !stopTimeout() {
 		c.abandon()
 		err = fmt.Errorf("connected, but no response for %v", timeout)
@@ -228,12 +235,13 @@ func (s *Server) attempt(ctx context.Context, via transport, timeout time.Durati
 }
 
 // handshake announces the transport to the server and reads its challenge.
-func (s *Server) handshake(ctx context.Context, conn net.Conn, via transport) (*ClientConn, error) {
+func (s *Server) handshake(ctx context.Context, conn net.Conn, socket *countingConn, via transport) (*ClientConn, error) {
 	var err error
 	if secureConn, ok := conn.(*tlsConn); ok {
 		err = secureConn.Handshake()
 	}
-	switch _, local := conn.(*net.UnixConn); {
+	_, local := conn.(*net.UnixConn)
+	switch {
 	case err != nil, local: // Unix sockets have only one transport.
 	case via == transportGRPC:
 		conn, err = openStream(ctx, conn, s.Address)
@@ -243,7 +251,12 @@ func (s *Server) handshake(ctx context.Context, conn net.Conn, via transport) (*
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	c := &ClientConn{Conn: conn, Reader: NewReader(conn), Nonce: make([]byte, wire.NonceBytes)}
+	source, frames := socket, conn
+	if local || via == transportGRPC {
+		source = &countingConn{Conn: conn}
+		frames = source
+	}
+	c := &ClientConn{Conn: conn, Reader: NewReader(frames), Nonce: make([]byte, wire.NonceBytes), socket: socket, source: source}
 	c.stopAutoClose = context.AfterFunc(ctx, func() { _ = conn.Close() })
 	var h wire.Header
 	err = c.Reader.Next(&h)

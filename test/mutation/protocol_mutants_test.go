@@ -12,6 +12,11 @@ func (m protocolMutant) String() string { return m.name }
 // protocolMutants lists the bugs by area. Some were real, and the simulator found them. Each recompiles the packages
 // between its files and the simulator, so patch training/server or training/worker where there is a choice.
 var protocolMutants = map[string][]protocolMutant{
+	"links": {
+		{"an upload that advances counts as silence (W9)", []patch{
+			{"internal/transport/linkfail/silence.go", " || a.Delivered >= s.last.Delivered+minDelivered", ""},
+		}},
+	},
 	"replication": {
 		{"a promoted backup applies an incomplete update (B2)", []patch{
 			{

@@ -116,9 +116,8 @@ func (a *Activations) store(f *Frame, out *Out) error {
 	p := a.partFor(partKeyOf(h))
 	if p.values != nil {
 		if h.Digest != 0 && p.digest != h.Digest {
-			return fmt.Errorf("shard %d of replica %d, training step %d: %w: task %s computed checksum %016x, but task %s computed %016x; "+
-				"one of the nodes has faulty memory or a faulty CPU",
-				h.Lo, h.Partition, h.Version, shard.ErrMismatch, p.source, p.digest, f.Task, h.Digest)
+			mismatch := &shard.MismatchError{Tasks: [2]string{p.source, f.Task}, Digests: [2]uint64{p.digest, h.Digest}}
+			return fmt.Errorf("shard %d of replica %d, training step %d: %w", h.Lo, h.Partition, h.Version, mismatch)
 		}
 		return nil
 	}

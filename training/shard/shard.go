@@ -36,6 +36,18 @@ var (
 	ErrNotFinite = errors.New("the gradient is not finite")
 )
 
+// MismatchError is an ErrMismatch with the two tasks and the checksums that they computed.
+type MismatchError struct {
+	Tasks   [2]string
+	Digests [2]uint64
+}
+
+func (e *MismatchError) Error() string {
+	return fmt.Sprintf("%v: task %s computed checksum %016x, but task %s computed %016x", ErrMismatch, e.Tasks[0], e.Digests[0], e.Tasks[1], e.Digests[1])
+}
+
+func (e *MismatchError) Unwrap() error { return ErrMismatch }
+
 // Config is the immutable configuration of a partition.
 type Config struct {
 	Partition int

@@ -196,9 +196,8 @@ func (p *Partition) compare(step uint64, c *Name, accepted []Name) error {
 	for _, a := range accepted {
 		same := c.Digest == a.Digest && c.Records == a.Records && math.Float64bits(c.Loss) == math.Float64bits(a.Loss)
 		if c.Subtree == a.Subtree && !same {
-			return fmt.Errorf("%v, training step %d, partition %d: %w: task %s computed checksum %016x, but task %s computed %016x; "+
-				"one of the nodes has faulty memory or a faulty CPU",
-				c.Subtree, step, p.cfg.Partition, ErrMismatch, a.Source, a.Digest, c.Source, c.Digest)
+			mismatch := &MismatchError{Tasks: [2]string{a.Source, c.Source}, Digests: [2]uint64{a.Digest, c.Digest}}
+			return fmt.Errorf("%v, training step %d, partition %d: %w", c.Subtree, step, p.cfg.Partition, mismatch)
 		}
 	}
 	return nil

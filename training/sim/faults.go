@@ -69,6 +69,12 @@ func (w *world) inject(f fault, p *process) {
 		}
 	case oneWay:
 		w.failLink(f, p)
+	case blackHole:
+		w.tracef("%s receives no payload for %v (%v)", p.node, f.duration, f.at)
+		w.blackHoles[p.node] = max(w.blackHoles[p.node], w.now+f.duration)
+	case congestion:
+		w.tracef("the link of %s is congested for %v (%v)", p.node, f.duration, f.at)
+		w.congested[p.node] = max(w.congested[p.node], w.now+f.duration)
 	case drain:
 		w.control.after(0, func() { w.control.drain(p.node) })
 	case preempt:

@@ -11,9 +11,6 @@ import (
 	"github.com/weir-ml/weir/internal/transport/linkfail"
 )
 
-// reportEvery is the interval at which a process reports a silent peer. The first report takes two intervals.
-const reportEvery = time.Second / timeScale
-
 // route is one direction between two nodes.
 type route struct{ from, to string }
 
@@ -32,6 +29,20 @@ func planLinks(seed uint64) (faults []fault) {
 	return faults
 }
 
+// planSlowLinks draws congestion and black holes for one seed in four, from another random stream.
+func planSlowLinks(seed uint64) (faults []fault) {
+	random := rand.New(rand.NewPCG(seed, 4))
+	if random.IntN(4) > 0 {
+		return nil
+	}
+	for _, f := range plan(random, 1+random.IntN(3)) {
+		f.kind = []kind{congestion, congestion, blackHole}[random.IntN(3)]
+		f.duration = time.Duration(5+random.IntN(60)) * time.Millisecond
+		faults = append(faults, f)
+	}
+	return faults
+}
+
 // failLink keeps the node of p from receiving anything from another node of the job. Both nodes still reach the leader.
 func (w *world) failLink(f fault, p *process) {
 	others := slices.DeleteFunc(slices.Clone(w.control.members()), func(other *process) bool {
@@ -44,31 +55,6 @@ func (w *world) failLink(f fault, p *process) {
 	w.tracef("%s receives nothing from %s for %v (%v)", r.to, r.from, f.duration, f.at)
 	w.down[r] = max(w.down[r], w.now+f.duration)
 	w.after(f.duration, func() { w.tracef("%s receives from %s again at version %d", r.to, r.from, w.control.progress) })
-}
-
-// heldUntil returns the earliest arrival time of a message that is sent now: TCP retransmits it until the link is up.
-// Meanwhile the process that opened the connection gets no response, whichever direction has failed, and reports its
-// peer.
-func (l *link) heldUntil(from, to *process) time.Duration {
-	until := from.down[route{from.node, to.node}]
-	if until > from.now && !l.stalled {
-		l.stalled = true
-		l.ends[0].doAfter(2*reportEvery, func() { l.reportStall(until) })
-	}
-	return until
-}
-
-func (l *link) reportStall(until time.Duration) {
-	reporter, c := l.ends[0], l.ends[0].control
-	l.stalled = !l.broken && c.now < until
-	if !l.stalled {
-		return
-	}
-	c.after(c.delay(), func() {
-		c.failedLinks.Report(reporter.id, l.ends[1].id, "no response", c.time())
-		c.routeAround()
-	})
-	reporter.doAfter(reportEvery, func() { l.reportStall(until) })
 }
 
 // routeAround proposes the verdict of the real decision code after a delay, in which the state may change. Sometimes it

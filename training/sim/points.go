@@ -54,10 +54,14 @@ const (
 	outage                     // the coordinators have no quorum for a while
 	preempt                    // the job is preempted and restarts
 	oneWay                     // its node receives nothing from another node for a while
+	blackHole                  // its node receives only frames without a payload, as behind a wrong MTU
+	congestion                 // its node's link is so slow that a payload takes seconds
 	numKinds
 )
 
-var kindNames = [numKinds]string{"crash", "freeze", "cut", "drain", "grow", "shrink", "squeeze", "outage", "preempt", "one-way"}
+var kindNames = [numKinds]string{
+	"crash", "freeze", "cut", "drain", "grow", "shrink", "squeeze", "outage", "preempt", "one-way", "black-hole", "congestion",
+}
 
 func (k kind) String() string { return kindNames[k] }
 

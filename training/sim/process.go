@@ -72,10 +72,10 @@ func (p *process) freeze(d time.Duration) {
 
 // link is a connection. Messages arrive in order, and those in flight are lost when it breaks.
 type link struct {
-	id      uint64 // the same at both ends
-	ends    [2]*process
-	broken  bool
-	stalled bool             // a link failure is holding its messages, and the dialer is reporting that
+	id     uint64 // the same at both ends
+	ends   [2]*process
+	broken bool
+	traffic
 	arrival [2]time.Duration // arrival time of the last message, by receiver
 	written [2]time.Duration // time of the last write, by sender
 	// client is the worker's client that uses the connection.
@@ -118,7 +118,10 @@ func (l *link) other(p *process) *process {
 }
 
 // send runs onArrival at the other end after a delay, unless the connection breaks first.
-func (l *link) send(from *process, onArrival func()) {
+func (l *link) send(from *process, onArrival func()) { l.sendFrame(from, false, onArrival) }
+
+// sendFrame is send for a frame that may have a payload.
+func (l *link) sendFrame(from *process, hasPayload bool, onArrival func()) {
 	from.do(func() {
 		if l.broken {
 			return
@@ -127,7 +130,7 @@ func (l *link) send(from *process, onArrival func()) {
 		if l.ends[1] == to {
 			side = 1
 		}
-		l.arrival[side] = max(l.arrival[side], max(from.now, l.heldUntil(from, to))+from.delay())
+		l.arrival[side] = max(l.arrival[side], l.transmit(from, side, hasPayload)+from.delay())
 		from.after(l.arrival[side]-from.now, func() {
 			if !l.broken { // A message that has arrived is processed even if the connection closes afterward.
 				to.do(onArrival)

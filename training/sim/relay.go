@@ -149,7 +149,7 @@ func (r *simRoute) send() {
 					copy(payload.Dense, dense)
 				}
 			}
-			l.send(s.process, func() { r.server.serve(l, s.id, h, fill) })
+			l.sendFrame(s.process, h.Type == training.FramePush, func() { r.server.serve(l, s.id, h, fill) })
 		}, nil)
 	}
 }

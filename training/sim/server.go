@@ -247,7 +247,7 @@ type reply struct {
 // respond delivers a response to the other end of a connection.
 func (s *simServer) respond(to *link, r *reply) {
 	receiver := to.other(s.process)
-	to.send(s.process, func() {
+	to.sendFrame(s.process, r.header.Type == training.FrameValues, func() {
 		if w := s.workers[receiver.id]; w != nil {
 			w.handleResponse(to, r)
 		} else if other := s.servers[receiver.id]; other != nil {
@@ -330,7 +330,7 @@ func (s *simServer) sendTo(task string, h wire.Header, parts [][]byte) {
 	if h.Type == training.FrameInSync {
 		s.noticeSent[syncNotice{task, int(h.Partition), h.Fence}] = true
 	}
-	l.send(s.process, func() { other.handleServerFrame(l, s.id, h, payload) })
+	l.sendFrame(s.process, len(payload) > 0, func() { other.handleServerFrame(l, s.id, h, payload) })
 }
 
 // handleServerFrame handles a frame from another server.

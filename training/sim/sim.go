@@ -60,8 +60,9 @@ type world struct {
 	faults                 []fault
 	reached                [numPoints]int
 	injected, rollbacks    int
-	reroutes               int                     // verdicts on failed links that took effect
-	down                   map[route]time.Duration // end time of each link failure
+	reroutes               int                      // verdicts on failed links that took effect
+	down                   map[route]time.Duration  // end time of each link failure
+	blackHoles, congested  map[string]time.Duration // end time of these faults, by node
 	covered                Coverage
 	lastFault              time.Duration
 	violation              string
@@ -119,6 +120,7 @@ func newWorld(seed uint64, o Options) *world {
 	w := &world{
 		random: rand.New(rand.NewPCG(seed, 1)), servers: make(map[string]*simServer), workers: make(map[string]*simWorker),
 		steps: 24, checkpointEvery: 5, tracing: o.Trace, frames: o.Frames, noJitter: o.noJitter, down: make(map[route]time.Duration),
+		blackHoles: make(map[string]time.Duration), congested: make(map[string]time.Duration),
 	}
 	if o.references == nil {
 		o.references = newReferences()
@@ -147,6 +149,7 @@ func newWorld(seed uint64, o Options) *world {
 		w.faults = plan(random, numFaults(random))
 		if !o.noLinks {
 			w.faults = append(w.faults, planLinks(seed)...)
+			w.faults = append(w.faults, planSlowLinks(seed)...)
 		}
 	}
 	c.submit(copies)
@@ -243,7 +246,7 @@ func (w *world) recordProgress(version uint64) {
 	if version > w.control.progress {
 		w.control.progress = version
 		w.control.lastProgress = w.now
-		w.control.failedLinks.Progress()
+		w.control.failedLinks.Progress(w.control.time())
 	}
 }
 

@@ -285,7 +285,7 @@ func (c *client) request(l *link, r *worker.Request) {
 			if !l.unix() {
 				dense = slices.Clone(dense)
 			}
-			l.send(c.process, func() {
+			l.sendFrame(c.process, true, func() {
 				to.serve(l, c.id, h, func(part *server.Partition, payload *server.Payload) {
 					*payload = part.PushBuffer(!l.unix())
 					if l.unix() {

@@ -39,7 +39,7 @@ func (s *suspicions) withTracker(training string, f func(*linkfail.Tracker)) {
 
 // ClearSuspicions drops the reports of a job that has made progress.
 func (mon *Monitor) ClearSuspicions(training string) {
-	mon.suspicions.withTracker(training, (*linkfail.Tracker).Progress)
+	mon.suspicions.withTracker(training, func(links *linkfail.Tracker) { links.Progress(time.Now()) })
 }
 
 // keepOnly drops the trackers of all other jobs.

@@ -5,7 +5,7 @@
 // The package reads no clock and takes no lock; the caller serializes. The leader and the simulator run the same code.
 // The state machine checks each verdict again, because the job may change before the entry is committed.
 //
-// Start with Tracker.
+// Start with Silence, which decides when a process reports a peer, and Tracker.
 package linkfail
 
 import (
@@ -18,15 +18,15 @@ import (
 const (
 	// Timeout is how long a link must be reported as failed before it is acted on.
 	Timeout = 3 * time.Second
-	// Detection bounds the time from the failure of a link to the verdict. A process first reports a silent peer after
-	// two seconds, and then once a second.
-	Detection = 2*time.Second + Timeout + time.Second
+	// Detection bounds the time from the failure of a link to the verdict.
+	Detection = ReportAfter + Timeout + ReportEvery
 
-	// maxGap is the longest time between two reports of one failure. A process that is reconnecting may report only from
-	// the eighth second of each attempt.
+	// maxPause is the longest time between two reports of one silence. After a longer one, bytes may have been delivered.
+	maxPause = 2 * ReportEvery
+	// maxGap is the longest time between two reports of one failure, which may span several connections.
 	maxGap = 15 * time.Second
 	// firstPenalty is how long a process is set aside. The time doubles, up to maxDoublings times, whenever the process
-	// is chosen again within probation of its return, which means that the link is still down.
+	// is chosen again on probation. That ends with the first training step that finishes this long after its return.
 	firstPenalty = 5 * time.Second
 	probation    = 15 * time.Second
 	maxDoublings = 4
@@ -84,6 +84,9 @@ type link struct{ reporter, peer string }
 
 type failure struct {
 	first, last time.Time
+	// silentSince is the first report of the latest silence, and longest the longest silence.
+	silentSince time.Time
+	longest     time.Duration
 	reason      string
 }
 
@@ -100,15 +103,20 @@ func (t *Tracker) Report(reporter, peer, reason string, now time.Time) {
 	}
 	f, known := t.failures[link{reporter, peer}]
 	if !known || now.Sub(f.last) > maxGap {
-		f.first = now
+		f = failure{first: now}
 	}
+	if now.Sub(f.last) > maxPause+t.Slack {
+		f.silentSince = now
+	}
+	f.longest = max(f.longest, now.Sub(f.silentSince))
 	f.last, f.reason = now, reason
 	t.failures[link{reporter, peer}] = f
 }
 
 // Progress records that the job has completed a training step, which shows that no reported link blocks it.
-func (t *Tracker) Progress() {
+func (t *Tracker) Progress(now time.Time) {
 	clear(t.failures)
+	maps.DeleteFunc(t.penalties, func(_ string, p penalty) bool { return now.Sub(p.until) > probation })
 	t.replacements = 0
 }
 
@@ -137,7 +145,7 @@ func (t *Tracker) Decide(processes []Process, now time.Time) Verdict {
 	var best Verdict
 	for _, l := range links {
 		f, reporter, peer := t.failures[l], g.active[l.reporter], g.active[l.peer]
-		if f.last.Sub(f.first) < Timeout+t.Slack || !reporter.Responsive || !peer.Responsive {
+		if f.longest < Timeout+t.Slack || !reporter.Responsive || !peer.Responsive {
 			continue
 		}
 		// The reported end comes first, so it is chosen in a tie.
@@ -173,7 +181,6 @@ func (t *Tracker) Applied(v Verdict, now time.Time) {
 	if t.penalties == nil {
 		t.penalties = make(map[string]penalty)
 	}
-	maps.DeleteFunc(t.penalties, func(_ string, p penalty) bool { return now.Sub(p.until) > probation })
 	p, isRepeat := t.penalties[v.Process.ID]
 	if isRepeat {
 		p.doublings = min(p.doublings+1, maxDoublings)

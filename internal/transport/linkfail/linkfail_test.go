@@ -84,7 +84,7 @@ func TestOldReportsEvictNoProcess(t *testing.T) {
 	processes := job("w0@a w1@a s0@b s1@c")
 	var progressed, isolated, healed Tracker
 	report(&progressed, "w0>s0", 0, 2)
-	progressed.Progress()
+	progressed.Progress(at(2))
 	report(&progressed, "w0>s0", 30, 30)
 	report(&isolated, "w0>s0", 0, 0)
 	report(&isolated, "w0>s0", 30, 30)
@@ -100,8 +100,9 @@ func TestPenaltyDoublesWhileTheLinkStaysDown(t *testing.T) {
 	var tracker Tracker
 	v := Verdict{Action: SetAside, Process: Process{ID: "s0"}, Peer: Process{Node: "b"}}
 	now := 0
-	for _, step := range []struct{ healthySeconds, want int }{{0, 5}, {6, 10}, {6, 20}, {6, 40}, {6, 80}, {6, 80}, {60, 5}} {
-		now += step.healthySeconds
+	for _, step := range []struct{ healthySeconds, stalledSeconds, want int }{{0, 0, 5}, {6, 6, 10}, {0, 60, 20}, {6, 18, 40}, {6, 6, 80}, {6, 6, 80}, {60, 6, 5}} {
+		tracker.Progress(at(now + step.healthySeconds))
+		now += step.healthySeconds + step.stalledSeconds
 		tracker.Applied(v, at(now))
 		now += step.want
 		node, penalizedBefore := tracker.Penalized("s0", at(now-1))
@@ -123,7 +124,7 @@ func TestProcessesBehindOneLinkReturnTogether(t *testing.T) {
 		t.Error("the server returns while the worker's failure is being detected")
 	}
 	setAside("w1", 6)
-	tracker.Progress()
+	tracker.Progress(at(6))
 	for now, want := range map[int]bool{10: true, 11: false} {
 		if _, penalized := tracker.Penalized("s1", at(now)); penalized != want {
 			t.Errorf("at second %d the server is penalized: %v, want %v", now, penalized, want)
@@ -157,6 +158,44 @@ func TestSlackDelaysTheVerdict(t *testing.T) {
 		report(&tracker, "w0>s0", second, second)
 		if got := tracker.Decide(processes, at(second)).Action; got != want {
 			t.Errorf("action %v after %d seconds, want %v", got, second, want)
+		}
+	}
+}
+
+// On a congested link, a connection may stall several times in one long training step.
+func TestSeparateSilencesDoNotAddUp(t *testing.T) {
+	var tracker Tracker
+	for second := 0; second < 60; second += 4 {
+		report(&tracker, "w0>s0", second, second+1)
+		if v := tracker.Decide(job("w0@a w1@a s0@b s1@c"), at(second+1)); v.Action != None {
+			t.Fatalf("verdict after %d seconds: %+v", second+1, v)
+		}
+	}
+}
+
+func TestSilence(t *testing.T) {
+	for _, test := range []struct {
+		name        string
+		perInterval Activity
+		wantReports int
+	}{
+		{"a download of one byte at a time", Activity{Received: 1}, 0},
+		{"an upload of one packet at a time", Activity{Delivered: 536}, 0},
+		{"only pings are delivered", Activity{Delivered: 200}, 8},
+		{"nothing", Activity{}, 8},
+	} {
+		var s Silence
+		var total Activity
+		reports := 0
+		for range 10 * time.Second / Interval {
+			total.Received += test.perInterval.Received
+			total.Delivered += test.perInterval.Delivered
+			if _, report := s.Observe(total); report {
+				reports++
+			}
+		}
+		if reports != test.wantReports {
+			t.Errorf("%s: %d reports in ten seconds, want %d", test.name, reports, test.wantReports)
 		}
 	}
 }

@@ -76,6 +76,9 @@ var jobs = []job{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
 	}},
+	{name: "slow-links", minutes: 5, contents: "large models on slow links, and a wrong MTU", tests: map[string]string{
+		"test/hosts": "TestSlowLinksAreNotFailedLinks TestJobLeavesHostWithWrongMTU",
+	}},
 	{name: "large-jobs", minutes: 1, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
 		"test/hosts": "TestDrillOfLargeJob TestLargeJobRoutesAroundAFailedLink TestServerMemoryDoesNotGrowWithWorkers",
 	}},

@@ -1,0 +1,66 @@
+package transport
+
+import (
+	"errors"
+	"net"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/weir-ml/weir/internal/transport/linkfail"
+)
+
+// pieceBytes is the size of a write if the kernel does not count delivered bytes. Each finished piece shows progress.
+const pieceBytes = 64 << 10
+
+// countingConn counts the bytes that cross a connection. Its counters may be read during I/O.
+type countingConn struct {
+	net.Conn
+	kernelCounts  bool
+	read, written atomic.Uint64
+}
+
+func newCountingConn(conn net.Conn) *countingConn {
+	c := &countingConn{Conn: conn}
+	_, _, c.kernelCounts = delivery(c)
+	return c
+}
+
+func (c *countingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.read.Add(uint64(n))
+	return n, err
+}
+
+func (c *countingConn) Write(b []byte) (written int, err error) {
+	if c.kernelCounts {
+		return c.Conn.Write(b)
+	}
+	for written < len(b) && err == nil {
+		var n int
+		n, err = c.Conn.Write(b[written:min(written+pieceBytes, len(b))])
+		written += n
+		c.written.Add(uint64(n))
+	}
+	return written, err
+}
+
+// SyscallConn returns the socket, if there is one.
+func (c *countingConn) SyscallConn() (syscall.RawConn, error) {
+	if socket, ok := c.Conn.(syscall.Conn); ok {
+		return socket.SyscallConn()
+	}
+	return nil, errors.ErrUnsupported
+}
+
+// Activity returns the progress of the connection. It may be called during I/O. Where the kernel does not count the
+// acknowledged bytes, the written ones take their place.
+func (c *ClientConn) Activity() linkfail.Activity {
+	delivered, _, _ := delivery(c.socket)
+	return linkfail.Activity{Received: c.source.read.Load(), Delivered: delivered + c.socket.written.Load()}
+}
+
+// HasBacklog reports whether written bytes have yet to leave this machine, so that a ping would wait behind them.
+func (c *ClientConn) HasBacklog() bool {
+	_, unsent, _ := delivery(c.socket)
+	return unsent > 0
+}
