@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/test/memnet"
 	"github.com/weir-ml/weir/model"
@@ -77,6 +78,8 @@ type gang struct {
 	workerResources *weirv1.Resources
 	// dialAs, if set, returns the dial function of a task.
 	dialAs func(taskID string) func(ctx context.Context, address string) (net.Conn, error)
+	// faults has the faults of workers, by task.
+	faults map[string]*fault.Plan
 
 	mu             sync.Mutex                      // guards the fields below
 	onReport       func(report *weirv1.TaskReport) // called for every delivered report before it is recorded
@@ -146,7 +149,7 @@ func (g *gang) start(role string, index, incarnation int) *task {
 	}
 	if role == "worker" {
 		go func() {
-			tk.result <- worker.Run(ctx, worker.Config{TaskID: tk.id, Store: g.store, Dial: dial, Logger: logger}, tk)
+			tk.result <- worker.Run(ctx, worker.Config{TaskID: tk.id, Store: g.store, Dial: dial, Logger: logger, Faults: g.faults[tk.id]}, tk)
 		}()
 		return tk
 	}

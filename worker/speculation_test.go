@@ -3,9 +3,12 @@ package worker_test
 import (
 	"context"
 	"net"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/weir-ml/weir/internal/fault"
 )
 
 // slowConn delays every write.
@@ -58,4 +61,37 @@ func TestStragglersAreComputedSpeculatively(t *testing.T) {
 			})
 		})
 	}
+}
+
+// virtualEnv lets a plan inject delays and corrupt values.
+type virtualEnv struct{}
+
+func (virtualEnv) Now() time.Time        { return time.Now() }
+func (virtualEnv) Sleep(d time.Duration) { time.Sleep(d) }
+func (virtualEnv) Inject(fault.Fault)    {}
+func (virtualEnv) Write(string)          {}
+
+// The straggler pushes the sum of its two replicas.
+func TestSpeculationRevealsAFaultyWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		config := trainConfig(t)
+		config.DoubleAfter = 1
+		g, plan := newGang(t, config), fault.New(virtualEnv{})
+		if err := plan.Add("delay=320ms@computed:9,flip-bit@pushing:9"); err != nil {
+			t.Fatal(err)
+		}
+		g.node, g.faults = "n1", map[string]*fault.Plan{trainingName + "/1/worker/1/1": plan}
+		g.begin(2, 1)
+		select {
+		case failure := <-g.failure:
+			if text := failure.String(); !strings.Contains(text, "replicas 2 to 3") || !strings.Contains(text, "check node n1") {
+				t.Errorf("the job failed with %v, want the replicas and the node", failure)
+			}
+		case <-g.outputs:
+			t.Error("the flipped bit went unnoticed")
+		}
+		for _, tk := range g.tasks() {
+			tk.kill()
+		}
+	})
 }
