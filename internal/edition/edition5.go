@@ -12,4 +12,6 @@ const (
 	Refits Edition = 5
 	// SparseScoring is the setting zero_as_missing of the operators that run a model file.
 	SparseScoring Edition = 5
+	// ServerPlacement is the settings where and spread of resources.servers.
+	ServerPlacement Edition = 5
 )

@@ -437,7 +437,9 @@ type NodeChange struct {
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	User   string `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`
 	// Records the result of the node's health probes and changes nothing else. Since log format 6.
-	Health        *NodeHealth `protobuf:"bytes,370,opt,name=health,proto3" json:"health,omitempty"`
+	Health *NodeHealth `protobuf:"bytes,370,opt,name=health,proto3" json:"health,omitempty"`
+	// Sets Node.stopping_since and changes nothing else. Since log format 8.
+	Stopping      bool `protobuf:"varint,376,opt,name=stopping,proto3" json:"stopping,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -535,6 +537,13 @@ func (x *NodeChange) GetHealth() *NodeHealth {
 	return nil
 }
 
+func (x *NodeChange) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
 var File_weir_v1_nodes_proto protoreflect.FileDescriptor
 
 const file_weir_v1_nodes_proto_rawDesc = "" +
@@ -563,7 +572,7 @@ const file_weir_v1_nodes_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"6\n" +
 	"\x11LabelNodeResponse\x12!\n" +
-	"\x04node\x18\x01 \x01(\v2\r.weir.v1.NodeR\x04node\"\xf1\x02\n" +
+	"\x04node\x18\x01 \x01(\v2\r.weir.v1.NodeR\x04node\"\x8e\x03\n" +
 	"\n" +
 	"NodeChange\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
@@ -574,7 +583,8 @@ const file_weir_v1_nodes_proto_rawDesc = "" +
 	"\bexpelled\x18n \x01(\bR\bexpelled\x12\x16\n" +
 	"\x06reason\x18\x05 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04user\x18\x06 \x01(\tR\x04user\x12,\n" +
-	"\x06health\x18\xf2\x02 \x01(\v2\x13.weir.v1.NodeHealthR\x06health\x1a9\n" +
+	"\x06health\x18\xf2\x02 \x01(\v2\x13.weir.v1.NodeHealthR\x06health\x12\x1b\n" +
+	"\bstopping\x18\xf8\x02 \x01(\bR\bstopping\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"

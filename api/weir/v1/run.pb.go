@@ -745,7 +745,9 @@ type Task struct {
 	// The number of the open StackRequest; 0 for none.
 	StackRequest uint64 `protobuf:"varint,621,opt,name=stack_request,json=stackRequest,proto3" json:"stack_request,omitempty"`
 	// Set while a process of a training job is steadily slow. Since log format 7.
-	Straggler     *Straggler `protobuf:"bytes,1000,opt,name=straggler,proto3" json:"straggler,omitempty"`
+	Straggler *Straggler `protobuf:"bytes,1000,opt,name=straggler,proto3" json:"straggler,omitempty"`
+	// The value that the node had for the label TaskGroup.spread when the task was placed. Since log format 8.
+	Zone          string `protobuf:"bytes,1006,opt,name=zone,proto3" json:"zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1011,6 +1013,13 @@ func (x *Task) GetStraggler() *Straggler {
 	return nil
 }
 
+func (x *Task) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
 // Failure identifies what made a run fail.
 type Failure struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1091,7 +1100,14 @@ type TaskGroup struct {
 	// Maximum size of an elastic training job or command; count is then the minimum. Since log format 5.
 	Most uint32 `protobuf:"varint,200,opt,name=most,proto3" json:"most,omitempty"`
 	// The step does not specify its memory, so the reservation is raised if the model needs more. Since log format 6.
-	MemoryGrows   bool `protobuf:"varint,660,opt,name=memory_grows,json=memoryGrows,proto3" json:"memory_grows,omitempty"`
+	MemoryGrows bool `protobuf:"varint,660,opt,name=memory_grows,json=memoryGrows,proto3" json:"memory_grows,omitempty"`
+	// Sorted indexes that a scale-down has vacated. The group's slots are the lowest other indexes. Since log format 8, as
+	// are the next fields.
+	Vacated []uint32 `protobuf:"varint,666,rep,packed,name=vacated,proto3" json:"vacated,omitempty"`
+	// Node selector of this group, in addition to that of the step.
+	Where []*Where `protobuf:"bytes,667,rep,name=where,proto3" json:"where,omitempty"`
+	// For parameter servers: the node label over whose values they and the copies of each partition are spread.
+	Spread        string `protobuf:"bytes,668,opt,name=spread,proto3" json:"spread,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1159,6 +1175,27 @@ func (x *TaskGroup) GetMemoryGrows() bool {
 		return x.MemoryGrows
 	}
 	return false
+}
+
+func (x *TaskGroup) GetVacated() []uint32 {
+	if x != nil {
+		return x.Vacated
+	}
+	return nil
+}
+
+func (x *TaskGroup) GetWhere() []*Where {
+	if x != nil {
+		return x.Where
+	}
+	return nil
+}
+
+func (x *TaskGroup) GetSpread() string {
+	if x != nil {
+		return x.Spread
+	}
+	return ""
 }
 
 type Step struct {
@@ -4934,7 +4971,10 @@ type Node struct {
 	// Set while the node fails a health probe. Since log format 6.
 	Fault *NodeFault `protobuf:"bytes,370,opt,name=fault,proto3" json:"fault,omitempty"`
 	// Output only. The node gets no new tasks because of its fault. Since log format 6.
-	Quarantined   bool `protobuf:"varint,371,opt,name=quarantined,proto3" json:"quarantined,omitempty"`
+	Quarantined bool `protobuf:"varint,371,opt,name=quarantined,proto3" json:"quarantined,omitempty"`
+	// When the agent announced that it will stop. Until an agent joins again, the node gets no new tasks, and its workers
+	// and parameter servers move elsewhere. Since log format 8.
+	StoppingSince *timestamppb.Timestamp `protobuf:"bytes,377,opt,name=stopping_since,json=stoppingSince,proto3" json:"stopping_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5135,6 +5175,13 @@ func (x *Node) GetQuarantined() bool {
 		return x.Quarantined
 	}
 	return false
+}
+
+func (x *Node) GetStoppingSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StoppingSince
+	}
+	return nil
 }
 
 // NodeFault is a failed health probe of a node.
@@ -5803,7 +5850,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"node_fault\x18\xf2\x02 \x01(\bR\tnodeFault\x12\x1b\n" +
 	"\brejected\x18\xf3\x02 \x01(\bR\brejected\x12/\n" +
-	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\"\xca\t\n" +
+	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\"\xdf\t\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
@@ -5843,7 +5890,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\brequeues\x18\xf3\x02 \x01(\rR\brequeues\x12\"\n" +
 	"\x04idle\x18\xec\x04 \x01(\v2\r.weir.v1.IdleR\x04idle\x12$\n" +
 	"\rstack_request\x18\xed\x04 \x01(\x04R\fstackRequest\x121\n" +
-	"\tstraggler\x18\xe8\a \x01(\v2\x12.weir.v1.StragglerR\tstraggler\x1a:\n" +
+	"\tstraggler\x18\xe8\a \x01(\v2\x12.weir.v1.StragglerR\tstraggler\x12\x13\n" +
+	"\x04zone\x18\xee\a \x01(\tR\x04zone\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"t\n" +
@@ -5851,13 +5899,16 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12!\n" +
 	"\x04task\x18\x03 \x01(\v2\r.weir.v1.TaskR\x04task\x12\x18\n" +
-	"\amessage\x18\x04 \x01(\tR\amessage\"\xaf\x01\n" +
+	"\amessage\x18\x04 \x01(\tR\amessage\"\x8a\x02\n" +
 	"\tTaskGroup\x12!\n" +
 	"\x04role\x18\x01 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
 	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x13\n" +
 	"\x04most\x18\xc8\x01 \x01(\rR\x04most\x12\"\n" +
-	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xdf\x11\n" +
+	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\x12\x19\n" +
+	"\avacated\x18\x9a\x05 \x03(\rR\avacated\x12%\n" +
+	"\x05where\x18\x9b\x05 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
+	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xdf\x11\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -6280,7 +6331,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	" \x01(\rR\x06losses\x12\x12\n" +
 	"\x04back\x18\x19 \x01(\bR\x04back\x12\x17\n" +
 	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\x12%\n" +
-	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\"\x9c\b\n" +
+	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\"\xe0\b\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12.\n" +
@@ -6309,7 +6360,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06engine\x18\xa0\x01 \x01(\tR\x06engine\x12-\n" +
 	"\alargest\x18\xa1\x01 \x01(\v2\x12.weir.v1.ResourcesR\alargest\x12)\n" +
 	"\x05fault\x18\xf2\x02 \x01(\v2\x12.weir.v1.NodeFaultR\x05fault\x12!\n" +
-	"\vquarantined\x18\xf3\x02 \x01(\bR\vquarantined\x1a9\n" +
+	"\vquarantined\x18\xf3\x02 \x01(\bR\vquarantined\x12B\n" +
+	"\x0estopping_since\x18\xf9\x02 \x01(\v2\x1a.google.protobuf.TimestampR\rstoppingSince\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +
@@ -6514,8 +6566,8 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil), // 58: google.protobuf.Timestamp
 	(*Idle)(nil),                  // 59: weir.v1.Idle
 	(*Straggler)(nil),             // 60: weir.v1.Straggler
-	(*SecretUse)(nil),             // 61: weir.v1.SecretUse
-	(*Where)(nil),                 // 62: weir.v1.Where
+	(*Where)(nil),                 // 61: weir.v1.Where
+	(*SecretUse)(nil),             // 62: weir.v1.SecretUse
 	(*CommandGang)(nil),           // 63: weir.v1.CommandGang
 	(*Ledger)(nil),                // 64: weir.v1.Ledger
 	(*JobSpec)(nil),               // 65: weir.v1.JobSpec
@@ -6560,139 +6612,141 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	9,   // 12: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 13: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	7,   // 14: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	11,  // 15: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
-	1,   // 16: weir.v1.Step.state:type_name -> weir.v1.StepState
-	9,   // 17: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	44,  // 18: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
-	16,  // 19: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	58,  // 20: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	58,  // 21: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 22: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
-	19,  // 23: weir.v1.Step.faults:type_name -> weir.v1.Fault
-	18,  // 24: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	58,  // 25: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
-	13,  // 26: weir.v1.Step.children:type_name -> weir.v1.Children
-	61,  // 27: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	62,  // 28: weir.v1.Step.where:type_name -> weir.v1.Where
-	63,  // 29: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	64,  // 30: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	65,  // 31: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	66,  // 32: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	67,  // 33: weir.v1.Step.software:type_name -> weir.v1.Software
-	68,  // 34: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	69,  // 35: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	70,  // 36: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	71,  // 37: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	72,  // 38: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	73,  // 39: weir.v1.Step.stream:type_name -> weir.v1.Stream
-	14,  // 40: weir.v1.Children.list:type_name -> weir.v1.Child
-	74,  // 41: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	75,  // 42: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	76,  // 43: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 44: weir.v1.Child.state:type_name -> weir.v1.RunState
-	45,  // 45: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 46: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	15,  // 47: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	15,  // 48: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	18,  // 49: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	17,  // 50: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	58,  // 51: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 52: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 53: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 54: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	58,  // 55: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	77,  // 56: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 57: weir.v1.Fault.role:type_name -> weir.v1.Role
-	58,  // 58: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 59: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 60: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 61: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	21,  // 62: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	23,  // 63: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	46,  // 64: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	21,  // 65: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 66: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 67: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 68: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	20,  // 69: weir.v1.Run.events:type_name -> weir.v1.Event
-	58,  // 70: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 71: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 72: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	47,  // 73: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	48,  // 74: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	49,  // 75: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	50,  // 76: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	51,  // 77: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	26,  // 78: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	58,  // 79: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	78,  // 80: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	58,  // 81: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	23,  // 82: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 83: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	79,  // 84: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	80,  // 85: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 86: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	81,  // 87: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 88: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 89: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 90: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 91: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 92: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	64,  // 93: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 94: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 95: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 96: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 97: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 98: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 99: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 100: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	82,  // 101: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	83,  // 102: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 103: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 104: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	84,  // 105: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	62,  // 106: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	85,  // 107: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	86,  // 108: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	79,  // 109: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	87,  // 110: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	88,  // 111: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	58,  // 112: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	83,  // 113: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 114: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 115: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	62,  // 116: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 117: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 118: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 119: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 120: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 121: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 122: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 123: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 124: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 125: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 126: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 127: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 128: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 129: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 130: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 131: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	89,  // 132: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 133: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 134: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 135: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 136: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 137: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 138: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 139: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	78,  // 140: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 141: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	26,  // 142: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	143, // [143:143] is the sub-list for method output_type
-	143, // [143:143] is the sub-list for method input_type
-	143, // [143:143] is the sub-list for extension type_name
-	143, // [143:143] is the sub-list for extension extendee
-	0,   // [0:143] is the sub-list for field type_name
+	61,  // 15: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	11,  // 16: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
+	1,   // 17: weir.v1.Step.state:type_name -> weir.v1.StepState
+	9,   // 18: weir.v1.Step.tasks:type_name -> weir.v1.Task
+	44,  // 19: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	16,  // 20: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
+	58,  // 21: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	58,  // 22: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 23: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	19,  // 24: weir.v1.Step.faults:type_name -> weir.v1.Fault
+	18,  // 25: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
+	58,  // 26: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	13,  // 27: weir.v1.Step.children:type_name -> weir.v1.Children
+	62,  // 28: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	61,  // 29: weir.v1.Step.where:type_name -> weir.v1.Where
+	63,  // 30: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	64,  // 31: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	65,  // 32: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	66,  // 33: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	67,  // 34: weir.v1.Step.software:type_name -> weir.v1.Software
+	68,  // 35: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	69,  // 36: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	70,  // 37: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	71,  // 38: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	72,  // 39: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	73,  // 40: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	14,  // 41: weir.v1.Children.list:type_name -> weir.v1.Child
+	74,  // 42: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	75,  // 43: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	76,  // 44: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 45: weir.v1.Child.state:type_name -> weir.v1.RunState
+	45,  // 46: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 47: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	15,  // 48: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	15,  // 49: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	18,  // 50: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	17,  // 51: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	58,  // 52: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 53: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	6,   // 54: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	6,   // 55: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	58,  // 56: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	77,  // 57: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 58: weir.v1.Fault.role:type_name -> weir.v1.Role
+	58,  // 59: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 60: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 61: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 62: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	21,  // 63: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	23,  // 64: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	46,  // 65: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	21,  // 66: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 67: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 68: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 69: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	20,  // 70: weir.v1.Run.events:type_name -> weir.v1.Event
+	58,  // 71: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 72: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 73: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	47,  // 74: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	48,  // 75: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	49,  // 76: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	50,  // 77: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	51,  // 78: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	26,  // 79: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	58,  // 80: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	78,  // 81: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	58,  // 82: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	23,  // 83: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 84: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	79,  // 85: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	80,  // 86: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 87: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	81,  // 88: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 89: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	58,  // 90: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 91: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	52,  // 92: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 93: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	64,  // 94: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	58,  // 95: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 96: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 97: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	58,  // 98: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	58,  // 99: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 100: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 101: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	82,  // 102: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	83,  // 103: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 104: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 105: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	84,  // 106: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	61,  // 107: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	85,  // 108: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	86,  // 109: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	79,  // 110: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	87,  // 111: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	88,  // 112: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	58,  // 113: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	83,  // 114: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 115: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 116: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 117: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 118: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 119: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 120: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 121: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 122: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 123: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 124: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 125: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 126: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 127: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 128: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	58,  // 129: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 130: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 131: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 132: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 133: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	89,  // 134: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 135: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 136: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 137: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 138: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 139: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 140: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 141: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	78,  // 142: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 143: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	26,  // 144: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	145, // [145:145] is the sub-list for method output_type
+	145, // [145:145] is the sub-list for method input_type
+	145, // [145:145] is the sub-list for extension type_name
+	145, // [145:145] is the sub-list for extension extendee
+	0,   // [0:145] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }

@@ -44,8 +44,11 @@ type NodeReport struct {
 	// With a heartbeat or load: all label events of the node's gateway before this time are in the blob store. In Unix
 	// microseconds; 0 if unknown.
 	LabelsStoredUntil uint64 `protobuf:"varint,1000,opt,name=labels_stored_until,json=labelsStoredUntil,proto3" json:"labels_stored_until,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// With a heartbeat: the agent will stop soon, and waits for its workers and parameter servers to move. Earlier leaders
+	// ignore it.
+	Stopping      bool `protobuf:"varint,1006,opt,name=stopping,proto3" json:"stopping,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -189,6 +192,13 @@ func (x *NodeReport) GetLabelsStoredUntil() uint64 {
 		return x.LabelsStoredUntil
 	}
 	return 0
+}
+
+func (x *NodeReport) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
 }
 
 type isNodeReport_Report interface {
@@ -394,6 +404,8 @@ type NodeHello struct {
 	Fault *NodeFault `protobuf:"bytes,370,opt,name=fault,proto3" json:"fault,omitempty"`
 	// The agent supports CommandFault.
 	InjectsFaults bool `protobuf:"varint,620,opt,name=injects_faults,json=injectsFaults,proto3" json:"injects_faults,omitempty"`
+	// See NodeReport.stopping.
+	Stopping      bool `protobuf:"varint,626,opt,name=stopping,proto3" json:"stopping,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -487,6 +499,13 @@ func (x *NodeHello) GetFault() *NodeFault {
 func (x *NodeHello) GetInjectsFaults() bool {
 	if x != nil {
 		return x.InjectsFaults
+	}
+	return false
+}
+
+func (x *NodeHello) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
 	}
 	return false
 }
@@ -2800,7 +2819,7 @@ var File_weir_v1_task_proto protoreflect.FileDescriptor
 
 const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\x83\x05\n" +
+	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\xa0\x05\n" +
 	"\n" +
 	"NodeReport\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.NodeHelloH\x00R\x05hello\x12-\n" +
@@ -2815,14 +2834,15 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x06health\x18\xf2\x02 \x01(\v2\x13.weir.v1.NodeHealthH\x00R\x06health\x12?\n" +
 	"\x0eroutes_applied\x18\x15 \x01(\v2\x16.weir.v1.RoutesAppliedH\x00R\rroutesApplied\x12-\n" +
 	"\x05usage\x18\xc0\a \x01(\v2\x14.weir.v1.GaugeSeriesH\x00R\x05usage\x12/\n" +
-	"\x13labels_stored_until\x18\xe8\a \x01(\x04R\x11labelsStoredUntilB\b\n" +
+	"\x13labels_stored_until\x18\xe8\a \x01(\x04R\x11labelsStoredUntil\x12\x1b\n" +
+	"\bstopping\x18\xee\a \x01(\bR\bstoppingB\b\n" +
 	"\x06report\"O\n" +
 	"\vFilesSought\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12(\n" +
 	"\x05files\x18\x02 \x03(\v2\x12.weir.v1.InputFileR\x05files\";\n" +
 	"\tFilesSeen\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x16\n" +
-	"\x06absent\x18\x02 \x03(\rR\x06absent\"\xc9\x02\n" +
+	"\x06absent\x18\x02 \x03(\rR\x06absent\"\xe6\x02\n" +
 	"\tNodeHello\x12!\n" +
 	"\x04node\x18\x01 \x01(\v2\r.weir.v1.NodeR\x04node\x12)\n" +
 	"\x05tasks\x18\x02 \x03(\v2\x13.weir.v1.TaskStatusR\x05tasks\x12#\n" +
@@ -2832,7 +2852,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\aresizes\x18\x15 \x01(\bR\aresizes\x12\x1a\n" +
 	"\bexamines\x18n \x01(\bR\bexamines\x12)\n" +
 	"\x05fault\x18\xf2\x02 \x01(\v2\x12.weir.v1.NodeFaultR\x05fault\x12&\n" +
-	"\x0einjects_faults\x18\xec\x04 \x01(\bR\rinjectsFaults\"\x0f\n" +
+	"\x0einjects_faults\x18\xec\x04 \x01(\bR\rinjectsFaults\x12\x1b\n" +
+	"\bstopping\x18\xf2\x04 \x01(\bR\bstopping\"\x0f\n" +
 	"\rNodeHeartbeat\"'\n" +
 	"\vNodeGoodbye\x12\x18\n" +
 	"\astaying\x18\x1e \x03(\tR\astaying\"\xc0\x03\n" +

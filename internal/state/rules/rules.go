@@ -259,4 +259,11 @@ const (
 	OutdatedIntervals Rule = 8
 	// ReplacedRuns: a schedule notifies when "overlap: replace" cancels its run, and adds an event to the run.
 	ReplacedRuns Rule = 8
+	// EvenScaling: a scale-down removes processes from the nodes that have the most. Without the rule, it removes the
+	// highest slots. It added TaskGroup.vacated.
+	EvenScaling Rule = 8
+	// Spot: an agent can drain its node's training before it stops, and parameter servers can have their own node
+	// selector and be spread over a label. It added Node.stopping_since, NodeChange.stopping, TaskGroup.where and spread,
+	// and Task.zone.
+	Spot Rule = 8
 )
