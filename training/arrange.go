@@ -8,6 +8,8 @@ import (
 // Server is a parameter server process that can store copies of partitions.
 type Server struct {
 	Task, Node string
+	// Zone is the failure domain of the node. It is equal for all servers unless they are spread over a label.
+	Zone string
 	// Leaving means that the server exits as soon as no partition depends on it.
 	Leaving bool
 	// Full means that the server has no memory for additional copies.
@@ -29,8 +31,8 @@ func DesiredCopies(setting int, servers []Server) int {
 }
 
 // Arrange returns the next copy lists of all partitions: one step from current toward numCopies copies, on
-// distinct nodes and evenly balanced. Copies on servers that are not in servers are lost. The result equals current
-// when placement has converged. Fences are copied from current, even for lists that changed.
+// distinct zones and nodes, and evenly balanced. Copies on servers that are not in servers are lost. The result equals
+// current when placement has converged. Fences are copied from current, even for lists that changed.
 //
 // If any partition has no listed copy left, the state of the others is unusable too. All partitions then start over,
 // with all their copies listed immediately.
@@ -197,8 +199,8 @@ func (a *arrangement) placeInitial() {
 }
 
 // candidate returns the best server for one more copy of a partition that is stored on existing. It prefers a different
-// node, then a low load, then the next index after the given one. It returns none if every server has a copy, is
-// leaving or is full.
+// zone, then a different node, then a low load, then the next index after the given one. It returns none if every server
+// has a copy, is leaving or is full.
 func (a *arrangement) candidate(existing []int, after int) int {
 	best, bestCost := none, [2]int{}
 	for step := range a.servers {
@@ -214,14 +216,33 @@ func (a *arrangement) candidate(existing []int, after int) int {
 	return best
 }
 
-// colocated counts the other servers in among that are on the same node as s.
-func (a *arrangement) colocated(s int, among []int) (n int) {
+// colocated scores how much s shares with the other servers in among. One in its zone outweighs all on its node.
+func (a *arrangement) colocated(s int, among []int) int {
+	shared := a.sharing(s, among)
+	return shared[0]*len(a.servers) + shared[1]
+}
+
+// sharing counts the other servers in among that are in the same zone as s, and those on the same node.
+func (a *arrangement) sharing(s int, among []int) (n [2]int) {
 	for _, other := range among {
+		if other != s && a.servers[other].Zone == a.servers[s].Zone {
+			n[0]++
+		}
 		if other != s && a.servers[other].Node == a.servers[s].Node {
-			n++
+			n[1]++
 		}
 	}
 	return n
+}
+
+// separates reports whether s can replace a listed copy that shares its zone or node with another, and would not.
+func (a *arrangement) separates(s int, listed []int) bool {
+	own := a.sharing(s, listed)
+	return slices.ContainsFunc(listed, func(t int) bool {
+		shared := a.sharing(t, listed)
+		isApart := shared[0] > 0 && own[0] == 0 || shared[1] > 0 && own[1] == 0
+		return isApart && a.colocated(s, listed)-a.colocated(s, []int{t}) < a.colocated(t, listed)
+	})
 }
 
 // removeSurplus unlists copies in excess of the wanted number. It then discounts from load the copies that will become
@@ -242,7 +263,7 @@ func (a *arrangement) removeSurplus() {
 	}
 }
 
-// firstToRemove returns the server whose copy is least valuable: a leaving server, then one that shares a node with
+// firstToRemove returns the server whose copy is least valuable: a leaving server, then one that shares a zone or node with
 // another copy, then the most loaded one.
 func (a *arrangement) firstToRemove(listed []int) int {
 	return slices.MaxFunc(listed, func(s, t int) int {
@@ -266,7 +287,7 @@ func (a *arrangement) numStaying(listed []int) (n int) {
 }
 
 // addMissing starts a join for each partition that has too few copies on staying servers, or that has two on one node
-// although another node is available.
+// or in one zone although another is available.
 func (a *arrangement) addMissing() {
 	for i := range a.partitions {
 		p := &a.partitions[i]
@@ -278,8 +299,7 @@ func (a *arrangement) addMissing() {
 			continue
 		}
 		underReplicated := a.numStaying(p.listed) < a.numCopies
-		colocated := slices.ContainsFunc(p.listed, func(t int) bool { return a.colocated(t, p.listed) > 0 }) && a.colocated(s, p.listed) == 0
-		if underReplicated || colocated {
+		if underReplicated || a.separates(s, p.listed) {
 			p.joining = s
 			a.load[s]++
 		}

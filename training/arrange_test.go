@@ -272,3 +272,26 @@ func TestInitialCopiesAreBalanced(t *testing.T) {
 		}
 	}
 }
+
+func TestCopiesConvergeToDistinctZones(t *testing.T) {
+	for seed := range uint64(300) {
+		g := &gangHistory{Rand: rand.New(rand.NewPCG(seed, 2)), copies: make([]Copies, 8)}
+		g.numCopies = 2 + g.IntN(3)
+		zones := make(map[string]bool)
+		for range 8 {
+			zone := fmt.Sprint(g.IntN(3))
+			g.add(fmt.Sprint(zone, "-", g.IntN(3)))
+			g.servers[len(g.servers)-1].Zone, zones[zone] = zone, true
+			g.settle(t)
+			for _, c := range g.copies {
+				used := make(map[string]bool)
+				for _, task := range c.Listed {
+					used[g.server(task).Zone] = true
+				}
+				if len(used) < min(len(zones), g.numCopies) {
+					t.Fatalf("seed %d: a partition has its %d copies on %v of %+v", seed, g.numCopies, c.Listed, g.servers)
+				}
+			}
+		}
+	}
+}
