@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // A deployment reserves no CPU unless the spec requests it. All other steps get the default resources.
@@ -78,6 +81,35 @@ steps:
 	for source, want := range map[string]string{overridden: "it has no parameter servers", fmt.Sprintf(spec, "{servers: {gpus: 1}}"): `unknown field "gpus"`} {
 		if _, err := Compile("spec.yaml", source, Options{}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
+		}
+	}
+}
+
+func TestServersHaveTheirOwnPlacement(t *testing.T) {
+	const spec = `{apiVersion: weir/v1, kind: Workflow, name: x, inputs: {data: {type: file, default: a.csv}}, steps: {
+		split: {operator: split, with: {data: "${inputs.data}", label: y}},
+		train: {operator: train, with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: 0.1}},
+			where: {capacity: spot}, resources: {servers: %s}}}}`
+	for servers, want := range map[string]string{ // the selectors of the step, the workers and the servers, and the label
+		"{cpu: 1}":                   "[spot] [] [] ",
+		"{spread: zone}":             "[spot] [] [] zone",
+		"{where: {capacity: fixed}}": "[] [spot] [fixed] ",
+		"{where: {}}":                "[] [spot] [] ",
+	} {
+		w, err := Compile("spec.yaml", fmt.Sprintf(strings.ReplaceAll(spec, "\t", " "), servers), Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		step, got := w.Steps()[1], ""
+		for _, where := range [][]*weirv1.Where{step.Where, step.Groups[0].Where, step.Groups[1].Where} {
+			var values []string
+			for _, requirement := range where {
+				values = append(values, requirement.Values...)
+			}
+			got += fmt.Sprint(values, " ")
+		}
+		if got += step.Groups[1].Spread; got != want || w.Edition().Has(edition.ServerPlacement) == (servers == "{cpu: 1}") {
+			t.Errorf("%s: got %q in edition %d, want %q", servers, got, w.Edition(), want)
 		}
 	}
 }

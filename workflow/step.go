@@ -59,12 +59,14 @@ var resourcesType = operator.ObjectOf(
 	Setting{Name: "disk", Since: edition.Placement, Type: Type{Kind: Size, Range: operator.AtLeast(1 << 20)}, Doc: "Limit on the scratch disk space of each process, such as 10GiB: its work directory, the inputs copied there, and $TMPDIR. A process that uses more is killed and its step fails. The space is not reserved. No limit by default."},
 	Setting{Name: "gpus", Since: edition.Placement, Type: Type{Kind: Integer, Range: operator.Between(0, 1024)}, Doc: "Number of GPUs reserved exclusively for the process. CUDA_VISIBLE_DEVICES and similar variables expose only these GPUs. Without this setting, no GPUs are visible. As an exception, if a command sets 'processes' with one GPU each, every process sees all GPUs of its gang on the node and must select one by LOCAL_RANK. Parameter servers get no GPUs."},
 	Setting{Name: "devices", Since: edition.Placement, Type: Type{Kind: Map, Items: &Type{Kind: Integer, Range: operator.Between(0, 1024)}, AtMost: 20}, Doc: "Custom devices, by the names that agents advertise, such as {fpga: 1}. $WEIR_DEVICES_FPGA then lists the indexes of the assigned devices."},
-	Setting{Name: "servers", Type: serverResourcesType, Doc: "For train and replicate: resources for each parameter server, if they differ from the workers'."},
+	Setting{Name: "servers", Type: serverResourcesType, Doc: "For train and replicate: resources and placement of the parameter servers, if they differ from the workers'."},
 )
 
 var serverResourcesType = operator.ObjectOf(
 	Setting{Name: "cpu", Type: Type{Kind: Number, Range: operator.Between(0.001, 1024)}, Doc: "CPU cores per server. Default: resources.cpu."},
 	Setting{Name: "memory", Type: Type{Kind: Size, Range: operator.AtLeast(16 << 20)}, Doc: "Memory per server, such as 4GiB. Default: resources.memory."},
+	Setting{Name: "where", Since: edition.ServerPlacement, Type: whereType, Doc: "Node selector for the servers, such as {capacity: on-demand}. The step's 'where' then applies only to the workers. {} allows any node. Default: the step's 'where'."},
+	Setting{Name: "spread", Since: edition.ServerPlacement, Type: Type{Kind: Text, Pattern: labelNamePattern, Form: "the key of a node label, such as zone"}, Doc: "Node label, such as zone, over whose values the servers and the copies of each partition are spread as far as capacity allows. Nodes without the label count as one value. Default: they are spread only over nodes."},
 )
 
 // compileStep compiles one step. It returns nil after reporting a problem.
@@ -170,11 +172,33 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 		}
 		step.Groups = append(step.Groups, group)
 	}
+	if servers, ok := resources["servers"].(map[string]any); ok {
+		placeServers(step, servers)
+	}
 	if config["sbatch"] == true && !c.compileScript(step, f) {
 		return nil
 	}
 	c.compilePython(step, f)
 	return step
+}
+
+// placeServers applies the placement settings in resources.servers. If the servers have their own selector, that of the
+// step moves to the workers.
+func placeServers(step *weirv1.Step, settings map[string]any) {
+	where, hasOwn := settings["where"]
+	for _, group := range step.Groups {
+		if group.Role == weirv1.Role_ROLE_PS {
+			group.Where = whereOf(where)
+			group.Spread, _ = settings["spread"].(string)
+		} else if hasOwn {
+			group.Where, step.Where = step.Where, nil
+		}
+	}
+}
+
+// PlacesServers reports whether the parameter servers of a step have placement settings of their own.
+func PlacesServers(step *weirv1.Step) bool {
+	return slices.ContainsFunc(step.GetGroups(), func(g *weirv1.TaskGroup) bool { return len(g.Where) > 0 || g.Spread != "" })
 }
 
 // addAfter adds the dependencies in "after" to a step, and sets step.Needs to all its dependencies.

@@ -29,6 +29,10 @@ if TYPE_CHECKING:
         """CPU cores per server. Default: resources.cpu."""
         memory: int | str
         """Memory per server, such as 4GiB. Default: resources.memory."""
+        where: Mapping[str, str]
+        """Node selector for the servers, such as {capacity: on-demand}. The step's 'where' then applies only to the workers. {} allows any node. Default: the step's 'where'."""
+        spread: str
+        """Node label, such as zone, over whose values the servers and the copies of each partition are spread as far as capacity allows. Nodes without the label count as one value. Default: they are spread only over nodes."""
 
     class OptionsResources(TypedDict, total=False):
         cpu: float
@@ -42,7 +46,7 @@ if TYPE_CHECKING:
         devices: Mapping[str, int]
         """Custom devices, by the names that agents advertise, such as {fpga: 1}. $WEIR_DEVICES_FPGA then lists the indexes of the assigned devices."""
         servers: OptionsResourcesServers
-        """For train and replicate: resources for each parameter server, if they differ from the workers'."""
+        """For train and replicate: resources and placement of the parameter servers, if they differ from the workers'."""
 
     class OptionsPython(TypedDict, total=False):
         requirements: Any
