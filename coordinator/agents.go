@@ -24,6 +24,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // nodeService implements weirv1.NodeServiceServer, the leader's end of each agent's stream.
@@ -145,6 +146,12 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 				survivingTasks = goodbye.GetStaying()
 				t.liveness.Heartbeats().SetRegistered(conn, false)
 				if err := liveness.MarkNodeLost(ctx, t.Term, liveness.StoppedNode(node.Name)); err != nil {
+					return err
+				}
+			}
+			if next.message.GetStopping() && t.Has(rules.Spot) {
+				change := &weirv1.NodeChange{Node: node.Name, Stopping: true}
+				if err := t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChangeNode{ChangeNode: change}}); err != nil {
 					return err
 				}
 			}
@@ -335,6 +342,9 @@ func (l *leaderState) registerNode(ctx context.Context, hello *weirv1.NodeHello)
 	}
 	if l.Has(rules.NodeHealth) {
 		hello.Node.Fault = hello.Fault
+	}
+	if hello.Node.StoppingSince = nil; hello.Stopping && l.Has(rules.Spot) {
+		hello.Node.StoppingSince = timestamppb.Now()
 	}
 	if !l.Has(rules.Engines) {
 		hello.Node.Engine, hello.Node.Largest = "", nil

@@ -41,7 +41,7 @@ func (f *cluster) balance(s *shape, bindings []binding, avail func(int32) Resour
 	// Servers go first, because their spread also protects the copies of partitions. It never gets worse.
 	for _, first := range []int{servers, 1 - servers} {
 		next := slices.Clone(nodes)
-		if deal(s, first, next) && deal(s, 1-first, next) && !slices.ContainsFunc(next, func(n gangNode) bool { return n.dealt[servers] > mostServers }) {
+		if f.deal(s, first, next) && f.deal(s, 1-first, next) && !slices.ContainsFunc(next, func(n gangNode) bool { return n.dealt[servers] > mostServers }) {
 			return bindingsOf(s, next)
 		}
 	}
@@ -50,15 +50,19 @@ func (f *cluster) balance(s *shape, bindings []binding, avail func(int32) Resour
 
 // deal assigns each process of group i to the node that has the fewest of them, and reports whether all fit. Ties go to
 // the node that fit chose, then to the one with fewer processes. Processes with devices stay on the nodes that fit chose
-// for them, which keeps the devices of the other nodes together.
-func deal(s *shape, i int, nodes []gangNode) bool {
+// for them, which keeps the devices of the other nodes together. Processes that are spread over a label do not move.
+func (f *cluster) deal(s *shape, i int, nodes []gangNode) bool {
 	g := &s.groups[i]
 	var open []candidate
 	rank := func(n *gangNode) [numRanks]int64 {
 		return [numRanks]int64{n.dealt[i], -min(max(n.packed[i]-n.dealt[i], 0), 1), n.dealt[1-i]}
 	}
 	for k := range nodes {
-		if count := nodes[k].avail.fitCount(g.perProcess, g.count); count > 0 && (nodes[k].packed[i] > 0 || !g.perProcess.hasDevices()) {
+		count := f.fitCount(s, g, nodes[k].node, nodes[k].avail)
+		if g.spread != "" {
+			count = min(count, nodes[k].packed[i])
+		}
+		if count > 0 && (nodes[k].packed[i] > 0 || !g.perProcess.hasDevices()) {
 			open = append(open, candidate{rank: rank(&nodes[k]), node: int32(k), count: count})
 		}
 	}

@@ -58,7 +58,7 @@ func (f *cluster) emptyOn(n int32) Resources { return f.nodes[n].Capacity.Minus(
 // fitCount returns how many processes of group g fit on node n if it has the given free resources.
 func (f *cluster) fitCount(s *shape, g *group, n int32, avail Resources) int64 {
 	count := avail.fitCount(g.perProcess, g.count)
-	if count == 0 {
+	if count == 0 || len(g.where) > 0 && !Matches(f.nodes[n].Record, g.where) {
 		return 0
 	}
 	if record := f.nodes[n].Record; record.GetEngine() != "" || record.GetLargest() != nil { // The node represents many machines.
@@ -86,8 +86,10 @@ type binding struct {
 
 // preference ranks the nodes on which a gang fits. The zero value expresses no preference.
 type preference struct {
-	// peers counts the processes of the gang's spread group, by role and node.
+	// peers counts the processes of the gang's spread group, by role and node. It has an entry for the workers of each of
+	// Gang.Homes, even if there are none.
 	peers map[Location]int
+	share int64
 	near  []string
 	avoid []string
 	// cost returns the cost of freeing resources for a process on node n. It outranks all other criteria.
@@ -99,12 +101,15 @@ type candidate struct {
 	rank  [numRanks]int64 // compared lexicographically; lower is better
 	node  int32
 	count int64
+	// chosen counts the processes that choose has put on the node.
+	chosen int64
 }
 
 // The criteria for ranking nodes, most significant first.
 const (
 	byCost = iota
 	byAvoidance
+	byZone
 	byPeers
 	byFitness
 	byCount
@@ -133,7 +138,7 @@ const enginePenalty = 1000
 // Parameter servers and serving replicas are spread across nodes, so that one machine failure affects few of them.
 // Other processes are bin-packed onto the fullest node that fits, which keeps whole nodes free. Workers prefer nodes
 // that have their data, and the processes of a command use as few nodes as possible. Processes that need no devices
-// avoid nodes that have some.
+// avoid nodes that have some. The further workers of a running job keep it even over its nodes (QU10).
 //
 // The search is greedy, largest process first, and does not backtrack, so it can miss a valid placement.
 func (f *cluster) fit(s *shape, nodes []int32, avail func(int32) Resources, prefer preference) (bindings []binding, placed int64) {
@@ -143,7 +148,9 @@ func (f *cluster) fit(s *shape, nodes []int32, avail func(int32) Resources, pref
 		candidates, total := f.candidates[:0], int64(0)
 		// In a run of identical nodes with the same free resources, only the first g.count can be chosen, so the rest
 		// are skipped.
-		isSimple := i == 0 && !s.wholeNodes && prefer.cost == nil && len(prefer.peers) == 0 && len(prefer.near)+len(prefer.avoid) == 0
+		isSimple := i == 0 && !s.wholeNodes && prefer.cost == nil && len(prefer.peers) == 0 && len(prefer.near)+len(prefer.avoid) == 0 &&
+			len(g.where) == 0 && g.spread == ""
+		zonePeers := f.zonePeers(g, prefer.peers)
 		last, lastAvail, inRow := int32(-2), Resources{}, int64(0)
 		for _, n := range nodes {
 			remaining := avail(n)
@@ -168,6 +175,9 @@ func (f *cluster) fit(s *shape, nodes []int32, avail func(int32) Resources, pref
 			}
 			total += count
 			c := f.rank(g, n, remaining, count, &prefer)
+			if zonePeers != nil {
+				c.rank[byZone] = zonePeers[Zone(f.nodes[n].Record, g.spread)]
+			}
 			if g.count > 1 || len(candidates) == 0 {
 				candidates = append(candidates, c)
 			} else if isBetter(&c, &candidates[0]) {
@@ -176,11 +186,15 @@ func (f *cluster) fit(s *shape, nodes []int32, avail func(int32) Resources, pref
 			f.visits += 4
 		}
 		f.candidates, f.visits = candidates, f.visits+len(nodes)
+		if total < g.count && i > 0 && prefer.share > 0 { // Packed workers may leave room for the servers.
+			prefer.share = 0
+			return f.fit(s, nodes, avail, prefer)
+		}
 		if total < g.count {
 			return nil, placed + total
 		}
 		placed += g.count
-		for _, b := range choose(g, candidates) {
+		for _, b := range f.choose(g, candidates, &prefer) {
 			if s.wholeNodes {
 				b.total = f.emptyOn(b.node)
 			}
@@ -196,6 +210,33 @@ func (f *cluster) fit(s *shape, nodes []int32, avail func(int32) Resources, pref
 	return bindings, placed
 }
 
+// zonePeers counts the placed processes of a group by the value of its spread label, or returns nil if it has none.
+// Those on unschedulable nodes are about to move, and do not count.
+func (f *cluster) zonePeers(g *group, peers map[Location]int) map[string]int64 {
+	if g.spread == "" {
+		return nil
+	}
+	counts := make(map[string]int64)
+	for n := range f.nodes {
+		counts[Zone(f.nodes[n].Record, g.spread)] += int64(peers[Location{g.role, f.nodes[n].Name}])
+	}
+	f.visits += len(f.nodes)
+	return counts
+}
+
+// evens reports whether the processes of g are further workers of a running job.
+func (p *preference) evens(g *group) bool { return p.share > 0 && g.role == weirv1.Role_ROLE_WORKER }
+
+// workerRank ranks a node for one more worker, after the gang has put added workers there. A node that is new to the
+// job comes after the job's nodes that are below their share, and before the others.
+func (p *preference) workerRank(node string, added int64) int64 {
+	peers, isHome := p.peers[Location{weirv1.Role_ROLE_WORKER, node}]
+	if !isHome && added == 0 {
+		return 2*p.share - 1
+	}
+	return 2 * (int64(peers) + added)
+}
+
 func (f *cluster) rank(g *group, n int32, avail Resources, count int64, prefer *preference) candidate {
 	node := &f.nodes[n]
 	c := candidate{node: n, count: count}
@@ -208,6 +249,8 @@ func (f *cluster) rank(g *group, n int32, avail Resources, count int64, prefer *
 	}
 	if isSpreadRole(g.role) && len(prefer.peers) > 0 {
 		c.rank[byPeers] = int64(prefer.peers[Location{g.role, node.Name}])
+	} else if prefer.evens(g) {
+		c.rank[byPeers] = prefer.workerRank(node.Name, 0)
 	}
 	switch {
 	case g.perProcess.GPUs > 0:
@@ -231,7 +274,7 @@ func (f *cluster) rank(g *group, n int32, avail Resources, count int64, prefer *
 }
 
 // choose assigns the processes of a group to the best candidates. Together, the candidates must fit the whole group.
-func choose(g *group, candidates []candidate) (bindings []binding) {
+func (f *cluster) choose(g *group, candidates []candidate, prefer *preference) (bindings []binding) {
 	best := newHeap(candidates, isBetter)
 	for remaining := g.count; remaining > 0; {
 		if g.role == weirv1.Role_ROLE_COMMAND && best.top().count > remaining { // Put the remainder on the fullest node that fits it.
@@ -242,18 +285,32 @@ func choose(g *group, candidates []candidate) (bindings []binding) {
 		}
 		c := best.top()
 		count := min(c.count, remaining)
-		if isSpreadRole(g.role) {
+		if isSpreadRole(g.role) || prefer.evens(g) {
 			count = 1
 		}
 		bindings = append(bindings, binding{c.node, count, Resources{}.plusTimes(g.perProcess, count)})
 		remaining -= count
+		node := &f.nodes[c.node]
+		if c.chosen += count; prefer.evens(g) {
+			c.rank[byPeers] = prefer.workerRank(node.Name, c.chosen)
+		} else {
+			c.rank[byPeers]++
+		}
+		c.rank[byMemory] -= g.perProcess.MemoryBytes
 		if c.count -= count; c.count == 0 {
 			best.pop()
-			continue
+		} else {
+			best.fix()
 		}
-		c.rank[byPeers]++
-		c.rank[byMemory] -= g.perProcess.MemoryBytes
-		best.fix()
+		if g.spread != "" {
+			zone := Zone(node.Record, g.spread)
+			for i := range best.items {
+				if other := &best.items[i]; Zone(f.nodes[other.node].Record, g.spread) == zone {
+					other.rank[byZone] += count
+				}
+			}
+			best, f.visits = newHeap(best.items, isBetter), f.visits+len(best.items)
+		}
 	}
 	return bindings
 }

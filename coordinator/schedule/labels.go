@@ -83,6 +83,18 @@ func Labels(node *weirv1.Node) map[string]string {
 	return labels
 }
 
+// Zone returns a node's value for the label over which tasks are spread. It is "" for all nodes without that label.
+func Zone(node *weirv1.Node, spread string) string { return label(node, spread) }
+
+// NotInZones selects the nodes whose Zone is none of the given ones.
+func NotInZones(spread string, zones []string) []*weirv1.Where {
+	where := []*weirv1.Where{{Label: spread, Values: zones, Not: true}}
+	if slices.Contains(zones, "") {
+		where = append(where, &weirv1.Where{Label: spread, Values: []string{"*"}})
+	}
+	return where
+}
+
 // label returns one label of a node, or "", without building the map that Labels returns.
 func label(node *weirv1.Node, name string) string {
 	switch name {

@@ -43,6 +43,10 @@ type Task struct {
 	TaskID    string
 	Role      weirv1.Role
 	Resources Resources
+	// Where is a node selector in addition to the gang's, and Spread is the node label over whose values the tasks are
+	// spread. Both are equal for a gang's tasks of one role.
+	Where  []*weirv1.Where
+	Spread string
 }
 
 // Kind is the purpose of a gang within its step.
@@ -83,6 +87,10 @@ type Gang struct {
 	SpreadGroup string
 	// Peers lists the processes of the spread group that are already placed.
 	Peers []Location
+	// Homes lists the nodes of a running training job. A further worker goes to the one with the fewest workers, and to
+	// another node only once all have Share of them. If Share is 0, workers are bin-packed.
+	Homes []string
+	Share int
 	// Near lists nodes that probably have the gang's data. Workers prefer them.
 	Near []string
 	// Avoid lists nodes to use only as a last resort, worst first.

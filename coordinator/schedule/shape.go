@@ -34,10 +34,26 @@ func classKey(g *Gang) string {
 	if len(g.Where) > 0 {
 		key = append(append(key, ' '), DescribeWhere(g.Where)...)
 	}
+	for _, where := range g.roleSelectors() {
+		key = append(append(key, '|'), DescribeWhere(where)...)
+	}
 	for kind := range g.Needs().Devices() {
 		key = append(append(key, '\n'), kind...)
 	}
 	return string(key)
+}
+
+// roleSelectors returns the selector of each role of a gang, in the order of its tasks, or nil if no task has one.
+func (g *Gang) roleSelectors() (selectors [][]*weirv1.Where) {
+	if !slices.ContainsFunc(g.Tasks, func(task Task) bool { return len(task.Where) > 0 }) {
+		return nil
+	}
+	for i, task := range g.Tasks {
+		if i == 0 || task.Role != g.Tasks[i-1].Role {
+			selectors = append(selectors, task.Where)
+		}
+	}
+	return selectors
 }
 
 func newClass(g *Gang, f *cluster) *class {
@@ -46,11 +62,14 @@ func newClass(g *Gang, f *cluster) *class {
 	return c
 }
 
-// selectNodes computes the eligible nodes of the class.
+// selectNodes computes the eligible nodes of the class: those that suit at least one of its roles.
 func (c *class) selectNodes(f *cluster) {
-	g, nodes := c.sample, []int32(nil)
+	g, nodes, selectors := c.sample, []int32(nil), c.sample.roleSelectors()
 	for n := range f.nodes {
 		node := &f.nodes[n]
+		if selectors != nil && !slices.ContainsFunc(selectors, func(where []*weirv1.Where) bool { return Matches(node.Record, where) }) {
+			continue
+		}
 		if node.accepts(g) && Matches(node.Record, g.Where) && node.Edition.Has(g.Edition) &&
 			(g.Numerics == "" || node.Numerics == "" || node.Numerics == g.Numerics) {
 			nodes = append(nodes, int32(n))
@@ -73,7 +92,7 @@ func (c *class) lowerLeast(process Resources) {
 // shape holds the properties of a gang that determine whether it fits.
 type shape struct {
 	class      *class
-	groups     []group // largest process first
+	groups     []group // in largestFirst order
 	perNode    int64
 	wholeNodes bool
 	gangs      int // number of waiting gangs
@@ -97,13 +116,18 @@ type group struct {
 	role       weirv1.Role
 	perProcess Resources
 	count      int64
+	// where and spread are as in Task.
+	where  []*weirv1.Where
+	spread string
 }
 
-// largestFirst returns tasks in placement order. It does not modify its argument.
+// largestFirst returns tasks in placement order. Tasks that are spread over a label or have their own selector precede
+// larger ones, which might otherwise fill the few nodes that they need. It does not modify its argument.
 func largestFirst(tasks []Task) []Task {
+	constraint := func(task *Task) int { return 2*min(len(task.Spread), 1) + min(len(task.Where), 1) }
 	order := func(a, b Task) int {
 		x, y := &a.Resources, &b.Resources
-		return cmp.Or(cmp.Compare(y.GPUs, x.GPUs), cmp.Compare(len(y.others), len(x.others)),
+		return cmp.Or(cmp.Compare(constraint(&b), constraint(&a)), cmp.Compare(y.GPUs, x.GPUs), cmp.Compare(len(y.others), len(x.others)),
 			cmp.Compare(y.MemoryBytes, x.MemoryBytes), cmp.Compare(y.CPUMillis, x.CPUMillis))
 	}
 	if !slices.IsSortedFunc(tasks, order) {
@@ -117,7 +141,7 @@ func newShape(g *Gang, c *class) *shape {
 	s := &shape{class: c, perNode: int64(g.PerNode), wholeNodes: g.WholeNodes}
 	for _, task := range largestFirst(g.Tasks) {
 		if last := len(s.groups) - 1; last < 0 || s.groups[last].role != task.Role || s.groups[last].perProcess != task.Resources {
-			s.groups = append(s.groups, group{role: task.Role, perProcess: task.Resources})
+			s.groups = append(s.groups, group{role: task.Role, perProcess: task.Resources, where: task.Where, spread: task.Spread})
 		}
 		s.groups[len(s.groups)-1].count++
 	}
@@ -134,6 +158,9 @@ func (s *shape) key(class string) string {
 			number(n)
 		}
 		key = append(key, g.perProcess.others...)
+		if len(g.where) > 0 || g.spread != "" {
+			key = append(key, "|"+DescribeWhere(g.where)+"|"+g.spread...)
+		}
 	}
 	return string(key)
 }

@@ -13,6 +13,13 @@ import (
 // explain describes why a gang does not fit on the nodes of its class, and which work holds the missing resources. It
 // returns "" if the gang fits.
 func (f *cluster) explain(s *shape, nodes []int32, gang *Gang, viewer string) string {
+	for _, where := range gang.roleSelectors() {
+		if len(f.matching(nodes, where)) == 0 {
+			role := *gang
+			role.Where = slices.Concat(gang.Where, where)
+			return f.explainNoNode(&role)
+		}
+	}
 	if len(nodes) == 0 {
 		return f.explainNoNode(gang)
 	}
@@ -25,11 +32,20 @@ func (f *cluster) explain(s *shape, nodes []int32, gang *Gang, viewer string) st
 	before.Tasks = tasks[:placed]
 	bindings, _ = f.fit(newShape(&before, nil), nodes, f.freeOn, preference{})
 	taken := needsOf(bindings)
+	nodes = f.matching(nodes, tasks[placed].Where)
 	reason := f.shortage(nodes, func(n int32) Resources { return f.free[n].Minus(taken[n]) }, tasks[placed].Resources, gang, viewer)
 	if len(tasks) > 1 {
 		reason = fmt.Sprintf("%d of %d tasks fit; the next %s", placed, len(tasks), reason)
 	}
 	return reason
+}
+
+// matching returns those of nodes that satisfy a selector.
+func (f *cluster) matching(nodes []int32, where []*weirv1.Where) []int32 {
+	if len(where) == 0 {
+		return nodes
+	}
+	return slices.DeleteFunc(slices.Clone(nodes), func(n int32) bool { return !Matches(f.nodes[n].Record, where) })
 }
 
 func (f *cluster) explainNoNode(gang *Gang) string {

@@ -46,7 +46,7 @@ func (p *pass) start(e *entry, w *Waiting, bindings []binding, backfilled bool) 
 				placement.Rest = rest.Proto()
 			}
 			p.plan.Placements = append(p.plan.Placements, placement)
-			if isSpreadRole(task.Role) && e.queue == &p.urgent { // More gangs of its spread group may follow.
+			if p.hasPeers(e) && (isSpreadRole(task.Role) || e.Share > 0) { // More gangs of its spread group may follow.
 				p.peersOf(e)[Location{task.Role, placement.Node}]++
 			}
 		}
@@ -104,6 +104,9 @@ func (p *pass) peersOf(e *entry) map[Location]int {
 	peers := p.peers[e.spreadGroup()]
 	if peers == nil {
 		peers = make(map[Location]int)
+		for _, node := range e.Homes {
+			peers[Location{weirv1.Role_ROLE_WORKER, node}] = 0
+		}
 		for _, b := range e.Peers {
 			peers[b]++
 		}
@@ -112,9 +115,12 @@ func (p *pass) peersOf(e *entry) map[Location]int {
 	return peers
 }
 
+// hasPeers reports whether a gang adds to a deployment or a running step.
+func (p *pass) hasPeers(e *entry) bool { return e.queue == &p.urgent || e.Share > 0 }
+
 func (p *pass) preferenceOf(e *entry) preference {
-	if e.queue != &p.urgent { // It has no parameter servers yet, or requests none.
+	if !p.hasPeers(e) {
 		return preference{near: e.Near, avoid: e.Avoid}
 	}
-	return preference{near: e.Near, avoid: e.Avoid, peers: p.peersOf(e)}
+	return preference{near: e.Near, avoid: e.Avoid, peers: p.peersOf(e), share: int64(e.Share)}
 }

@@ -258,6 +258,7 @@ func (m *Machine) crowdedRuns() []*owner {
 // spreadGangs returns a gang for each server of a run that should move. The gangs are spares, so they use only idle
 // capacity and get no reservation. It calls recheckAt with each time at which the result may change.
 func (m *Machine) spreadGangs(o *owner, now time.Time, recheckAt func(at time.Time)) (gangs []schedule.Gang) {
+	requested := make(map[string]bool) // A server may crowd both its zone and its node.
 	for _, c := range o.crowdings {
 		step := proc.FindStep(o.run, c.Step)
 		if slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return proc.IsLive(t) && proc.IsEvacuating(m.Node(t.Node)) }) {
@@ -268,7 +269,7 @@ func (m *Machine) spreadGangs(o *owner, now time.Time, recheckAt func(at time.Ti
 		}
 		excluded, open := slices.Clone(c.FullNodes), false
 		for _, node := range m.state.Nodes {
-			if proc.IsEvacuating(node) || slices.Contains(c.FullNodes, node.Name) {
+			if proc.IsEvacuating(node) || slices.Contains(c.FullNodes, node.Name) || !schedule.Matches(node, c.OpenZones) {
 				continue
 			}
 			switch settledAt := node.ConnectedAt.AsTime().Add(settleTime); {
@@ -284,12 +285,15 @@ func (m *Machine) spreadGangs(o *owner, now time.Time, recheckAt func(at time.Ti
 		if !open {
 			continue
 		}
-		demands := make([]gangplan.Demand, len(c.Surplus))
-		for i := range c.Surplus {
-			demands[i] = gangplan.Demand{Kind: schedule.Spare, Slots: c.Surplus[i : i+1]}
+		var demands []gangplan.Demand
+		for i, slot := range c.Surplus {
+			if !requested[slot.TaskID] {
+				requested[slot.TaskID] = true
+				demands = append(demands, gangplan.Demand{Kind: schedule.Spare, Slots: c.Surplus[i : i+1]})
+			}
 		}
 		for _, gang := range gangplan.GangsFor(o.run, step, o.run.Id+"/"+step.Name+spreadSuffix, demands) {
-			gang.Where = append(slices.Clip(gang.Where), schedule.NotOn(excluded))
+			gang.Where = append(slices.Concat(gang.Where, c.OpenZones), schedule.NotOn(excluded))
 			gangs = append(gangs, gang)
 		}
 	}

@@ -28,7 +28,7 @@ func (m *Machine) Node(name string) *weirv1.Node {
 }
 
 // joinNode adds or reconnects a node. The agent supplies the node's record, but the drain status and the labels that
-// users have set carry over from the previous record.
+// users have set carry over from the previous record. The drain of a stopping agent does not.
 func (c change) joinNode(node *weirv1.Node) error {
 	if node.GetName() == "" {
 		return fmt.Errorf("%w: the node has no name", rules.ErrInvalid)
@@ -39,6 +39,9 @@ func (c change) joinNode(node *weirv1.Node) error {
 		if node.Stopped { // An agent that is shutting down may reconnect to a new leader.
 			node.Connected, node.AwaySince = false, c.timestamp()
 		}
+	}
+	if node.StoppingSince != nil && c.Has(rules.Spot) {
+		node.StoppingSince = c.timestamp()
 	}
 	node.Used, node.Tasks = nil, 0 // Nodes computes these.
 	node.DrainedAt, node.DrainedUntil, node.GivenLabels = nil, nil, nil
@@ -94,13 +97,16 @@ func (c change) markNodeLost(lost *weirv1.NodeLost) error {
 	return nil
 }
 
-// Nodes returns copies of all known nodes, with their resource usage.
+// Nodes returns copies of all known nodes, with their resource usage. A node whose agent is stopping appears drained.
 func (m *Machine) Nodes() []*weirv1.Node {
 	x, isQuarantined := m.currentIndex(), m.quarantineChecker()
 	nodes := make([]*weirv1.Node, len(m.state.Nodes))
 	for i, node := range m.state.Nodes {
 		nodes[i] = proto.CloneOf(node)
 		nodes[i].Used, nodes[i].Quarantined = &weirv1.Resources{}, isQuarantined(node)
+		if node.Connected && node.StoppingSince != nil && node.DrainedAt == nil {
+			nodes[i].DrainedAt, nodes[i].DrainReason = nodes[i].StoppingSince, "its agent is stopping"
+		}
 		if l := x.nodes[node.Name]; l != nil {
 			nodes[i].Tasks = uint32(l.tasks)
 			nodes[i].Used = l.used.Proto()
@@ -212,7 +218,7 @@ func (m *Machine) LegacyPorts(node string) map[string]uint32 {
 // A node is drained before maintenance. It gets no new tasks. Its tasks move to other nodes immediately, except running
 // commands, which may finish first.
 
-// changeNode drains, undrains, labels or removes a node, or records its health.
+// changeNode drains, undrains, labels or removes a node, or records its health or that its agent is stopping.
 func (c change) changeNode(request *weirv1.NodeChange) error {
 	node := c.Node(request.GetNode())
 	onlyMember := request.GetExpelled() || request.GetRemoved() && node == nil
@@ -225,6 +231,8 @@ func (c change) changeNode(request *weirv1.NodeChange) error {
 	switch {
 	case request.Health != nil && c.Has(rules.NodeHealth):
 		c.setFault(node, request.Health.Fault, node.Fault)
+	case request.Stopping && c.Has(rules.Spot):
+		node.StoppingSince = cmp.Or(node.StoppingSince, c.timestamp())
 	case len(request.Labels) > 0 && c.Has(rules.Placing):
 		c.labelNode(node, request.Labels)
 	case request.Removed && (node.Connected || c.currentIndex().nodes[node.Name] != nil):

@@ -61,7 +61,7 @@ func (c change) place(placements []*weirv1.Placement) error {
 		}
 		delete(waiting, p.TaskId)
 		planned[p.TaskId] = slot.Resources
-		if !schedule.Matches(c.Node(p.Node), slot.Selector) {
+		if !schedule.Matches(c.Node(p.Node), slot.Selector) || !schedule.Matches(c.Node(p.Node), slot.Where) {
 			return fmt.Errorf("%w: node %q lacks the labels that %s requires", rules.ErrStale, p.Node, p.TaskId)
 		}
 		if c.Has(rules.Queue) {
@@ -220,6 +220,9 @@ func (c change) addTask(p *weirv1.Placement) {
 	for _, group := range step.Groups {
 		if group.Role == id.Role {
 			task.Resources = group.Resources
+			if group.Spread != "" {
+				task.Zone = schedule.Zone(c.Node(p.Node), group.Spread)
+			}
 		}
 	}
 	if c.Has(rules.Queue) {

@@ -180,7 +180,7 @@ func (m *Machine) drainedSpares(run *weirv1.Run) (lost []*weirv1.TaskStatus) {
 		var drained []*weirv1.TaskStatus
 		others := uint32(0)
 		for _, task := range gangplan.SlotHolders(step, weirv1.Role_ROLE_WORKER) {
-			if node := m.Node(task.Node); node.GetConnected() && node.DrainedAt != nil {
+			if node := m.Node(task.Node); node.GetConnected() && proc.IsEvacuating(node) {
 				drained = append(drained, &weirv1.TaskStatus{TaskId: task.Id, State: weirv1.TaskState_TASK_STATE_LOST, Exit: proc.EvictionExit(node)})
 			} else if node.GetConnected() && task.CpuClass != "" && !proc.IsLate(task) {
 				others++

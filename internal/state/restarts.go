@@ -9,6 +9,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/internal/state/gangplan"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
@@ -199,7 +200,7 @@ func (c change) hasOtherNode(o proc.Ref, avoided []string) bool {
 		if o.Deployment != nil {
 			return schedule.Matches(node, deploy.OwnSelector(o.Deployment, o.Deployment.Next))
 		}
-		return schedule.RunsSteps(node) && schedule.Matches(node, schedule.WhereOf(o.Step))
+		return schedule.RunsSteps(node) && schedule.Matches(node, gangplan.SelectorOf(o.Step, o.ID.Role))
 	})
 }
 
@@ -272,11 +273,12 @@ func (c change) raiseMemory(step *weirv1.Step, group *weirv1.TaskGroup, bytes ui
 	}
 	var available, slots uint64
 	for _, node := range c.state.Nodes {
-		if !schedule.RunsSteps(node) || !schedule.Matches(node, schedule.WhereOf(step)) {
+		suits := func(g *weirv1.TaskGroup) bool { return schedule.Matches(node, gangplan.SelectorOf(step, g.Role)) }
+		if !schedule.RunsSteps(node) || !slices.ContainsFunc(step.Groups, suits) {
 			continue
 		}
 		available += node.Capacity.GetMemoryBytes()
-		if node.Largest == nil || node.Largest.MemoryBytes >= bytes {
+		if suits(group) && (node.Largest == nil || node.Largest.MemoryBytes >= bytes) {
 			slots += node.Capacity.GetMemoryBytes() / bytes
 		}
 	}

@@ -174,6 +174,9 @@ func (c change) scale(scale *weirv1.RunScale) error {
 			if group.Role == weirv1.Role_ROLE_PS {
 				count, maxWorkers = scale.Servers, 0
 			}
+			if count > 0 && c.Has(rules.EvenScaling) {
+				group.Vacated = gangplan.VacatedAfter(step, group, max(count, maxWorkers))
+			}
 			if count > 0 {
 				group.Count = count
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/state/topology"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // This file classifies the empty slots of a step by urgency: those that it needs to make any progress, those that
@@ -157,9 +158,11 @@ func GangsFor(run *weirv1.Run, step *weirv1.Step, key string, demands []Demand) 
 	}
 	if proc.IsTraining(step) {
 		gang.SpreadGroup = run.Id + "/" + step.Name
+		gang.Homes, gang.Share = homesOf(step)
 	}
 	for i, d := range demands {
-		gang.Key, gang.Kind, gang.Tasks = key, d.Kind, d.Slots
+		gang.Key, gang.Kind = key, d.Kind
+		gang.Tasks, gang.Where = WithSelectors(step, d.Slots, schedule.WhereOf(step))
 		if i > 0 || d.Kind == schedule.Spare {
 			id, _ := taskid.Parse(d.Slots[0].TaskID) // The id was formatted from a taskid.ID.
 			gang.Key = fmt.Sprintf("%s/%s-%d", key, taskid.RoleName(id.Role), id.Index)
@@ -167,4 +170,28 @@ func GangsFor(run *weirv1.Run, step *weirv1.Step, key string, demands []Demand) 
 		gangs = append(gangs, gang)
 	}
 	return gangs
+}
+
+// WithSelectors returns the tasks of a gang with the placement settings of their groups, and the gang's selector, which
+// extends where. If the tasks have one role, their selector is part of the gang's.
+func WithSelectors(step *weirv1.Step, slots []schedule.Task, where []*weirv1.Where) ([]schedule.Task, []*weirv1.Where) {
+	if !workflow.PlacesServers(step) {
+		return slots, where
+	}
+	tasks := slices.Clone(slots)
+	isMixed := slices.ContainsFunc(tasks, func(task schedule.Task) bool { return task.Role != tasks[0].Role })
+	for i := range tasks {
+		group := proc.GroupOf(step, tasks[i].Role)
+		if tasks[i].Spread = group.GetSpread(); isMixed {
+			tasks[i].Where = group.GetWhere()
+		} else if i == 0 {
+			where = slices.Concat(where, group.GetWhere())
+		}
+	}
+	return tasks, where
+}
+
+// SelectorOf returns the node selector for the processes of a step that have the given role.
+func SelectorOf(step *weirv1.Step, role weirv1.Role) []*weirv1.Where {
+	return slices.Concat(schedule.WhereOf(step), proc.GroupOf(step, role).GetWhere())
 }

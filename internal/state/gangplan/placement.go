@@ -80,7 +80,7 @@ func waitingSlots(run *weirv1.Run, step *weirv1.Step) []schedule.Task {
 	}
 	var slots []schedule.Task
 	for _, group := range step.Groups {
-		for index := range proc.NumSlots(group) {
+		for _, index := range proc.Slots(group) {
 			slot := slotKey{group.Role, index}
 			if occupied[slot] {
 				continue

@@ -10,19 +10,25 @@ import (
 	"github.com/weir-ml/weir/internal/state/topology"
 )
 
-// Crowding describes a training job with too many servers on one node to keep its copies apart.
+// Crowding describes a training job with too many servers on one node, or in one zone, to keep its copies apart.
 type Crowding struct {
 	Step string
 	// Surplus lists the slots that should move, and FullNodes lists the nodes that must not receive them.
 	Surplus   []schedule.Task
 	FullNodes []string
+	// OpenZones selects the nodes outside the full zones. It is set only if the servers crowd a zone.
+	OpenZones []*weirv1.Where
 }
 
 // CrowdingsOf returns the training jobs of a run whose servers are crowded, or else whose slow workers should move.
 func CrowdingsOf(run *weirv1.Run) (all []Crowding) {
 	for _, step := range run.Steps {
-		if c := crowdingOf(step); len(c.Surplus) > 0 {
-			all = append(all, c)
+		byZone, byNode := crowdingsOf(step)
+		if len(byZone.Surplus) > 0 {
+			all = append(all, byZone)
+		}
+		if len(byNode.Surplus) > 0 {
+			all = append(all, byNode)
 		} else if c := movingStragglers(step); len(c.Surplus) > 0 {
 			all = append(all, c)
 		}
@@ -30,32 +36,42 @@ func CrowdingsOf(run *weirv1.Run) (all []Crowding) {
 	return all
 }
 
-// crowdingOf finds the servers that should move. With n copies per partition, a node may host 1/n of the servers,
+// crowdingsOf finds the servers that should move. With n copies per partition, a node may host 1/n of the servers,
 // rounded up. With more, the few servers elsewhere would have to hold a copy of every partition. No move takes a node
-// below that share, so the moves terminate.
-func crowdingOf(step *weirv1.Step) Crowding {
-	c := Crowding{Step: step.Name}
+// below that share, so the moves terminate. The same holds for zones, if the servers are spread over a label; such a
+// move never crowds a node.
+func crowdingsOf(step *weirv1.Step) (byZone, byNode Crowding) {
+	byZone.Step, byNode.Step = step.Name, step.Name
 	if len(step.Assignment.GetCopies()) == 0 || !isSteady(step) {
-		return c
+		return byZone, byNode
 	}
 	servers := SlotHolders(step, weirv1.Role_ROLE_PS)
 	config, err := topology.Of(step)
 	if err != nil || config.Copies == 1 {
-		return c
+		return byZone, byNode
 	}
 	copies := max(int(config.Copies), 2)
-	maxPerNode := (len(servers) + copies - 1) / copies
-	onNode := make(map[string]int)
-	for _, task := range servers {
-		id, err := taskid.Parse(task.Id)
-		if onNode[task.Node]++; onNode[task.Node] == maxPerNode {
-			c.FullNodes = append(c.FullNodes, task.Node)
-		} else if onNode[task.Node] > maxPerNode && err == nil {
-			id.Incarnation++
-			c.Surplus = append(c.Surplus, slotOf(id, proc.GroupOf(step, task.Role).GetResources()))
+	limit, group := (len(servers)+copies-1)/copies, proc.GroupOf(step, weirv1.Role_ROLE_PS)
+	overflow := func(domainOf func(*weirv1.Task) string) (surplus []schedule.Task, full []string) {
+		counts := make(map[string]int)
+		for _, task := range servers {
+			id, err := taskid.Parse(task.Id)
+			domain := domainOf(task)
+			if counts[domain]++; counts[domain] == limit {
+				full = append(full, domain)
+			} else if counts[domain] > limit && err == nil {
+				id.Incarnation++
+				surplus = append(surplus, slotOf(id, group.GetResources()))
+			}
 		}
+		return surplus, full
 	}
-	return c
+	byNode.Surplus, byNode.FullNodes = overflow((*weirv1.Task).GetNode)
+	if group.GetSpread() != "" {
+		surplus, full := overflow((*weirv1.Task).GetZone)
+		byZone.Surplus, byZone.FullNodes, byZone.OpenZones = surplus, byNode.FullNodes, schedule.NotInZones(group.Spread, full)
+	}
+	return byZone, byNode
 }
 
 // isSteady reports whether a training job is running with all its processes, and no process or copy is joining or

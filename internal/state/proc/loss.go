@@ -20,12 +20,17 @@ func DisconnectedAt(node *weirv1.Node) time.Time {
 	return node.ConnectedAt.AsTime()
 }
 
-// IsEvacuating reports whether a node is disconnected or drained, so its tasks should move.
-func IsEvacuating(node *weirv1.Node) bool { return !node.GetConnected() || node.DrainedAt != nil }
+// IsEvacuating reports whether a node is disconnected, drained or stopping, so its tasks should move.
+func IsEvacuating(node *weirv1.Node) bool {
+	return !node.GetConnected() || node.DrainedAt != nil || node.StoppingSince != nil
+}
 
 // DrainDeadline returns until when a task may stay on a connected, drained node, or zero if it may move now. unbounded
-// is set for a running command if the drain has no deadline.
+// is set for a running command if the drain has no deadline, and for a serving process if only the agent is stopping.
 func DrainDeadline(node *weirv1.Node, task *weirv1.Task) (deadline time.Time, unbounded bool) {
+	if task.Role == weirv1.Role_ROLE_SERVE && node.StoppingSince != nil && node.DrainedAt == nil {
+		return time.Time{}, true
+	}
 	if task.Role != weirv1.Role_ROLE_COMMAND || task.State != weirv1.TaskState_TASK_STATE_RUNNING {
 		return time.Time{}, false
 	}

@@ -222,6 +222,22 @@ func GroupOf(step *weirv1.Step, role weirv1.Role) *weirv1.TaskGroup {
 // NumSlots returns the number of slots of a group, including spares.
 func NumSlots(group *weirv1.TaskGroup) uint32 { return max(group.Count, group.Most) }
 
+// HasSlot reports whether index is a slot of a group.
+func HasSlot(group *weirv1.TaskGroup, index uint32) bool {
+	_, vacated := slices.BinarySearch(group.Vacated, index)
+	return !vacated && index < NumSlots(group)+uint32(len(group.Vacated))
+}
+
+// Slots returns the indexes of the slots of a group, in ascending order.
+func Slots(group *weirv1.TaskGroup) (indexes []uint32) {
+	for index := range NumSlots(group) + uint32(len(group.Vacated)) {
+		if HasSlot(group, index) {
+			indexes = append(indexes, index)
+		}
+	}
+	return indexes
+}
+
 // SlotRange returns the range of the sorted tasks of a step that have the role and index of id.
 func SlotRange(tasks []*weirv1.Task, id taskid.ID) (first, end int) {
 	compare := func(t *weirv1.Task, id taskid.ID) int {
@@ -239,7 +255,7 @@ func SlotRange(tasks []*weirv1.Task, id taskid.ID) (first, end int) {
 func IsCurrentSlot(step *weirv1.Step, id taskid.ID) bool {
 	for _, group := range step.Groups {
 		if group.Role == id.Role {
-			return id.Attempt == step.Attempt && id.Index < NumSlots(group) && id.Incarnation >= RoundOf(step)
+			return id.Attempt == step.Attempt && HasSlot(group, id.Index) && id.Incarnation >= RoundOf(step)
 		}
 	}
 	return false

@@ -53,7 +53,9 @@ func RosterOf(step *weirv1.Step) Roster {
 func ServersOf(step *weirv1.Step, procs Roster) []training.Server {
 	servers := make([]training.Server, len(procs.Servers))
 	for i, task := range procs.Servers {
-		servers[i] = training.Server{Task: task.Id, Node: task.Node, Leaving: procs.Complete && proc.IsDeparting(step, task), Full: task.Full}
+		servers[i] = training.Server{
+			Task: task.Id, Node: task.Node, Zone: task.Zone, Leaving: procs.Complete && proc.IsDeparting(step, task), Full: task.Full,
+		}
 	}
 	return servers
 }

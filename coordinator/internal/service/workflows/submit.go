@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/gangplan"
 	"github.com/weir-ml/weir/internal/state/loggedrun"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
@@ -165,7 +166,7 @@ func checkSize(request interface {
 }
 
 // ruleOfEdition has the rule that the coordinators need for the features of each edition after the first.
-var ruleOfEdition = map[edition.Edition]rules.Rule{2: rules.NewValues, 3: rules.Flow, 4: rules.StreamAccounts}
+var ruleOfEdition = map[edition.Edition]rules.Rule{2: rules.NewValues, 3: rules.Flow, 4: rules.StreamAccounts, 5: rules.Spot}
 
 // compile builds the run for a request. known pins the resolution of some names.
 func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, known ...*weirv1.NameUse) (*weirv1.Run, error) {
@@ -290,9 +291,11 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 			}
 			gang.Where = append(slices.Clip(gang.Where), schedule.RunsImages)
 		}
-		if !slices.ContainsFunc(nodes, func(node schedule.Node) bool { return schedule.Matches(node.Record, step.Where) }) {
-			warnings = append(warnings, fmt.Sprintf("step %s will wait: no ready node has the labels %s; see 'weir node ls'",
-				step.Name, schedule.DescribeWhere(step.Where)))
+		warning, waits := checkLabels(step, nodes)
+		if warning != "" {
+			warnings = append(warnings, warning)
+		}
+		if waits {
 			continue
 		}
 		for _, group := range step.Groups {
@@ -303,6 +306,7 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 		if len(gang.Tasks) == 0 {
 			continue
 		}
+		gang.Tasks, gang.Where = gangplan.WithSelectors(step, gang.Tasks, gang.Where)
 		if exceeded := schedule.ExceededLimit(settings, &gang); exceeded != "" && !workflow.TraitsOf(step.Operator).Deploys {
 			warnings = append(warnings, fmt.Sprintf("step %s will wait until an admin raises a limit: %s", step.Name, exceeded))
 		}
@@ -318,6 +322,27 @@ func (c *call) checkFeasible(run *weirv1.Run) (warnings []string, err error) {
 		warnings = append(warnings, fmt.Sprintf("step %s will wait until drained or disconnected nodes return; see 'weir node ls'", step.Name))
 	}
 	return warnings, nil
+}
+
+// checkLabels returns a warning if no node matches a selector of a step, in which case it waits, or if its servers cannot
+// be spread as it requests.
+func checkLabels(step *weirv1.Step, nodes []schedule.Node) (warning string, waits bool) {
+	for _, group := range append([]*weirv1.TaskGroup{nil}, step.Groups...) {
+		where, zones := slices.Concat(step.Where, group.GetWhere()), make(map[string]bool)
+		for _, node := range nodes {
+			if schedule.Matches(node.Record, where) {
+				zones[schedule.Zone(node.Record, group.GetSpread())] = true
+			}
+		}
+		if len(zones) == 0 {
+			return fmt.Sprintf("step %s will wait: no ready node has the labels %s; see 'weir node ls'", step.Name, schedule.DescribeWhere(where)), true
+		}
+		if len(zones) == 1 && group.GetSpread() != "" {
+			warning = fmt.Sprintf("step %s cannot spread its servers: their ready nodes do not differ in the label %s; see 'weir node ls'",
+				step.Name, group.Spread)
+		}
+	}
+	return warning, false
 }
 
 // checkImageNode rejects a step with an image unless some node, whether ready or not, can run it.
