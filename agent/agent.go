@@ -175,6 +175,8 @@ type Agent struct {
 	drained chan struct{}
 	// reportPending is signaled when there is something to send to the leader.
 	reportPending chan struct{}
+	// taskEnded is signaled when a task has exited. Drain waits for it.
+	taskEnded chan struct{}
 
 	mu sync.Mutex // guards the fields below and the mutable ones of every task
 	// tasks holds the running tasks, and exited ones until the leader has recorded their exit.
@@ -201,6 +203,8 @@ type Agent struct {
 	closing bool
 	// goodbyeSent is set once the shutdown has been announced on this stream.
 	goodbyeSent bool
+	// stopping is set by Drain, and stoppingSent once that has been announced on this stream.
+	stopping, stoppingSent bool
 }
 
 // New returns an agent that writes its tasks' output to store. Nothing is started before Run.
@@ -230,6 +234,7 @@ func New(cfg Config, coordinators Coordinators, store blob.Store, launcher proce
 		coordinators:    coordinators,
 		drained:         make(chan struct{}),
 		reportPending:   make(chan struct{}, 1),
+		taskEnded:       make(chan struct{}, 1),
 		tasks:           make(map[string]*task),
 		unreported:      make(map[string]bool),
 		waitReasons:     make(map[string]string),
@@ -404,6 +409,9 @@ func (a *Agent) setStatus(t *task, status *weirv1.TaskStatus) {
 	status.Saved = t.checkpoint
 	t.status = status
 	t.ended = status.GetState() != weirv1.TaskState_TASK_STATE_RUNNING
+	if t.ended {
+		wait.Notify(a.taskEnded)
+	}
 	a.unreported[status.GetTaskId()] = true
 	wait.Notify(a.reportPending)
 }
@@ -428,6 +436,7 @@ func (a *Agent) hello() *weirv1.NodeReport {
 		Labels:   a.cfg.Labels,
 		Stopped:  a.closing,
 	}
+	hello.Stopping, a.stoppingSent = a.stopping, a.stopping
 	hello.Fault, a.healthUnreported = a.nodeFault(), false
 	if a.gateway != nil {
 		hello.Gateway = a.gateway.Address()
@@ -451,8 +460,8 @@ func (a *Agent) hello() *weirv1.NodeReport {
 	return &weirv1.NodeReport{Report: &weirv1.NodeReport_Hello{Hello: hello}}
 }
 
-// takeReports returns the queued reports and marks them as sent. Health and the goodbye precede task statuses, so that
-// the leader does not place a replacement task on this node (NH1).
+// takeReports returns the queued reports and marks them as sent. Health, a drain and the goodbye precede task statuses,
+// so that the leader does not place a replacement task on this node (NH1).
 func (a *Agent) takeReports() []*weirv1.NodeReport {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -460,6 +469,10 @@ func (a *Agent) takeReports() []*weirv1.NodeReport {
 	if a.healthUnreported {
 		a.healthUnreported = false
 		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Health{Health: &weirv1.NodeHealth{Fault: a.nodeFault()}}})
+	}
+	if a.stopping && !a.stoppingSent {
+		a.stoppingSent = true
+		reports = append(reports, &weirv1.NodeReport{Report: &weirv1.NodeReport_Heartbeat{Heartbeat: &weirv1.NodeHeartbeat{}}, Stopping: true})
 	}
 	if a.closing && !a.goodbyeSent {
 		a.goodbyeSent = true

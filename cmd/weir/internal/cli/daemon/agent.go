@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -59,7 +61,10 @@ Alternatively, set WEIR_TOKEN to the cluster secret and pass --coordinators and 
 Deployed models are served on --serve-port. The node's gateway and serving processes keep
 running while the agent is down, and the agent reattaches to them when it restarts. As
 PID 1 of a container they cannot, so after SIGTERM the agent keeps serving for 5 seconds,
-finishes the requests in progress, and then exits.`,
+finishes the requests in progress, and then exits.
+
+On a spot machine, set --drain-grace. After SIGTERM, the agent then keeps running until its
+workers and parameter servers have moved to other nodes, for at most that long.`,
 		Example: `  env WEIR_JOIN=TOKEN@10.0.0.1:7070 weir agent
   weir agent --cpus 16 --memory 60GiB --label zone=a`,
 		Args: cobra.NoArgs,
@@ -91,6 +96,8 @@ finishes the requests in progress, and then exits.`,
 	flags.BoolVar(&opts.enforceQuota, "cpu-quota", false, "limit each task to the CPU it requested, even when CPUs are idle")
 	flags.StringVar(&opts.metricsAddress, "metrics-listen", "127.0.0.1:7079",
 		"listen address for /metrics (this node and its tasks), /livez and /readyz; \"\" disables it")
+	flags.DurationVar(&opts.drainGrace, "drain-grace", 0,
+		"after SIGTERM, how long to wait for training to move to other nodes, such as 25s (default: stop it immediately)")
 	registerLimitFlags(flags, &opts.cfg)
 	opts.gateway.register(flags)
 	opts.engines.register(flags)
@@ -112,12 +119,18 @@ type agentOptions struct {
 	engines        engineFlags
 	devices        deviceFlags
 	ids            string
+	drainGrace     time.Duration
 }
 
 func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	ctx, cfg := cmd.Context(), opts.cfg
 	if err := cmdline.SelectKernels(); err != nil {
 		return err
+	}
+	if opts.drainGrace < 0 {
+		return exitcode.Usagef("--drain-grace: %v is negative; use a duration such as 25s", opts.drainGrace)
+	} else if opts.drainGrace > 0 && opts.engines.name != "" {
+		return exitcode.Usagef("--drain-grace: the tasks of an engine keep running when its agent stops; remove the flag")
 	}
 	if opts.servePort != 0 {
 		cfg.ServePorts = agent.PortRange{First: opts.servePort, Last: opts.servePort + numServePorts - 1}
@@ -197,6 +210,10 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	defer client.Close()
 	registry := telemetry.NewRegistry(cfg.Version, cfg.Numerics)
 	cfg.Registry = registry
+	stopRequest := ctx
+	if opts.drainGrace > 0 {
+		ctx = context.WithoutCancel(ctx) // drainOnSIGTERM passes the request on.
+	}
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	renewCtx, stopRenewing := context.WithCancel(ctx)
@@ -217,8 +234,37 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	defer stop()
+	if opts.drainGrace > 0 {
+		var drainWG sync.WaitGroup
+		defer drainWG.Wait()
+		defer abort(nil)
+		drainWG.Go(func() {
+			drainOnSIGTERM(ctx, stopRequest.Done(), a, opts.drainGrace)
+			abort(nil)
+		})
+	}
 	err = a.Run(ctx)
 	return errors.Join(err, fatalErr)
+}
+
+// drainOnSIGTERM returns once ctx is done or stop is closed. If SIGTERM has closed stop, it first drains the agent for
+// at most grace, or until SIGINT.
+func drainOnSIGTERM(ctx context.Context, stop <-chan struct{}, a *agent.Agent, grace time.Duration) {
+	terminated := make(chan os.Signal, 1)
+	signal.Notify(terminated, syscall.SIGTERM)
+	select {
+	case <-ctx.Done():
+	case <-stop:
+	}
+	signal.Stop(terminated) // It waits until a signal in progress has reached all its channels.
+	if len(terminated) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, grace)
+	defer cancel()
+	ctx, release := signal.NotifyContext(ctx, os.Interrupt)
+	defer release()
+	a.Drain(ctx)
 }
 
 // userIDs returns the range of UIDs that the agent assigns to runs. By default, only agents that joined with a token

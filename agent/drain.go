@@ -1,0 +1,45 @@
+package agent
+
+import (
+	"context"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/wait"
+)
+
+// Drain asks the leader to move the node's workers and parameter servers elsewhere, and returns once they have exited or
+// ctx is done (SP1). Commands cannot move, so it stops them at once, which leaves them the most time to save their work.
+// Serving is not affected. The caller must then cancel Run, because the node gets no more tasks until the next agent
+// joins. Drain may be called once, and not with an engine.
+func (a *Agent) Drain(ctx context.Context) {
+	a.mu.Lock()
+	a.stopping = true
+	for _, t := range a.tasks {
+		if t.spec.GetRole() == weirv1.Role_ROLE_COMMAND {
+			t.cancel(errAgentStopped)
+		}
+	}
+	a.mu.Unlock()
+	wait.Notify(a.reportPending)
+	a.logger.Info("draining before shutdown", "tasks", a.numMovableTasks())
+	for a.numMovableTasks() > 0 {
+		select {
+		case <-a.taskEnded:
+		case <-ctx.Done():
+			a.logger.Warn("the drain has not finished; stopping the remaining tasks", "tasks", a.numMovableTasks())
+			return
+		}
+	}
+}
+
+// numMovableTasks counts the workers and parameter servers that have not exited.
+func (a *Agent) numMovableTasks() (n int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, t := range a.tasks {
+		if role := t.spec.GetRole(); !t.ended && (role == weirv1.Role_ROLE_WORKER || role == weirv1.Role_ROLE_PS) {
+			n++
+		}
+	}
+	return n
+}
