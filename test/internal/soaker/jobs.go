@@ -79,6 +79,9 @@ var jobs = []job{
 	{name: "large-jobs", minutes: 1, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
 		"test/hosts": "TestDrillOfLargeJob TestLargeJobRoutesAroundAFailedLink TestServerMemoryDoesNotGrowWithWorkers",
 	}},
+	{name: "spot", minutes: 7, contents: "lost worker hosts, and link traffic after kills and scaling", tests: map[string]string{
+		"test/hosts": "TestTrainingOnSpotMachines TestLinksStayEvenThroughKillsAndScaling",
+	}},
 	{name: "profiles", minutes: 3, contents: "planted bottlenecks and stragglers", tests: map[string]string{
 		"test/hosts": "TestProfileNamesEachBottleneck TestPythonProfileNamesSlowData TestStragglersAreRelieved",
 	}},
