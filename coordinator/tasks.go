@@ -272,6 +272,8 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 			c.profiler.Record(c.taskID, c.sent.Node, r.Timing)
 		}
 		return nil
+	case *weirv1.TaskReport_Footprint:
+		return c.liveness.RecordFootprint(ctx, c.taskID, r.Footprint)
 	case *weirv1.TaskReport_Pong:
 		return nil // Join has already recorded the response.
 	case *weirv1.TaskReport_Copy:
@@ -285,6 +287,7 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	case *weirv1.TaskReport_ListSource:
 		return c.sendSourceFiles(ctx, r.ListSource, report.SourceCursor)
 	case *weirv1.TaskReport_Accusation:
+		c.liveness.Prober().RecordSilentPeer(c.taskID, r.Accusation.GetTaskId())
 		c.liveness.ReportLinkFailure(c.taskID, r.Accusation)
 		return nil
 	case *weirv1.TaskReport_Obstacle:

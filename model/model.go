@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/evaluation"
 )
 
@@ -287,7 +288,7 @@ func (m *Model) Initialize(dst []float32, first int, seed uint64) {
 	if first < 0 || first+len(dst) > m.size {
 		panic(fmt.Sprintf("model: cannot initialize the range [%d, %d) of %d parameters", first, first+len(dst), m.size))
 	}
-	clear(dst)
+	raw.Clear(dst)
 	for _, init := range m.initializers {
 		t := m.tensors[init.tensor]
 		from, to := max(first, t.Offset), min(first+len(dst), t.Offset+t.Size)
@@ -296,7 +297,7 @@ func (m *Model) Initialize(dst []float32, first int, seed uint64) {
 		}
 		part := dst[from-first : to-first]
 		if init.values != nil {
-			copy(part, init.values[from-t.Offset:])
+			raw.Copy(part, init.values[from-t.Offset:])
 			continue
 		}
 		if init.limit == 0 {

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
@@ -69,7 +70,7 @@ func (c *Client) finishEarlyStep(contributions []Contribution) (Summary, error) 
 	e.running.Wait()
 	for i := range c.parts {
 		if s := &c.parts[i]; s.staged {
-			copy(s.parametersOf(&c.current), e.staging[s.first:s.end])
+			raw.Copy(s.parametersOf(&c.current), e.staging[s.first:s.end])
 			s.staged = false
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training/server"
@@ -89,7 +90,7 @@ func (s *host) stateSourceOf(g *gang) (from stateSource, err error) {
 		return from, nil
 	}
 	if s.spec.Trees != nil {
-		return stateSource{initialize: func(dst []float32, _ int, _ uint64) { clear(dst) }}, nil
+		return stateSource{initialize: func(dst []float32, _ int, _ uint64) { raw.Clear(dst) }}, nil
 	}
 	from.initialize = s.spec.Division.Initialize
 	if s.spec.Config.Model.Program != nil {
@@ -139,10 +140,10 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 		}
 		sources = saved.Sources
 	case from.start != nil:
-		state = shard.Initial(cfg, slices.Clone(from.start.Slots[0][first:end]))
+		state = shard.Initial(cfg, raw.Clone(from.start.Slots[0][first:end]))
 		state.Missed = maps.Clone(from.start.Missed)
 		for slot := 1; slot < len(from.start.Slots); slot++ {
-			copy(state.Slots[slot], from.start.Slots[slot][first:end])
+			raw.Copy(state.Slots[slot], from.start.Slots[slot][first:end])
 		}
 		for _, table := range cfg.Tables {
 			d := table.Dimension

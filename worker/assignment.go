@@ -89,6 +89,7 @@ func (t *trainer) applyAssignment(a *weirv1.Assignment) {
 	}
 	t.assignment = a
 	t.progress.observeAssignment(a)
+	t.footprint.report(nil) // A former leader may have lost the report.
 	t.timer.observeAssignment(a)
 }
 

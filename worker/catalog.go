@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/evaluation"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/runtime/retrieval"
@@ -142,7 +143,7 @@ func pairGradient(p *program.Program, m *model.Model, r *replica, draws random.K
 	r.current.batch.Draws = draws
 	pairs.Use(r.current.batch)
 	if m.BeginEmbedGradient(r.workspace, r.current.batch); pairs.Queries.Rows == 0 {
-		clear(r.gradient)
+		raw.Clear(r.gradient)
 		return 0, nil, nil
 	}
 	towers, inputs := [2]*model.Model{m.Towers().Query.Model, m.Towers().Item.Model}, [2]model.Batch{pairs.Queries, pairs.Items}

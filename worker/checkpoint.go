@@ -7,6 +7,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/paramserver"
 )
@@ -79,7 +80,7 @@ func (t *trainer) deliverDigest(ctx context.Context, version uint64, tables []sp
 	if pooled := t.digestBuffer.Swap(nil); pooled != nil {
 		buffer = *pooled
 	}
-	parameters, a := append(buffer[:0], t.parameters...), t.assignment
+	parameters, a := raw.CloneInto(buffer, t.parameters), t.assignment
 	t.reports.Go(func() {
 		digest := t.model.Digest(parameters, tables...)
 		t.digestBuffer.Store(&parameters)

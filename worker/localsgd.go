@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/workflow"
@@ -47,7 +48,7 @@ type localState struct {
 // yields the record-weighted mean of all replicas' parameters.
 func (o *objective) round(r *replica, version uint64, parameters []float32) error {
 	l, state := o.local, &r.local
-	state.parameters = append(state.parameters[:0], parameters...)
+	state.parameters = raw.CloneInto(state.parameters, parameters)
 	if state.optimizer == nil {
 		state.optimizer = make([][]float32, l.optimizer.Slots())
 		for i := range state.optimizer {
@@ -55,7 +56,7 @@ func (o *objective) round(r *replica, version uint64, parameters []float32) erro
 		}
 	}
 	for _, slot := range state.optimizer {
-		clear(slot)
+		raw.Clear(slot)
 	}
 	tensors, numTrainable := optim.Tensors{Ends: l.ends}, len(parameters)-o.model.NumAverages()
 	loss, count := 0.0, 0
@@ -74,7 +75,7 @@ func (o *objective) round(r *replica, version uint64, parameters []float32) erro
 		tensors.Count(r.control, 0, numTrainable, 1, false)
 		optim.UpdateAverages(state.parameters[numTrainable:], r.gradient[numTrainable:])
 	}
-	copy(r.gradient, parameters)
+	raw.Copy(r.gradient, parameters)
 	kernel.Axpy(-1, state.parameters, r.gradient)
 	kernel.Scale(float32(count), r.gradient)
 	r.loss, r.count, r.control = loss, count, nil // The servers only average.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/shard"
 )
@@ -100,7 +101,7 @@ func (o *overlap) push(partition int) {
 // addRest adds the gradient right to left, except in the partitions that push has added.
 func (o *overlap) addRest(left, right []float32) {
 	if o == nil || !o.active {
-		kernel.Add(left, right)
+		raw.InBlocks(len(left), func(first, end int) { kernel.Add(left[first:end], right[first:end]) })
 		return
 	}
 	for p, span := range o.ranges {

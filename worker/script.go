@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
@@ -22,12 +23,14 @@ import (
 // script is the process that runs one replica of a custom training loop; see scriptPool. It is not safe for concurrent
 // use.
 type script struct {
-	replica int
-	process *plugin.Process
-	gpu     int // index of its GPU, if the worker has any
-	memory  *shm.Memory
-	request scriptRequest // latest request, which awaits a response
-	joined  bool
+	replica   int
+	process   *plugin.Process
+	gpu       int // index of its GPU, if the worker has any
+	memory    *shm.Memory
+	request   scriptRequest // latest request, which awaits a response
+	joined    bool
+	startedAt time.Time
+	gradients uint64 // how many it has submitted
 	// If hasGradient is set, the shared memory holds the gradient of this training step.
 	step        uint64
 	hasGradient bool
@@ -76,7 +79,7 @@ func (s *scriptPool) start(replica int) (*script, error) {
 	if command[0] == "python3" { // Use the same interpreter as for user classes and functions.
 		command[0] = plugin.Interpreter()
 	}
-	p := &script{replica: replica, memory: memory}
+	p := &script{replica: replica, memory: memory, startedAt: time.Now()}
 	if s.gpus > 0 {
 		p.gpu = s.leastUsedGPU()
 		environment = append(environment, "WEIR_DEVICE="+gpuName(p.gpu))
@@ -110,7 +113,7 @@ func (s *scriptPool) leastUsedGPU() int {
 
 // sendVersion responds to a script with the parameters of a version.
 func (s *scriptPool) sendVersion(p *script, version uint64, parameters []float32) error {
-	copy(p.values(), parameters)
+	raw.Copy(p.values(), parameters)
 	p.hasGradient = false
 	response := map[string]uint64{"version": version}
 	if s.stop > 0 {
@@ -225,7 +228,7 @@ func (s *scriptPool) takeControl(p *script) error {
 	}
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		w.Values = slices.Clone(p.values()[w.First:][:w.Count])
+		w.Values = raw.Clone(p.values()[w.First:][:w.Count])
 	}
 	return nil
 }

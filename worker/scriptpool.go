@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/bits"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/model"
@@ -47,6 +49,7 @@ type scriptPool struct {
 	notes        *Notes
 	numTrainable int // number of tensors that the optimizer updates
 	rates        *loggedRates
+	footprint    *footprintReporter
 	key          string // blob key of the job's description
 	stop         uint64 // step at which successive halving pauses the loop; 0 runs it to its end
 
@@ -72,6 +75,7 @@ func replicate(ctx context.Context, cfg Config, step Step, session Session, o *o
 		return nil, err
 	}
 	defer s.close()
+	s.footprint = &t.footprint
 	if t.config, err = s.describe(ctx, cfg, step, int(t.assignedIndices(a)[0])); err != nil {
 		return nil, err
 	}
@@ -215,6 +219,7 @@ func (s *scriptPool) scriptFor(replica int) (*script, error) {
 		return nil, Permanent(fmt.Errorf("%s sent %q before joining the training job", p.title(), p.request.Verb))
 	}
 	p.joined = true
+	s.reportFootprint(p, time.Since(p.startedAt))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return p, s.check(p)
@@ -287,7 +292,10 @@ func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) error 
 	if err != nil {
 		return err
 	}
-	copy(r.gradient, p.gradient())
+	if p.gradients++; bits.OnesCount64(p.gradients) == 1 { // The peak grows in the first steps, and reading it is costly.
+		s.reportFootprint(p, 0)
+	}
+	raw.Copy(r.gradient, p.gradient())
 	r.loss, r.count, r.control = 0, p.request.Records, p.request.Control
 	if r.index == 0 {
 		s.rates.record(t+1, r.control)

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/shard"
@@ -57,7 +58,7 @@ func (t *trainer) allocate(client *paramserver.Client, assigned []uint32) *repli
 	numDense := len(lengths)
 	vectors := client.Vectors(append(lengths, t.rowLengths(assigned)...)...)
 	t.parameters = vectors[0]
-	clear(t.parameters) // Shared pages count toward the memory of the first process that touches them.
+	raw.Clear(t.parameters) // Shared pages count toward the memory of the first process that touches them.
 	s := newReplicaSet(&t.objective, assigned, vectors[1:1+len(assigned)]...)
 	for i, buffer := range vectors[1+len(assigned) : numDense] {
 		s.replicas[i].current.batch.Features = buffer[:0]

@@ -38,6 +38,7 @@ type trainer struct {
 	trees      *treeTrainer     // nil unless the model has trees
 	transfer   training.Transfer
 	progress   *progressReporter
+	footprint  footprintReporter
 	series     *metricWriter  // nil in editions without metric series
 	validator  *validator     // nil unless this worker scores versions
 	scoreEvery uint64         // validation interval in versions; 0 means none
@@ -64,7 +65,7 @@ type trainer struct {
 // checkpoint. Only the lead worker returns outputs; the others wait until they are stopped, because they may have to
 // replace it.
 func train(ctx context.Context, cfg Config, step Step, session Session, o *orderState) (map[string]any, error) {
-	t := newTrainer(cfg, step, session, o)
+	t, began := newTrainer(cfg, step, session, o), time.Now()
 	var err error
 	if t.config, err = workflow.DecodeTrain(step.Spec.GetConfig()); err != nil {
 		return nil, Permanent(err)
@@ -111,11 +112,15 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 	if t.pool != nil {
 		t.pool.objective, t.pool.updates, t.external = &t.objective, t.warmStart.History.Updates, t.pool
 	}
+	t.reportStartup(time.Since(began))
 	return t.start(ctx)
 }
 
 func newTrainer(cfg Config, step Step, session Session, o *orderState) *trainer {
 	t := &trainer{cfg: cfg, step: step, session: session, orders: o}
+	if step.Spec.GetReportsFootprint() {
+		t.footprint.session = session
+	}
 	t.timer.startTime = time.Now()
 	if started := step.Spec.GetStepStartedAt(); started != nil { // Older coordinators do not send it.
 		t.timer.startTime = started.AsTime()

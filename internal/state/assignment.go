@@ -150,8 +150,12 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 	procs, old := topology.RosterOf(step), step.Assignment
 	started := proc.IsAssigned(step)
 	mayRun := started || procs.Complete || step.StartsShort && len(procs.Servers) >= gangplan.MinServers(step)
-	if len(procs.Workers) == 0 || len(procs.Servers) == 0 || !mayRun {
+	if len(procs.Workers) < topology.MinWorkers(step) || len(procs.Servers) == 0 || !mayRun {
+		step.AwaitsReplacementUntil = nil
 		return nil // The job cannot progress until replacements join.
+	}
+	if c.awaitsReplacement(step, procs) {
+		return nil
 	}
 	before := make([]training.Copies, config.Partitions)
 	if started && len(old.Copies) == len(before) {
@@ -209,7 +213,7 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 			copies[i].Promoted = copies[i].Fence
 		}
 	}
-	next.Workers = c.assignReplicas(config, old.GetWorkers(), procs)
+	next.Workers = c.assignReplicas(step, config, procs)
 	topology.WriteServers(next, procs.Servers, copies, func(task string) bool {
 		return slices.ContainsFunc(staying, func(s training.Server) bool { return s.Task == task })
 	})
@@ -251,7 +255,8 @@ func (c change) canRestoreAll(step *weirv1.Step, procs topology.Roster) bool {
 // assignReplicas distributes replicas over the workers. While a worker is missing, the others keep their replicas,
 // because an assignment interrupts only what it changes (B7), and the least loaded ones take the orphaned replicas. A
 // new worker gets an equal share even if others are still missing.
-func (c change) assignReplicas(config topology.Config, previous []*weirv1.Member, procs topology.Roster) []*weirv1.Member {
+func (c change) assignReplicas(step *weirv1.Step, config topology.Config, procs topology.Roster) []*weirv1.Member {
+	previous := step.Assignment.GetWorkers()
 	numUnits, before := config.NumUnits(), make(map[string][]uint32, len(previous))
 	for _, member := range previous {
 		before[member.TaskId] = member.Indices
@@ -279,7 +284,9 @@ func (c change) assignReplicas(config topology.Config, previous []*weirv1.Member
 	default:
 		topology.AdoptSingly(numUnits, owned)
 	}
-	topology.RelieveStragglers(procs.Workers, owned)
+	if topology.CanRelieve(step, procs.Workers) {
+		topology.RelieveStragglers(procs.Workers, owned)
+	}
 	for i, worker := range workers {
 		worker.Indices = owned[i]
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/state/topology"
+	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // A process of a training job is late while it is unresponsive, for example frozen, swapped out or partitioned. It
@@ -82,10 +83,13 @@ func (c change) maySetAside(o proc.Ref, late *weirv1.TaskLate) error {
 	if proc.LastCopies(o.Step)[o.Task.Id] && (!late.LastCopy || late.Peer != "") {
 		return fmt.Errorf("%w: task %s holds the last copy of a partition", rules.ErrStale, o.Task.Id)
 	}
+	procs := topology.RosterOf(o.Step)
+	if needed := topology.MinWorkers(o.Step); needed > 1 && len(procs.Workers) <= needed && slices.Contains(procs.Workers, o.Task) {
+		return fmt.Errorf("%w: the replicas of task %s do not fit in the memory of the other workers", rules.ErrStale, o.Task.Id)
+	}
 	if late.Peer == "" {
 		return nil
 	}
-	procs := topology.RosterOf(o.Step)
 	others := slices.DeleteFunc(slices.Concat(procs.Workers, procs.Servers), func(t *weirv1.Task) bool { return t == o.Task })
 	if !slices.ContainsFunc(others, func(t *weirv1.Task) bool { return t.Id == late.Peer }) {
 		return fmt.Errorf("%w: task %s, at the other end of the link, is not working", rules.ErrStale, late.Peer)
@@ -114,14 +118,63 @@ func (c change) changeStraggler(change *weirv1.StragglerChange) error {
 		return fmt.Errorf("%w: task %s is not an active member of a training job", rules.ErrStale, change.TaskId)
 	}
 	message := c.phrase(wording.Reported, change.Reason)
-	if s := change.Straggler; s != nil && s.ReplicaLimit != nil {
-		message += c.phrase(wording.Relieved, *s.ReplicaLimit)
-	} else if s == nil && topology.HasReplicaLimit(o.Task) {
+	movesReplicas := func() bool {
+		return topology.HasReplicaLimit(o.Task) && topology.CanRelieve(o.Step, topology.RosterOf(o.Step).Workers)
+	}
+	if change.Straggler == nil && movesReplicas() {
 		message += c.phrase(wording.Recovered)
 	}
-	o.Task.Straggler = change.Straggler
+	if o.Task.Straggler = change.Straggler; movesReplicas() {
+		message += c.phrase(wording.Relieved, *change.Straggler.ReplicaLimit)
+	}
 	return c.update(o.Run, func() error {
 		c.emit(o.Run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_STRAGGLER, Step: o.Step.Name, TaskId: o.Task.Id, Pid: o.Task.Pid, Message: message})
 		return c.assign(o.Run, o.Step)
 	})
+}
+
+// changeFootprint merges a worker's measurement into the footprint of its job, and reviews the assignment.
+func (c change) changeFootprint(change *weirv1.FootprintChange) error {
+	o, err := c.FindTask(change.GetTaskId())
+	if err != nil {
+		return err
+	}
+	if !o.IsCurrent() || o.Step == nil || !proc.IsTraining(o.Step) {
+		return fmt.Errorf("%w: task %s is not an active member of a training job", rules.ErrStale, change.TaskId)
+	}
+	return c.update(o.Run, func() error {
+		o.Step.Footprint, _ = topology.MergeFootprint(o.Step, change.Footprint)
+		if !proc.IsAssignedTraining(o.Step) || !proc.IsAssigned(o.Step) || len(o.Step.Assignment.Copies) == 0 {
+			return nil
+		}
+		return c.assign(o.Run, o.Step)
+	})
+}
+
+// A script that moves to another worker starts there, and once more when the replacement takes it back. If it starts
+// in slowStartup or more, it first waits for the replacement, for a quarter of that time and at most maxReplacementWait.
+const (
+	slowStartup        = 2 * time.Second
+	maxReplacementWait = 10 * time.Second
+)
+
+// awaitsReplacement reports whether the replicas of a lost worker stay unassigned for now, and starts or ends that
+// wait. The leader commits an entry when the time is over.
+func (c change) awaitsReplacement(step *weirv1.Step, procs topology.Roster) bool {
+	isLost := func(m *weirv1.Member) bool {
+		return len(m.Indices) > 0 && !slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == m.TaskId && (proc.IsLive(t) || t.Preempted) })
+	}
+	startup := topology.Startup(step)
+	isCostly := topology.FootprintOf(step).GetRestartsReplicas() && startup >= slowStartup
+	isShort := len(procs.Workers) < int(proc.GroupOf(step, weirv1.Role_ROLE_WORKER).GetCount())
+	if isCostly && isShort && proc.IsAssigned(step) && slices.ContainsFunc(step.Assignment.Workers, isLost) {
+		if step.AwaitsReplacementUntil == nil {
+			step.AwaitsReplacementUntil = timestamppb.New(c.now.Add(min(startup/4, maxReplacementWait)))
+		}
+		if c.now.Before(step.AwaitsReplacementUntil.AsTime()) {
+			return true
+		}
+	}
+	step.AwaitsReplacementUntil = nil
+	return false
 }

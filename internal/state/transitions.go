@@ -84,6 +84,7 @@ var transitions = map[protoreflect.Name]struct {
 	"end_stream":         {rules.Streams, call(change.endStream, (*entry).GetEndStream)},
 	"change_backfill":    {rules.LogicalTime, call(change.changeBackfill, (*entry).GetChangeBackfill)},
 	"straggler":          {rules.Stragglers, call(change.changeStraggler, (*entry).GetStraggler)},
+	"footprint":          {rules.Footprints, call(change.changeFootprint, (*entry).GetFootprint)},
 }
 
 // call adapts a transition that takes the command of an entry.

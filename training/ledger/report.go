@@ -51,6 +51,16 @@ func Correct(r *weirv1.Ledger, waiting float64, reason string) {
 	r.Ettr = r.ProductiveSeconds / total
 }
 
+// AddStall adds the time since the last training step of a stalled job, which no worker has reported yet.
+func AddStall(r *weirv1.Ledger, stall time.Duration) {
+	if stall <= 0 {
+		return
+	}
+	r.WaitingSeconds += stall.Seconds()
+	r.Causes = append(r.Causes, &weirv1.LedgerCause{Part: Waiting.String(), Text: "the job is stalled now", Seconds: stall.Seconds(), Times: 1})
+	r.Ettr = r.ProductiveSeconds / (r.ProductiveSeconds + r.RepeatedSeconds + r.WaitingSeconds + r.CheckpointSeconds + r.RecoverySeconds)
+}
+
 // Explain replaces the causes that the worker observed with the run's events about lost and unresponsive processes,
 // which are more precise, and sets the summary.
 func Explain(r *weirv1.Ledger, events []*weirv1.Event) {

@@ -1269,6 +1269,12 @@ type Step struct {
 	SkippedRounds uint32 `protobuf:"varint,1001,opt,name=skipped_rounds,json=skippedRounds,proto3" json:"skipped_rounds,omitempty"`
 	// What slows a training job that loses more than a fifth of its time. Set only in responses about a single run.
 	Verdict *Verdict `protobuf:"bytes,1002,opt,name=verdict,proto3" json:"verdict,omitempty"`
+	// The largest measurements of a training job's workers. Since log format 8, as is the next field.
+	Footprint *Footprint `protobuf:"bytes,1003,opt,name=footprint,proto3" json:"footprint,omitempty"`
+	// Until then, the replicas of a lost worker wait for its replacement instead of starting on the other workers.
+	AwaitsReplacementUntil *timestamppb.Timestamp `protobuf:"bytes,1004,opt,name=awaits_replacement_until,json=awaitsReplacementUntil,proto3" json:"awaits_replacement_until,omitempty"`
+	// Set while a training job is stalled, and only in responses about a single run.
+	TrainingStall *TrainingStall `protobuf:"bytes,1005,opt,name=training_stall,json=trainingStall,proto3" json:"training_stall,omitempty"`
 	// The step's Python environment; unset for the node's own interpreter. Since log format 6.
 	Python *PythonEnvironment `protobuf:"bytes,530,opt,name=python,proto3" json:"python,omitempty"`
 	// The container image of the step's processes; empty for the node's default. Since log format 6.
@@ -1673,6 +1679,27 @@ func (x *Step) GetSkippedRounds() uint32 {
 func (x *Step) GetVerdict() *Verdict {
 	if x != nil {
 		return x.Verdict
+	}
+	return nil
+}
+
+func (x *Step) GetFootprint() *Footprint {
+	if x != nil {
+		return x.Footprint
+	}
+	return nil
+}
+
+func (x *Step) GetAwaitsReplacementUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.AwaitsReplacementUntil
+	}
+	return nil
+}
+
+func (x *Step) GetTrainingStall() *TrainingStall {
+	if x != nil {
+		return x.TrainingStall
 	}
 	return nil
 }
@@ -5773,7 +5800,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x14weir/v1/timing.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x14weir/v1/timing.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -5857,7 +5884,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x120\n" +
 	"\tresources\x18\x03 \x01(\v2\x12.weir.v1.ResourcesR\tresources\x12\x13\n" +
 	"\x04most\x18\xc8\x01 \x01(\rR\x04most\x12\"\n" +
-	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xdf\x11\n" +
+	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\"\xa9\x13\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -5920,7 +5947,10 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x0eneeds_approval\x18\xa3\a \x01(\bR\rneedsApproval\x12*\n" +
 	"\x10skipped_approval\x18\xe8\a \x01(\bR\x0fskippedApproval\x12&\n" +
 	"\x0eskipped_rounds\x18\xe9\a \x01(\rR\rskippedRounds\x12+\n" +
-	"\averdict\x18\xea\a \x01(\v2\x10.weir.v1.VerdictR\averdict\x123\n" +
+	"\averdict\x18\xea\a \x01(\v2\x10.weir.v1.VerdictR\averdict\x121\n" +
+	"\tfootprint\x18\xeb\a \x01(\v2\x12.weir.v1.FootprintR\tfootprint\x12U\n" +
+	"\x18awaits_replacement_until\x18\xec\a \x01(\v2\x1a.google.protobuf.TimestampR\x16awaitsReplacementUntil\x12>\n" +
+	"\x0etraining_stall\x18\xed\a \x01(\v2\x16.weir.v1.TrainingStallR\rtrainingStall\x123\n" +
 	"\x06python\x18\x92\x04 \x01(\v2\x1a.weir.v1.PythonEnvironmentR\x06python\x12\x15\n" +
 	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x12\x1a\n" +
 	"\bstall_ms\x18\xec\x04 \x01(\x04R\astallMs\x12\x15\n" +
@@ -6525,24 +6555,26 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*CommandProgress)(nil),       // 69: weir.v1.CommandProgress
 	(*Approval)(nil),              // 70: weir.v1.Approval
 	(*Verdict)(nil),               // 71: weir.v1.Verdict
-	(*PythonEnvironment)(nil),     // 72: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 73: weir.v1.Stream
-	(*LoopPages)(nil),             // 74: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 75: weir.v1.FailureLimit
-	(*Search)(nil),                // 76: weir.v1.Search
-	(*SegmentLosses)(nil),         // 77: weir.v1.SegmentLosses
-	(*LogicalTime)(nil),           // 78: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 79: weir.v1.Subscription
-	(*Logged)(nil),                // 80: weir.v1.Logged
-	(*JobControl)(nil),            // 81: weir.v1.JobControl
-	(*Trial)(nil),                 // 82: weir.v1.Trial
-	(*ServedVersion)(nil),         // 83: weir.v1.ServedVersion
-	(*Layout)(nil),                // 84: weir.v1.Layout
-	(*Measures)(nil),              // 85: weir.v1.Measures
-	(*LabelWindow)(nil),           // 86: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 87: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 88: weir.v1.DriftSettings
-	(*RemovedRun)(nil),            // 89: weir.v1.RemovedRun
+	(*Footprint)(nil),             // 72: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 73: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 74: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 75: weir.v1.Stream
+	(*LoopPages)(nil),             // 76: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 77: weir.v1.FailureLimit
+	(*Search)(nil),                // 78: weir.v1.Search
+	(*SegmentLosses)(nil),         // 79: weir.v1.SegmentLosses
+	(*LogicalTime)(nil),           // 80: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 81: weir.v1.Subscription
+	(*Logged)(nil),                // 82: weir.v1.Logged
+	(*JobControl)(nil),            // 83: weir.v1.JobControl
+	(*Trial)(nil),                 // 84: weir.v1.Trial
+	(*ServedVersion)(nil),         // 85: weir.v1.ServedVersion
+	(*Layout)(nil),                // 86: weir.v1.Layout
+	(*Measures)(nil),              // 87: weir.v1.Measures
+	(*LabelWindow)(nil),           // 88: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 89: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 90: weir.v1.DriftSettings
+	(*RemovedRun)(nil),            // 91: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
@@ -6583,116 +6615,119 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	69,  // 35: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
 	70,  // 36: weir.v1.Step.approval:type_name -> weir.v1.Approval
 	71,  // 37: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	72,  // 38: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	73,  // 39: weir.v1.Step.stream:type_name -> weir.v1.Stream
-	14,  // 40: weir.v1.Children.list:type_name -> weir.v1.Child
-	74,  // 41: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	75,  // 42: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	76,  // 43: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 44: weir.v1.Child.state:type_name -> weir.v1.RunState
-	45,  // 45: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 46: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	15,  // 47: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	15,  // 48: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	18,  // 49: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	17,  // 50: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	58,  // 51: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 52: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 53: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 54: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	58,  // 55: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	77,  // 56: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 57: weir.v1.Fault.role:type_name -> weir.v1.Role
-	58,  // 58: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 59: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 60: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 61: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	21,  // 62: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	23,  // 63: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	46,  // 64: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	21,  // 65: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 66: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 67: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 68: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	20,  // 69: weir.v1.Run.events:type_name -> weir.v1.Event
-	58,  // 70: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 71: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 72: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	47,  // 73: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	48,  // 74: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	49,  // 75: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	50,  // 76: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	51,  // 77: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	26,  // 78: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	58,  // 79: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	78,  // 80: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	58,  // 81: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	23,  // 82: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 83: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	79,  // 84: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	80,  // 85: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 86: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	81,  // 87: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 88: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 89: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 90: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 91: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 92: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	64,  // 93: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 94: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 95: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 96: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 97: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 98: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 99: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 100: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	82,  // 101: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	83,  // 102: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 103: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 104: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	84,  // 105: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	62,  // 106: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	85,  // 107: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	86,  // 108: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	79,  // 109: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	87,  // 110: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	88,  // 111: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	58,  // 112: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	83,  // 113: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 114: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 115: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	62,  // 116: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 117: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 118: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 119: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 120: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 121: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 122: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 123: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 124: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 125: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 126: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 127: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 128: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 129: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 130: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 131: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	89,  // 132: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 133: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 134: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 135: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 136: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 137: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 138: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 139: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	78,  // 140: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 141: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	26,  // 142: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	143, // [143:143] is the sub-list for method output_type
-	143, // [143:143] is the sub-list for method input_type
-	143, // [143:143] is the sub-list for extension type_name
-	143, // [143:143] is the sub-list for extension extendee
-	0,   // [0:143] is the sub-list for field type_name
+	72,  // 38: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	58,  // 39: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	73,  // 40: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	74,  // 41: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	75,  // 42: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	14,  // 43: weir.v1.Children.list:type_name -> weir.v1.Child
+	76,  // 44: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	77,  // 45: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	78,  // 46: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 47: weir.v1.Child.state:type_name -> weir.v1.RunState
+	45,  // 48: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 49: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	15,  // 50: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	15,  // 51: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	18,  // 52: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	17,  // 53: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	58,  // 54: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 55: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	6,   // 56: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	6,   // 57: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	58,  // 58: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	79,  // 59: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 60: weir.v1.Fault.role:type_name -> weir.v1.Role
+	58,  // 61: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 62: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 63: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 64: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	21,  // 65: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	23,  // 66: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	46,  // 67: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	21,  // 68: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 69: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 70: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 71: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	20,  // 72: weir.v1.Run.events:type_name -> weir.v1.Event
+	58,  // 73: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 74: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 75: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	47,  // 76: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	48,  // 77: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	49,  // 78: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	50,  // 79: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	51,  // 80: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	26,  // 81: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	58,  // 82: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	80,  // 83: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	58,  // 84: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	23,  // 85: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	24,  // 86: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	81,  // 87: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	82,  // 88: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 89: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	83,  // 90: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 91: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	58,  // 92: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 93: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	52,  // 94: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 95: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	64,  // 96: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	58,  // 97: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	27,  // 98: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 99: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	58,  // 100: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	58,  // 101: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 102: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	34,  // 103: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	84,  // 104: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	85,  // 105: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	33,  // 106: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	32,  // 107: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	86,  // 108: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	62,  // 109: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	87,  // 110: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	88,  // 111: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	81,  // 112: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	89,  // 113: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	90,  // 114: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	58,  // 115: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	85,  // 116: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 117: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	58,  // 118: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	62,  // 119: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 120: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 121: weir.v1.Node.used:type_name -> weir.v1.Resources
+	58,  // 122: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	58,  // 123: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	58,  // 124: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	58,  // 125: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	53,  // 126: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	54,  // 127: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 128: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	36,  // 129: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	58,  // 130: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	36,  // 131: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 132: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 133: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	39,  // 134: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	91,  // 135: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 136: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	58,  // 137: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	58,  // 138: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	58,  // 139: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 140: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	56,  // 141: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	57,  // 142: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	80,  // 143: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 144: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	26,  // 145: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	146, // [146:146] is the sub-list for method output_type
+	146, // [146:146] is the sub-list for method input_type
+	146, // [146:146] is the sub-list for extension type_name
+	146, // [146:146] is the sub-list for extension extendee
+	0,   // [0:146] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -6704,6 +6739,7 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_gangs_proto_init()
 	file_weir_v1_jobs_proto_init()
 	file_weir_v1_labels_proto_init()
+	file_weir_v1_late_proto_init()
 	file_weir_v1_ledger_proto_init()
 	file_weir_v1_logged_proto_init()
 	file_weir_v1_timing_proto_init()

@@ -965,8 +965,10 @@ type TaskSpec struct {
 	StallCheck *StallCheck `protobuf:"bytes,620,opt,name=stall_check,json=stallCheck,proto3" json:"stall_check,omitempty"`
 	// Every coordinator accepts TaskReport.timing. Since log format 7.
 	ReportsTiming bool `protobuf:"varint,1000,opt,name=reports_timing,json=reportsTiming,proto3" json:"reports_timing,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The leader accepts TaskReport.footprint.
+	ReportsFootprint bool `protobuf:"varint,1001,opt,name=reports_footprint,json=reportsFootprint,proto3" json:"reports_footprint,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TaskSpec) Reset() {
@@ -1300,6 +1302,13 @@ func (x *TaskSpec) GetReportsTiming() bool {
 	return false
 }
 
+func (x *TaskSpec) GetReportsFootprint() bool {
+	if x != nil {
+		return x.ReportsFootprint
+	}
+	return false
+}
+
 // TaskFolder describes the work directory of a command.
 type TaskFolder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1406,6 +1415,7 @@ type TaskReport struct {
 	//	*TaskReport_AppendSegments
 	//	*TaskReport_ListSource
 	//	*TaskReport_Timing
+	//	*TaskReport_Footprint
 	Report isTaskReport_Report `protobuf_oneof:"report"`
 	// With list_source: SourceFiles.cursor of the previous response, or empty for the first page. If it is unset, the
 	// response has all files.
@@ -1602,6 +1612,15 @@ func (x *TaskReport) GetTiming() *TimingReport {
 	return nil
 }
 
+func (x *TaskReport) GetFootprint() *Footprint {
+	if x != nil {
+		if x, ok := x.Report.(*TaskReport_Footprint); ok {
+			return x.Footprint
+		}
+	}
+	return nil
+}
+
 func (x *TaskReport) GetSourceCursor() string {
 	if x != nil && x.SourceCursor != nil {
 		return *x.SourceCursor
@@ -1681,6 +1700,11 @@ type TaskReport_Timing struct {
 	Timing *TimingReport `protobuf:"bytes,1001,opt,name=timing,proto3,oneof"`
 }
 
+type TaskReport_Footprint struct {
+	// Only if TaskSpec.reports_footprint is set.
+	Footprint *Footprint `protobuf:"bytes,1002,opt,name=footprint,proto3,oneof"`
+}
+
 func (*TaskReport_Hello) isTaskReport_Report() {}
 
 func (*TaskReport_Progress) isTaskReport_Report() {}
@@ -1712,6 +1736,8 @@ func (*TaskReport_AppendSegments) isTaskReport_Report() {}
 func (*TaskReport_ListSource) isTaskReport_Report() {}
 
 func (*TaskReport_Timing) isTaskReport_Report() {}
+
+func (*TaskReport_Footprint) isTaskReport_Report() {}
 
 // CopyReport is a primary's report about a copy of its partition.
 type CopyReport struct {
@@ -2800,7 +2826,7 @@ var File_weir_v1_task_proto protoreflect.FileDescriptor
 
 const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\x83\x05\n" +
+	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/late.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\x83\x05\n" +
 	"\n" +
 	"NodeReport\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.NodeHelloH\x00R\x05hello\x12-\n" +
@@ -2865,7 +2891,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05fault\x18\xed\x04 \x01(\v2\x15.weir.v1.CommandFaultR\x05fault\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\x87\r\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xb5\r\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -2915,14 +2941,15 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x13mlflow_certificates\x18\xe3\x04 \x01(\tR\x12mlflowCertificates\x125\n" +
 	"\vstall_check\x18\xec\x04 \x01(\v2\x13.weir.v1.StallCheckR\n" +
 	"stallCheck\x12&\n" +
-	"\x0ereports_timing\x18\xe8\a \x01(\bR\rreportsTiming\x1a>\n" +
+	"\x0ereports_timing\x18\xe8\a \x01(\bR\rreportsTiming\x12,\n" +
+	"\x11reports_footprint\x18\xe9\a \x01(\bR\x10reportsFootprint\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
 	"\n" +
 	"TaskFolder\x12$\n" +
 	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\x11\n" +
-	"\x0fGetScopeRequest\"\xda\x06\n" +
+	"\x0fGetScopeRequest\"\x8f\a\n" +
 	"\n" +
 	"TaskReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
@@ -2945,7 +2972,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x0fappend_segments\x18\xaa\x06 \x01(\v2\x15.weir.v1.StreamAppendH\x00R\x0eappendSegments\x12\"\n" +
 	"\vlist_source\x18\xab\x06 \x01(\tH\x00R\n" +
 	"listSource\x120\n" +
-	"\x06timing\x18\xe9\a \x01(\v2\x15.weir.v1.TimingReportH\x00R\x06timing\x12)\n" +
+	"\x06timing\x18\xe9\a \x01(\v2\x15.weir.v1.TimingReportH\x00R\x06timing\x123\n" +
+	"\tfootprint\x18\xea\a \x01(\v2\x12.weir.v1.FootprintH\x00R\tfootprint\x12)\n" +
 	"\rsource_cursor\x18\xe8\a \x01(\tH\x01R\fsourceCursor\x88\x01\x01B\b\n" +
 	"\x06reportB\x10\n" +
 	"\x0e_source_cursor\"\xc8\x01\n" +
@@ -3118,15 +3146,16 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*Progress)(nil),              // 59: weir.v1.Progress
 	(*StreamAppend)(nil),          // 60: weir.v1.StreamAppend
 	(*TimingReport)(nil),          // 61: weir.v1.TimingReport
-	(*Fence)(nil),                 // 62: weir.v1.Fence
-	(*SegmentLosses)(nil),         // 63: weir.v1.SegmentLosses
-	(*HeldStatus)(nil),            // 64: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 65: weir.v1.Assignment
-	(*Deployment)(nil),            // 66: weir.v1.Deployment
-	(*HeldModels)(nil),            // 67: weir.v1.HeldModels
-	(*Yield)(nil),                 // 68: weir.v1.Yield
-	(*Stream)(nil),                // 69: weir.v1.Stream
-	(*SourceFiles)(nil),           // 70: weir.v1.SourceFiles
+	(*Footprint)(nil),             // 62: weir.v1.Footprint
+	(*Fence)(nil),                 // 63: weir.v1.Fence
+	(*SegmentLosses)(nil),         // 64: weir.v1.SegmentLosses
+	(*HeldStatus)(nil),            // 65: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 66: weir.v1.Assignment
+	(*Deployment)(nil),            // 67: weir.v1.Deployment
+	(*HeldModels)(nil),            // 68: weir.v1.HeldModels
+	(*Yield)(nil),                 // 69: weir.v1.Yield
+	(*Stream)(nil),                // 70: weir.v1.Stream
+	(*SourceFiles)(nil),           // 71: weir.v1.SourceFiles
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3190,32 +3219,33 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	13, // 58: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
 	60, // 59: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
 	61, // 60: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
-	62, // 61: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	63, // 62: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
-	27, // 63: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	62, // 64: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	62, // 65: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	64, // 66: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 67: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	65, // 68: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	39, // 69: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	66, // 70: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	24, // 71: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	67, // 72: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	68, // 73: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	69, // 74: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	70, // 75: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	0,  // 76: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	12, // 77: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	11, // 78: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
-	7,  // 79: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	23, // 80: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	53, // 81: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
-	79, // [79:82] is the sub-list for method output_type
-	76, // [76:79] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	62, // 61: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
+	63, // 62: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	64, // 63: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	27, // 64: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	63, // 65: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	63, // 66: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	65, // 67: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 68: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	66, // 69: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	39, // 70: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	67, // 71: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	24, // 72: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	68, // 73: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	69, // 74: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	70, // 75: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	71, // 76: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	0,  // 77: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	12, // 78: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	11, // 79: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
+	7,  // 80: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	23, // 81: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	53, // 82: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
+	80, // [80:83] is the sub-list for method output_type
+	77, // [77:80] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
@@ -3228,6 +3258,7 @@ func file_weir_v1_task_proto_init() {
 	file_weir_v1_jobsteps_proto_init()
 	file_weir_v1_join_proto_init()
 	file_weir_v1_gangs_proto_init()
+	file_weir_v1_late_proto_init()
 	file_weir_v1_preempt_proto_init()
 	file_weir_v1_timing_proto_init()
 	file_weir_v1_run_proto_init()
@@ -3268,6 +3299,7 @@ func file_weir_v1_task_proto_init() {
 		(*TaskReport_AppendSegments)(nil),
 		(*TaskReport_ListSource)(nil),
 		(*TaskReport_Timing)(nil),
+		(*TaskReport_Footprint)(nil),
 	}
 	file_weir_v1_task_proto_msgTypes[19].OneofWrappers = []any{}
 	file_weir_v1_task_proto_msgTypes[23].OneofWrappers = []any{

@@ -30,8 +30,6 @@ const (
 	// maxLapses times.
 	probeTimeout = 500 * time.Millisecond
 	maxLapses    = 4
-	// maxCostlyTimeout caps the longer timeout of a process whose loss would roll the job back to a checkpoint.
-	maxCostlyTimeout = 10 * time.Second
 	// replaceLateAfter is how long a late process keeps its slot.
 	replaceLateAfter = time.Minute
 )
@@ -43,10 +41,20 @@ type probeLog struct {
 	respondedAt map[string]time.Time
 	// slow holds the delays of each task's responses.
 	slow map[string]overload.Delays
+	// silentPeers holds the latest peer from which each task got no response.
+	silentPeers map[string]silentPeer
+}
+
+type silentPeer struct {
+	task       string
+	reportedAt time.Time
 }
 
 func newProbeLog() *probeLog {
-	return &probeLog{probedAt: make(map[string]time.Time), respondedAt: make(map[string]time.Time), slow: make(map[string]overload.Delays)}
+	return &probeLog{
+		probedAt: make(map[string]time.Time), respondedAt: make(map[string]time.Time),
+		slow: make(map[string]overload.Delays), silentPeers: make(map[string]silentPeer),
+	}
 }
 
 // recordProbe records that a probe was sent. It does not extend the deadline of an outstanding probe.
@@ -72,6 +80,7 @@ func (l *probeLog) forget(task string) {
 	delete(l.probedAt, task)
 	delete(l.respondedAt, task)
 	delete(l.slow, task)
+	delete(l.silentPeers, task)
 }
 
 // slack returns the time by which the timeouts of a job are extended: for the stalls of the leader, and for the slow
@@ -110,27 +119,6 @@ func (l *probeLog) unresponsive(status stateview.TrainingStatus, stepTime, slack
 		return nil
 	}
 	return late
-}
-
-// timeoutFor returns the probe timeout of a process, which is roughly the cost of continuing without it.
-func timeoutFor(task stateview.TrainingTask, w stateview.TrainingStatus, stepTime time.Duration, now time.Time) time.Duration {
-	timeout := max(timescale.Of(probeTimeout)<<min(task.Lapses, maxLapses), stepTime/2)
-	if !task.Redundant { // No other process can take over, so it would be replaced.
-		timeout *= 2
-	}
-	if task.LastCopy {
-		timeout = max(timeout, min(now.Sub(w.Saved)/4, maxCostlyTimeout))
-	}
-	return timeout
-}
-
-// timeoutAfterDisconnect is timeoutFor for a process that has closed its stream together with its agent. If it lived it would be back at once, however
-// long its training steps are. So it gets more time only if its state would be lost.
-func timeoutAfterDisconnect(task stateview.TrainingTask, w stateview.TrainingStatus, stepTime time.Duration, now time.Time) time.Duration {
-	if task.LastCopy {
-		return timeoutFor(task, w, stepTime, now)
-	}
-	return probeTimeout << min(task.Lapses, maxLapses)
 }
 
 const (
@@ -190,6 +178,15 @@ func (p *Prober) RecordResponse(task string) {
 	defer p.mu.Unlock()
 	if p.streams[task] != nil {
 		p.log.recordResponse(task, time.Now())
+	}
+}
+
+// RecordSilentPeer records that a task gets no response from a peer, to explain a stall.
+func (p *Prober) RecordSilentPeer(task, peer string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.streams[task] != nil {
+		p.log.silentPeers[task] = silentPeer{peer, time.Now()}
 	}
 }
 
@@ -282,11 +279,14 @@ func (mon *Monitor) probeJobs(ctx context.Context) {
 		for training, late := range jobs {
 			job := assigned[training]
 			job.hasUnresponsive = job.hasUnresponsive || late
-			known[training] = mon.checkJob(ctx, training, job, now)
+			job = mon.checkJob(ctx, training, job, now)
+			job.stall = mon.watchStall(training, job.stall, now)
+			known[training] = job
 		}
 		for training := range assigned {
 			if _, running := known[training]; !running {
 				mon.setLinkReason(training, "")
+				mon.blockedReasons.SetStall(training, stateview.Stall{})
 			}
 		}
 		assigned = known
@@ -307,6 +307,7 @@ type jobWatch struct {
 	hasUnresponsive bool
 	// async is set if new versions do not prove that all workers are alive, so the job is probed continuously.
 	async bool
+	stall stallWatch
 }
 
 // checkJob probes a job that is stalled or suspected, acts on the results, and returns the updated state.
@@ -327,6 +328,14 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 		job.index, job.at = w.Assigned, now
 	}
 	job.hasUnresponsive, job.async = false, w.Async
+	w.RunsProgram = w.RunsProgram && advancedAt.IsZero() // Workers of an older release never report the end of their start-up.
+	if !w.AwaitsUntil.IsZero() && len(w.Tasks) > 0 {
+		job.hasUnresponsive = true
+		if now.After(w.AwaitsUntil) {
+			mon.endReplacementWait(ctx, w.Tasks[0].ID)
+			return job
+		}
+	}
 	slack := mon.prober.slack(w, mon.term.Slack(), now)
 	late, recovered := mon.prober.probe(w, stepTime, slack, now)
 	if mon.routeAround(ctx, w, slack, now) {
@@ -344,7 +353,7 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 	}
 	setAside := func(task stateview.TrainingTask, exit *weirv1.Exit) {
 		job.hasUnresponsive = true
-		if task.Redundant && working[task.Role] == 1 {
+		if task.Redundant && working[task.Role] <= w.Needed[task.Role] {
 			return // Its substitutes were just set aside. The next check sees the updated state.
 		}
 		working[task.Role]--
@@ -365,7 +374,7 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 			setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has not responded for %v", silence.Round(100*time.Millisecond))})
 		case isAbsent:
 			absentFor, withNode := now.Sub(absentSince), mon.disconnectedWithNode(task, w, absentSince)
-			missedFailover := absentFor >= control.FailoverTime+slack && (stalled || w.Async)
+			missedFailover := absentFor >= max(control.FailoverTime, rebuildTime(task, w))+slack && (stalled || w.Async)
 			if missedFailover || withNode && absentFor >= timeoutAfterDisconnect(task, w, stepTime, now)+slack {
 				setAside(task, &weirv1.Exit{Message: fmt.Sprintf("has been unreachable for %v", absentFor.Round(100*time.Millisecond)), WithNode: withNode})
 			}
@@ -404,6 +413,24 @@ func (mon *Monitor) setAside(ctx context.Context, task stateview.TrainingTask, e
 	mon.term.Logger().Warn("task replaced", "task", task.ID, "reason", exit.Message)
 	if err := RecordStatuses(ctx, mon.term, &weirv1.TaskStatus{TaskId: task.ID, State: weirv1.TaskState_TASK_STATE_LOST, Exit: exit}); err != nil {
 		mon.term.Logger().Info("task not replaced yet", "task", task.ID, "error", err)
+	}
+}
+
+// RecordFootprint commits a worker's measurement, unless its job has a similar one already.
+func (mon *Monitor) RecordFootprint(ctx context.Context, task string, measured *weirv1.Footprint) error {
+	isNew := false
+	mon.term.View(func(m *state.Machine) { isNew = m.Has(rules.Footprints) && stateview.IsNewFootprint(m, task, measured) })
+	if !isNew {
+		return nil
+	}
+	_, err := mon.term.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_Footprint{Footprint: &weirv1.FootprintChange{TaskId: task, Footprint: measured}}})
+	return err
+}
+
+// endReplacementWait gives the replicas of a lost worker to the other workers of task's job.
+func (mon *Monitor) endReplacementWait(ctx context.Context, task string) {
+	if err := mon.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Footprint{Footprint: &weirv1.FootprintChange{TaskId: task}}}); err != nil {
+		mon.term.Logger().Info("replicas not reassigned yet", "task", task, "error", err)
 	}
 }
 

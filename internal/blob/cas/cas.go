@@ -28,6 +28,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 )
 
 const (
@@ -195,7 +196,9 @@ func (s Store) create(ctx context.Context, digest string, h header, content []by
 	if err != nil {
 		return err
 	}
-	_, err = s.blobs.Create(ctx, Prefix+digest, append(append(line, '\n'), content...))
+	stored := make([]byte, len(line)+1+len(content))
+	raw.Copy(stored[copy(stored, append(line, '\n')):], content)
+	_, err = s.blobs.Create(ctx, Prefix+digest, stored)
 	return err
 }
 

@@ -116,7 +116,7 @@ func ReadStart(ctx context.Context, store blob.Store, l *model.Layout) ([]float3
 		return nil, fmt.Errorf("initial parameter size mismatch: the model definition requires %d bytes, got %d", 4*size, len(content))
 	}
 	values := make([]float32, size)
-	copy(raw.Bytes(values), content)
+	raw.Copy(raw.Bytes(values), content)
 	return values, nil
 }
 

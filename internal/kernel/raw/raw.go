@@ -1,6 +1,7 @@
 //go:build 386 || amd64 || arm || arm64 || loong64 || mips64le || mipsle || ppc64le || riscv64 || wasm
 
-// Package raw reinterprets numbers as bytes, and bytes as numbers, without copying.
+// Package raw reinterprets numbers as bytes, and bytes as numbers, without copying. It also copies large slices
+// without blocking the Go scheduler.
 //
 // The build constraint lists the little-endian architectures, where the memory layout of a numeric slice equals its
 // wire format. On any other architecture the build fails instead of producing wrong results.

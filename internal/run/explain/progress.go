@@ -70,6 +70,9 @@ func (f Facts) progress() []*weirv1.Headway {
 		if elapsed := workflow.Worked(step, f.Now); h.Done > 0 && h.Done < h.Total && h.Done*50 >= h.Total || h.Unit == "runs" && h.Done > 0 {
 			h.SecondsLeft = elapsed.Seconds() * float64(h.Total-h.Done) / float64(h.Done)
 		}
+		if step.GetTrainingStall() != nil { // Both date from before the stall.
+			h.Speed, h.SecondsLeft = 0, 0
+		}
 		list = append(list, h)
 	}
 	return list
@@ -77,6 +80,11 @@ func (f Facts) progress() []*weirv1.Headway {
 
 // describeActive returns a sentence about a run's progress or the reason for which it waits, and the step concerned.
 func (f Facts) describeActive(waits []*weirv1.Wait, progress []*weirv1.Headway) (step, summary string) {
+	for _, step := range f.Run.GetSteps() {
+		if stall := TrainingStall(step, f.Now); stall != "" {
+			return step.GetName(), step.GetName() + " has been " + stall
+		}
+	}
 	switch {
 	case len(progress) > 0:
 		h := progress[0]

@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/wording"
 )
 
@@ -39,4 +41,14 @@ func (f Facts) adviseStalled(c *weirv1.Cause, retry *weirv1.Advice) []*weirv1.Ad
 		list = append(list, f.adviseResubmit("Fix what blocks "+c.Process+", or raise 'stall',")...)
 	}
 	return append(list, retry)
+}
+
+// TrainingStall returns for how long a training job has been stalled and what it waits for, such as "stalled for 42 s:
+// waiting for worker 1 on n2, which does not respond". It returns "" if the step is not stalled.
+func TrainingStall(step *weirv1.Step, now time.Time) string {
+	stall := step.GetTrainingStall()
+	if stall == nil {
+		return ""
+	}
+	return fmt.Sprintf("stalled for %s: %s", humanize.Duration(max(now.Sub(stall.GetSince().AsTime()), time.Second).Round(time.Second)), stall.GetReason())
 }

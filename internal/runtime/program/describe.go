@@ -149,7 +149,7 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 			"the model does not use %s: forward() receives only numeric columns; read a categorical column with weir.Embedding(%q, 8)",
 			strings.Join(unused, ", "), unused[0]))
 	}
-	return &Description{Layout: desc.Layout, Start: slices.Clone(raw.Floats(p.memory.Bytes()[:4*p.size])), Notes: desc.Notes}, nil
+	return &Description{Layout: desc.Layout, Start: raw.Clone(raw.Floats(p.memory.Bytes()[:4*p.size])), Notes: desc.Notes}, nil
 }
 
 // unusedCategories returns the categories that no embedding reads.
@@ -174,5 +174,5 @@ func (p *Program) Network(ctx context.Context) ([]byte, error) {
 	if a.Bytes < 0 || a.Bytes > model.MaxNetworkBytes { // Readers would reject it.
 		return nil, p.faultf("a network of %d bytes", a.Bytes)
 	}
-	return slices.Clone(p.memory.Bytes()[:a.Bytes]), nil
+	return raw.Clone(p.memory.Bytes()[:a.Bytes]), nil
 }

@@ -83,7 +83,7 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 	p.checkLength("parameters", len(parameters), p.size)
 	p.checkLength("gradient", len(gradient), p.size)
 	if b.Rows == 0 {
-		clear(gradient)
+		raw.Clear(gradient)
 		for _, g := range b.EmbeddedGradients {
 			clear(g)
 		}
@@ -203,7 +203,7 @@ func (p *Program) inputRegion(values []byte) plugin.Region {
 		return place
 	}
 	place, buf := p.allocate(len(values))
-	copy(buf, values)
+	raw.Copy(buf, values)
 	return place
 }
 
@@ -215,7 +215,7 @@ func (p *Program) outputRegion(values []float32) (place plugin.Region, copyBack 
 		return place, func() {}
 	}
 	place, buf := p.allocate(len(bytes))
-	return place, func() { copy(bytes, buf) }
+	return place, func() { raw.Copy(bytes, buf) }
 }
 
 func (p *Program) findShared(values []byte) (place plugin.Region, ok bool) {

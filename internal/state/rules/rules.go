@@ -259,4 +259,7 @@ const (
 	OutdatedIntervals Rule = 8
 	// ReplacedRuns: a schedule notifies when "overlap: replace" cancels its run, and adds an event to the run.
 	ReplacedRuns Rule = 8
+	// Footprints: replicas move only to workers in whose memory they fit, and scripts that start slowly wait for a
+	// replacement first. It added Entry.footprint, Step.footprint and Step.awaits_replacement_until.
+	Footprints Rule = 8
 )

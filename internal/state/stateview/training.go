@@ -26,9 +26,25 @@ type TrainingStatus struct {
 	// Async is set if replicas do not wait for each other, so the job advances even while a worker is stalled.
 	Async bool
 	Tasks []TrainingTask
+	// Needed holds the fewest working processes of each role with which the job can progress.
+	Needed map[weirv1.Role]int
 	// Awaited lists the replacements that have not joined yet, while the job is blocked on some. They exit with their
 	// agents.
 	Awaited []TrainingTask
+	// Missing lists the members of the assignment that are lost and whose work no other process has taken over. Only ID
+	// and Role are set, and Node if a replacement has been placed.
+	Missing []TrainingTask
+	// AwaitsUntil is when the other workers take over the missing replicas, or zero if no such wait is in progress.
+	AwaitsUntil time.Time
+
+	// Footprint is nil until a worker has reported one, which those of a small built-in model never do.
+	Footprint *weirv1.Footprint
+	// ServerBytes is a server's share of the newest checkpoint.
+	ServerBytes uint64
+	// RunsProgram is set if the workers run a user's program or script.
+	RunsProgram bool
+	// IsStream is set if the job waits for data by design.
+	IsStream bool
 }
 
 // TrainingTask is a process of a training job.
@@ -57,6 +73,14 @@ func TrainingStatusOf(m *state.Machine, trainingID string) (status TrainingStatu
 	}
 	if step.Checkpoint != nil {
 		status.Saved = step.Checkpoint.CommittedAt.AsTime()
+		status.ServerBytes = step.Checkpoint.RawBytes / uint64(max(len(step.Assignment.Servers), 1))
+	}
+	if step.AwaitsReplacementUntil != nil {
+		status.AwaitsUntil = step.AwaitsReplacementUntil.AsTime()
+	}
+	status.Footprint, status.RunsProgram, status.IsStream = proto.CloneOf(topology.FootprintOf(step)), runsProgram(step), step.Stream != nil
+	if !topology.AllMembersLive(step) {
+		status.Missing = missingMembers(step)
 	}
 	soleCopies := proc.LastCopies(step)
 	responsive := make(map[weirv1.Role]int)
@@ -80,11 +104,53 @@ func TrainingStatusOf(m *state.Machine, trainingID string) (status TrainingStatu
 		}
 		status.Tasks = append(status.Tasks, t)
 	}
+	status.Needed = map[weirv1.Role]int{weirv1.Role_ROLE_WORKER: topology.MinWorkers(step), weirv1.Role_ROLE_PS: 1}
 	for i := range status.Tasks {
 		t := &status.Tasks[i]
-		t.Redundant = m.Has(rules.Late) && len(step.Assignment.Copies) > 0 && responsive[t.Role] > 1
+		t.Redundant = m.Has(rules.Late) && len(step.Assignment.Copies) > 0 && responsive[t.Role] > status.Needed[t.Role]
 	}
 	return status, true
+}
+
+// runsProgram reports whether the workers of a training step run a user's program or script.
+func runsProgram(step *weirv1.Step) bool {
+	var config struct {
+		Command []string
+		Model   struct {
+			Class   string
+			Command []string
+		}
+	}
+	_ = json.Unmarshal([]byte(step.Config), &config) // The step was queued with valid settings.
+	return len(config.Command) > 0 || config.Model.Class != "" || len(config.Model.Command) > 0
+}
+
+// missingMembers returns TrainingStatus.Missing.
+func missingMembers(step *weirv1.Step) (missing []TrainingTask) {
+	for _, member := range slices.Concat(step.Assignment.Workers, step.Assignment.Servers) {
+		id, err := taskid.Parse(member.TaskId)
+		if err != nil || slices.ContainsFunc(step.Tasks, func(t *weirv1.Task) bool { return t.Id == member.TaskId && proc.IsLive(t) }) {
+			continue
+		}
+		lost := TrainingTask{ID: member.TaskId, Role: id.Role}
+		for _, task := range step.Tasks {
+			if task.Role == id.Role && task.Index == id.Index && proc.IsLive(task) {
+				lost.Node = task.Node
+			}
+		}
+		missing = append(missing, lost)
+	}
+	return missing
+}
+
+// IsNewFootprint reports whether a task's measurement would change the footprint of its job.
+func IsNewFootprint(m *state.Machine, taskID string, measured *weirv1.Footprint) bool {
+	o, err := m.CurrentTask(taskID)
+	if err != nil || o.Step == nil {
+		return false
+	}
+	_, changed := topology.MergeFootprint(o.Step, measured)
+	return changed
 }
 
 // CheckpointShape returns what a checkpoint of a training job must match: the number of partitions, which is 0 before the

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
@@ -78,6 +79,27 @@ type WaitReasons struct {
 	Tasks map[string]string
 	// Store is the reason why the leader cannot write to the blob store, which blocks all checkpoint commits.
 	Store string
+	// Stalls holds the stalled training jobs, by id. The values must not be modified.
+	Stalls map[string]Stall
+}
+
+// Stall describes a training job whose next training step is overdue.
+type Stall struct {
+	Since  time.Time
+	Reason string
+	// IsGuess is set if the leader has found no cause, so any reason that a task or the scheduler has is better.
+	IsGuess bool
+}
+
+// withReason returns the stall for a step that also has the given wait reason, which may be empty.
+func (s Stall) withReason(reason string) *weirv1.TrainingStall {
+	switch {
+	case reason == "":
+		reason = s.Reason
+	case !s.IsGuess:
+		reason = s.Reason + "; " + reason
+	}
+	return &weirv1.TrainingStall{Since: timestamppb.New(s.Since), Reason: reason}
 }
 
 // Explain sets the Reason of each blocked step of run. The run must be a copy, such as Machine.FindRun returns.
@@ -111,6 +133,9 @@ func Explain(m *state.Machine, run *weirv1.Run, o WaitReasons) {
 		}
 		if proc.IsTraining(step) && step.State == weirv1.StepState_STEP_STATE_RUNNING {
 			step.Reason = cmp.Or(step.Reason, o.Store)
+			if stall, ok := o.Stalls[gang]; ok {
+				step.TrainingStall = stall.withReason(step.Reason)
+			}
 		}
 	}
 }

@@ -60,7 +60,7 @@ func IsHarmless(o proc.Ref) bool {
 		return taskID != o.Task.Id && slices.ContainsFunc(o.Step.Tasks, isResponsive)
 	}
 	if o.ID.Role != weirv1.Role_ROLE_PS {
-		return slices.ContainsFunc(a.Workers, func(m *weirv1.Member) bool { return isWorking(m.TaskId) })
+		return rules.CountFunc(a.Workers, func(m *weirv1.Member) bool { return isWorking(m.TaskId) }) >= MinWorkers(o.Step)
 	}
 	return !slices.ContainsFunc(training.GangOf(a).Partitions, func(c training.Copies) bool { return !slices.ContainsFunc(c.Listed, isWorking) })
 }

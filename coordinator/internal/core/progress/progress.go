@@ -121,6 +121,15 @@ func (p *Tracker) Pace(training string) (advancedAt time.Time, interval time.Dur
 	return last.advancedAt, last.interval
 }
 
+// IsComplete reports whether a training job has published its last version.
+func (p *Tracker) IsComplete(training string) bool {
+	runID, step, _ := strings.Cut(training, "/")
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	last := p.byRun[runID][step].report
+	return last.GetTotalVersions() > 0 && last.GetVersion() >= last.GetTotalVersions()
+}
+
 // notify wakes the watchers of a run.
 func (p *Tracker) notify(runID string) {
 	p.mu.Lock()
@@ -184,14 +193,18 @@ type BlockedReasons struct {
 	progress *Tracker
 	feed     *changefeed.Feed
 
-	mu    sync.Mutex // guards the fields below
-	queue func(work string) string
-	tasks map[string]string // by task id
+	mu     sync.Mutex // guards the fields below
+	queue  func(work string) string
+	tasks  map[string]string          // by task id
+	stalls map[string]stateview.Stall // by training job
 }
 
 // NewBlockedReasons returns an empty set that reports changes to the watchers of progress and to feed.
 func NewBlockedReasons(progress *Tracker, feed *changefeed.Feed) *BlockedReasons {
-	return &BlockedReasons{progress: progress, feed: feed, queue: func(string) string { return "" }, tasks: make(map[string]string)}
+	return &BlockedReasons{
+		progress: progress, feed: feed, queue: func(string) string { return "" },
+		tasks: make(map[string]string), stalls: make(map[string]stateview.Stall),
+	}
 }
 
 // SetQueue sets the function that returns why a step or deployment waits in the queue.
@@ -205,7 +218,7 @@ func (b *BlockedReasons) SetQueue(reason func(work string) string) {
 func (b *BlockedReasons) Current() stateview.WaitReasons {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return stateview.WaitReasons{Capacity: b.queue, Tasks: maps.Clone(b.tasks)}
+	return stateview.WaitReasons{Capacity: b.queue, Tasks: maps.Clone(b.tasks), Stalls: maps.Clone(b.stalls)}
 }
 
 // SetTask records why a task is blocked. An empty reason clears it.
@@ -221,6 +234,18 @@ func (b *BlockedReasons) SetTask(taskID, reason string) {
 	if reason != prev {
 		b.Notify(taskID)
 	}
+}
+
+// SetStall records that a training job is stalled, and wakes the watchers of its run. The zero value clears the stall.
+func (b *BlockedReasons) SetStall(training string, stall stateview.Stall) {
+	b.mu.Lock()
+	if stall.Reason == "" {
+		delete(b.stalls, training)
+	} else {
+		b.stalls[training] = stall
+	}
+	b.mu.Unlock()
+	b.Notify(training)
 }
 
 // Notify wakes the watchers of the run that a gang or task belongs to. For a deployment it wakes all, because any run

@@ -253,6 +253,10 @@ func (c *call) addTimeBreakdowns(ctx context.Context, run *weirv1.Run, reports [
 			if err := c.addProfile(ctx, run, step); err != nil && ctx.Err() == nil {
 				c.Logger().Warn("cannot read the profile of a training job", "run", run.GetNumber(), "step", step.GetName(), "error", err)
 			}
+			if stall := step.TrainingStall; stall != nil {
+				ledger.AddStall(step.Ledger, time.Since(stall.Since.AsTime()))
+				step.Verdict = nil // It describes the steps before the stall.
+			}
 			ledger.Explain(step.Ledger, run.GetEvents())
 		}
 	}

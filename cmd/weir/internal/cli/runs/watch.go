@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 )
 
 // watchRun follows a run until it has finished and returns its last state.
@@ -176,6 +177,9 @@ func drawRun(run *weirv1.Run, reports []*weirv1.Progress, m meters, width int, n
 		notices[n.Event.GetStep()] = append(notices[n.Event.GetStep()], n)
 	}
 	lines := []string{describeHeader(run, now)}
+	for _, stall := range describeStalls(run, now) {
+		lines = append(lines, progress.Wrap(stallMark, stall, width)...)
+	}
 	addNotices := func(indent string, list []progress.Notice) {
 		for _, n := range list[max(len(list)-maxNotices, 0):] {
 			mark := "! "
@@ -229,9 +233,24 @@ var stepMarks = map[weirv1.StepState]string{
 	weirv1.StepState_STEP_STATE_CANCELLED: "–",
 }
 
-// DescribeRun returns a status line for the run, followed by one for each step.
+const stallMark = "  ! "
+
+// describeStalls returns a sentence for each stalled training job of a run.
+func describeStalls(run *weirv1.Run, now time.Time) (stalls []string) {
+	for _, step := range run.GetSteps() {
+		if stall := explain.TrainingStall(step, now); stall != "" {
+			stalls = append(stalls, step.GetName()+" has been "+stall)
+		}
+	}
+	return stalls
+}
+
+// DescribeRun returns a status line for the run, followed by its stalls and a line for each step.
 func DescribeRun(run *weirv1.Run, reports []*weirv1.Progress, now time.Time) []string {
 	lines := []string{describeHeader(run, now)}
+	for _, stall := range describeStalls(run, now) {
+		lines = append(lines, stallMark+stall)
+	}
 	for _, step := range run.GetSteps() {
 		text := describeStep(step, reports, make(meters), lastFailure(run, step), now)
 		lines = append(lines, strings.TrimRight(stepLine(run, step, text+"  "+reasonOf(step)), " "))
@@ -255,7 +274,7 @@ func stepLine(run *weirv1.Run, step *weirv1.Step, text string) string {
 
 // reasonOf returns why a step waits, was skipped or failed, or "".
 func reasonOf(step *weirv1.Step) string {
-	if step.GetState() == weirv1.StepState_STEP_STATE_SUCCEEDED {
+	if step.GetState() == weirv1.StepState_STEP_STATE_SUCCEEDED || step.GetTrainingStall() != nil { // A stall includes the reason.
 		return ""
 	}
 	return step.GetReason()
@@ -299,7 +318,11 @@ func describeStep(step *weirv1.Step, reports []*weirv1.Progress, m meters, failu
 		words = append(words, "cached from run "+run)
 	} else if step.GetStartedAt() == nil {
 		words = append(words, output.Enum(step.GetState()))
-	} else if p := reportOf(step, reports); p != nil {
+	} else if p := reportOf(step, reports); p != nil && step.GetTrainingStall() != nil {
+		p = proto.CloneOf(p)
+		p.ExamplesPerSecond = 0 // It dates from before the stall, as would an ETA.
+		words = append(words, progress.Bar(p)+" "+progress.Training(p, "", 0))
+	} else if p != nil {
 		words = append(words, progress.Bar(p)+" "+progress.Training(p, workflow.ThroughputUnit(step), m.eta(step, p, now)))
 	} else {
 		words = append(words, fmt.Sprintf("%5s", output.Duration(workflow.Worked(step, now))))

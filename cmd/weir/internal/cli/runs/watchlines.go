@@ -39,6 +39,13 @@ type eventWatcher struct {
 	checkpoints map[string]*weirv1.Event
 	// leaks has the steps whose memory leak has been reported.
 	leaks []string
+	// stalls holds the last stall that was printed, by step.
+	stalls map[string]printedStall
+}
+
+type printedStall struct {
+	reason string
+	at     time.Time
 }
 
 // waitReason tracks a step's current wait reason and when it was last printed.
@@ -87,13 +94,40 @@ func (w *eventWatcher) Show(run *weirv1.Run, _ []*weirv1.Progress, leaderless st
 // explainAll reports why steps wait, memory leaks, and the lack of a leader.
 func (w *eventWatcher) explainAll(run *weirv1.Run, leaderless string, now time.Time) {
 	for _, step := range run.GetSteps() {
-		w.explain(step.GetName(), blockedReason(step), now, reasonDelay)
+		if !w.explainStall(step, now) {
+			w.explain(step.GetName(), blockedReason(step), now, reasonDelay)
+		}
 		if leak := explain.Leak(run, step); leak != "" && !slices.Contains(w.leaks, step.GetName()) {
 			w.leaks = append(w.leaks, step.GetName())
 			fmt.Fprintf(w.out, "warning: %s: %s\n", step.GetName(), leak)
 		}
 	}
 	w.explain("", leaderless, now, 0)
+}
+
+// explainStall reports whether a training job is stalled. It prints the stall when it begins, when its reason changes,
+// and whenever its duration has doubled. It also prints its end.
+func (w *eventWatcher) explainStall(step *weirv1.Step, now time.Time) (isStalled bool) {
+	stall, last := step.GetTrainingStall(), w.stalls[step.GetName()]
+	if stall == nil {
+		if last.reason != "" && step.GetState() == weirv1.StepState_STEP_STATE_RUNNING {
+			w.print(now, step.GetName(), "no longer stalled")
+		}
+		delete(w.stalls, step.GetName())
+		return false
+	}
+	due := max(last.at.Sub(stall.GetSince().AsTime()), reasonRepeatInterval)
+	if stall.GetReason() != last.reason {
+		due = reasonDelay
+	}
+	if now.Sub(last.at) >= due {
+		if w.stalls == nil {
+			w.stalls = make(map[string]printedStall)
+		}
+		w.stalls[step.GetName()] = printedStall{stall.GetReason(), now}
+		w.print(now, step.GetName(), explain.TrainingStall(step, now))
+	}
+	return true
 }
 
 // blockedReason returns why a queued or running step is not making progress, or "".
@@ -179,7 +213,7 @@ func (w *progressWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, lead
 		}
 	}
 	for _, step := range run.GetSteps() {
-		if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING {
+		if step.GetState() != weirv1.StepState_STEP_STATE_RUNNING || step.GetTrainingStall() != nil {
 			continue
 		}
 		text, share := "", 0.0

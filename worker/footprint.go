@@ -1,0 +1,109 @@
+package worker
+
+import (
+	"bytes"
+	"os"
+	"strconv"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/runtime/program"
+	"github.com/weir-ml/weir/model"
+)
+
+// A job with a smaller model and a quicker start-up reports no footprint, because that would change no decision.
+const (
+	minReportedBytes   = 4 << 20
+	minReportedStartup = time.Second
+)
+
+// footprintReporter tells the leader what it costs to move or rebuild this worker's work. The leader derives its
+// timeouts from that, and the number of replicas that fit on a worker. It is safe for concurrent use.
+type footprintReporter struct {
+	session Session // nil if the leader accepts no footprint
+
+	mu       sync.Mutex // guards measured
+	measured *weirv1.Footprint
+}
+
+// report merges a measurement into the earlier ones and sends the result. Reports are best effort, so nil repeats it.
+func (r *footprintReporter) report(f *weirv1.Footprint) {
+	if r.session == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.measured == nil {
+		r.measured = f
+	} else if f != nil {
+		proto.Merge(r.measured, f)
+	}
+	if r.measured != nil {
+		r.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Footprint{Footprint: proto.CloneOf(r.measured)}})
+	}
+}
+
+// milliseconds returns a start-up time for a footprint, in which 0 means unknown.
+func milliseconds(d time.Duration) uint64 { return uint64(max(d.Milliseconds(), 1)) }
+
+// reportStartup reports the footprint of a worker of the operator train, which has taken the given time to start.
+func (t *trainer) reportStartup(took time.Duration) {
+	vector := 4 * uint64(t.model.NumParameters())
+	f := &weirv1.Footprint{ModelBytes: vector, StartupMs: milliseconds(took)}
+	switch {
+	case t.pool != nil && t.config.Model.Class != "":
+		f.BaseBytes, f.ReplicaBytes = t.pool.memory(t.config.Replicas, t.config.Workers)
+	case t.pool == nil && vector < minReportedBytes && took < minReportedStartup:
+		return
+	case t.isSharded():
+		shard := vector / uint64(t.config.ModelParallel.Shards)
+		f.ModelBytes, f.BaseBytes, f.ReplicaBytes = shard, shard, shard
+	default: // the parameters, their copy for a digest, and a gradient for each replica
+		f.BaseBytes, f.ReplicaBytes = 2*vector, vector
+	}
+	t.footprint.report(f)
+}
+
+// memory estimates the memory of a worker as a base and an amount per replica. It is exact for one replica more than
+// the worker's usual share, and errs on the high side beyond that.
+func (pool *processPool) memory(replicas, workers int) (base, perReplica uint64) {
+	needed := func(n int) int64 { return program.TrainingBytes(pool.layout, min(n, pool.maxProcs), n) }
+	share := (replicas + workers - 1) / max(workers, 1)
+	each := needed(share+1) - needed(share)
+	return uint64(needed(share) - int64(share)*each), uint64(each)
+}
+
+// reportFootprint reports the footprint of a script that has joined. startup is 0 if it is known already.
+func (s *scriptPool) reportFootprint(p *script, startup time.Duration) {
+	layout := p.layout()
+	f := scriptFootprint(&layout, peakPrivateBytes(p.process.PID()))
+	if startup > 0 {
+		f.StartupMs = milliseconds(startup)
+	}
+	s.footprint.report(f)
+}
+
+// scriptFootprint returns the sizes of a job whose scripts each have the given private memory.
+func scriptFootprint(layout *model.Layout, private uint64) *weirv1.Footprint {
+	vector := 4 * uint64(sizeOf(layout))
+	// A replica has values and a gradient in shared memory, and a gradient in the worker. Its script needs the
+	// parameters and their gradient too, even if it has not computed one yet.
+	return &weirv1.Footprint{ModelBytes: vector, BaseBytes: 2 * vector, ReplicaBytes: 3*vector + max(private, 2*vector), RestartsReplicas: true}
+}
+
+// peakPrivateBytes returns the most memory that a process has used, without mapped files and shared memory. It returns
+// 0 on a system without /proc.
+func peakPrivateBytes(pid int) uint64 {
+	status, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status") // Missing fields count as 0.
+	field := func(name string) uint64 {
+		_, rest, _ := bytes.Cut(status, []byte("\n"+name+":"))
+		number, _, _ := bytes.Cut(rest, []byte("kB"))
+		kib, _ := strconv.ParseUint(string(bytes.TrimSpace(number)), 10, 64)
+		return kib << 10
+	}
+	peak := field("VmHWM")
+	return peak - min(peak, field("RssFile")+field("RssShmem"))
+}
