@@ -1,5 +1,5 @@
 // Package liveness detects failed nodes, tasks and links, and commits the entries that replace them or route around them
-// (L1 to L8 in coordinator/DESIGN.md).
+// (L1 to L9 in coordinator/DESIGN.md).
 //
 // The streams of agents and tasks report what they receive to Heartbeats, Sessions and Prober, each of which has its own
 // lock. Monitor owns the three, and its loops alone act on timeouts. All of it is in memory for one term, so a new leader
@@ -157,11 +157,22 @@ func (mon *Monitor) watchTasks(ctx context.Context) {
 			if since.Before(start) {
 				since = start
 			}
-			if silence := time.Since(since); absent && silence >= lease+slack && mon.progress.SinceLast(task.Step) >= lease {
+			silence := time.Since(since)
+			if absent && silence >= lease+slack && mon.progress.SinceLast(task.Step) >= lease && silence >= mon.rebuildTimeOf(task.Step, id) {
 				mon.replaceSilent(ctx, id, silence)
 			}
 		}
 	}
+}
+
+// rebuildTimeOf is rebuildTime by id. It returns 0 unless the task has joined a running training job.
+func (mon *Monitor) rebuildTimeOf(training, taskID string) time.Duration {
+	var status stateview.TrainingStatus
+	mon.term.View(func(m *state.Machine) { status, _ = stateview.TrainingStatusOf(m, training) })
+	if i := slices.IndexFunc(status.Tasks, func(t stateview.TrainingTask) bool { return t.ID == taskID }); i >= 0 {
+		return rebuildTime(status.Tasks[i], status)
+	}
+	return 0
 }
 
 func (mon *Monitor) replaceSilent(ctx context.Context, taskID string, silence time.Duration) {
