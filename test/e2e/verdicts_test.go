@@ -87,10 +87,12 @@ func TestFrozenProcessesOfSmallJob(t *testing.T) {
 	t.Logf("training continued %v after a worker froze", time.Since(frozenAt).Round(10*time.Millisecond))
 
 	signal(syscall.SIGSTOP, tasks...)
-	p.await(t, id, func(run *weirv1.Run) bool { return strings.Contains(run.Steps[1].TrainingStall.GetReason(), "which do not respond") })
+	p.await(t, id, func(run *weirv1.Run) bool {
+		return strings.Contains(run.Steps[1].TrainingStall.GetReason(), "which do not respond")
+	})
 	shown := c.weir(t, "run", "show", id).stdout
 	if lines := strings.Split(shown, "\n"); len(lines) < 2 || !strings.HasPrefix(lines[1], "  ! train has been stalled for ") ||
-		!strings.Contains(lines[1], "ps 0 on ") || !strings.Contains(shown, "the job is stalled now") || strings.Contains(shown, "ETA") {
+		!strings.Contains(lines[1], "ps 0 on ") || !strings.Contains(shown, "train: stalled now; ") || strings.Contains(shown, "ETA") {
 		t.Errorf("run show does not begin with the stall, or shows the job as healthy:\n%s", shown)
 	}
 	signal(syscall.SIGCONT, tasks...)

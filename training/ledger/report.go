@@ -51,13 +51,16 @@ func Correct(r *weirv1.Ledger, waiting float64, reason string) {
 	r.Ettr = r.ProductiveSeconds / total
 }
 
+// currentStall is the cause of the time that AddStall adds.
+const currentStall = "the current stall"
+
 // AddStall adds the time since the last training step of a stalled job, which no worker has reported yet.
 func AddStall(r *weirv1.Ledger, stall time.Duration) {
 	if stall <= 0 {
 		return
 	}
 	r.WaitingSeconds += stall.Seconds()
-	r.Causes = append(r.Causes, &weirv1.LedgerCause{Part: Waiting.String(), Text: "the job is stalled now", Seconds: stall.Seconds(), Times: 1})
+	r.Causes = append(r.Causes, &weirv1.LedgerCause{Part: Waiting.String(), Text: currentStall, Seconds: stall.Seconds(), Times: 1})
 	r.Ettr = r.ProductiveSeconds / (r.ProductiveSeconds + r.RepeatedSeconds + r.WaitingSeconds + r.CheckpointSeconds + r.RecoverySeconds)
 }
 
@@ -118,6 +121,9 @@ func summarize(r *weirv1.Ledger) string {
 		return ""
 	}
 	text := fmt.Sprintf("%.1f%% of %s was productive", 100*r.Ettr, humanize.Duration(seconds(total)))
+	if slices.ContainsFunc(r.Causes, func(c *weirv1.LedgerCause) bool { return c.Text == currentStall }) {
+		text = "stalled now; " + text
+	}
 	for _, part := range lost {
 		if part.seconds < total/1000 || part.seconds < 0.01 {
 			continue // negligible

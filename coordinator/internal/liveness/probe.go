@@ -283,10 +283,12 @@ func (mon *Monitor) probeJobs(ctx context.Context) {
 			job.stall = mon.watchStall(training, job.stall, now)
 			known[training] = job
 		}
-		for training := range assigned {
+		for training, job := range assigned {
 			if _, running := known[training]; !running {
 				mon.setLinkReason(training, "")
-				mon.blockedReasons.SetStall(training, stateview.Stall{})
+				if job.stall.reported.Reason != "" {
+					mon.blockedReasons.SetStall(training, stateview.Stall{})
+				}
 			}
 		}
 		assigned = known

@@ -245,7 +245,9 @@ func (b *BlockedReasons) SetStall(training string, stall stateview.Stall) {
 		b.stalls[training] = stall
 	}
 	b.mu.Unlock()
-	b.Notify(training)
+	run, _, _ := strings.Cut(training, "/")
+	b.feed.NoteRun(run) // The stall also changes the run's productive share.
+	b.progress.notify(run)
 }
 
 // Notify wakes the watchers of the run that a gang or task belongs to. For a deployment it wakes all, because any run
