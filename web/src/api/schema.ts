@@ -3046,6 +3046,20 @@ export interface components {
             /** @description The version that triggered the firing. The run uses it wherever the spec references that name, as in clicks@latest. */
             version?: components["schemas"]["NameUse"];
         };
+        /** @description Footprint is what it costs to move or rebuild the work of a training job's processes. Workers measure it. A field is 0 while it is unknown. */
+        Footprint: {
+            /** @description The attempt of the step that was measured. The state machine sets it. */
+            attempt?: number;
+            /** @description A worker needs base_bytes of memory, plus replica_bytes for each of its replicas. */
+            base_bytes?: number;
+            /** @description Size of the dense parameters. */
+            model_bytes?: number;
+            replica_bytes?: number;
+            /** @description Each replica is a process, so a replica that moves starts again. */
+            restarts_replicas?: boolean;
+            /** @description How long a worker takes to open its data and start its program or script. */
+            startup_ms?: number;
+        };
         GetBucketAccessResponse: {
             /** @description The mode in effect, and the grants that apply to the caller's teams. */
             access?: components["schemas"]["BucketAccess"];
@@ -5600,6 +5614,11 @@ export interface components {
             assignment?: components["schemas"]["Assignment"];
             /** @description Current attempt, starting at 1. */
             attempt?: number;
+            /**
+             * Format: date-time
+             * @description Until then, the replicas of a lost worker wait for its replacement instead of starting on the other workers.
+             */
+            awaits_replacement_until?: string;
             /** @description Cached results for the current attempt. The node that gets the step decides which one applies, if any. Since log format 6. */
             cached?: components["schemas"]["CachedResult"][];
             /** @description Latest committed checkpoint; train only. */
@@ -5615,6 +5634,8 @@ export interface components {
             /** Format: date-time */
             ended_at?: string;
             faults?: components["schemas"]["Fault"][];
+            /** @description The largest measurements of a training job's workers. Since log format 8, as is the next field. */
+            footprint?: components["schemas"]["Footprint"];
             /** @description The training step that the job must pass to reset its restart count. Since log format 2. */
             furthest?: number;
             /** @description Set while the processes of a command run as a gang. */
@@ -5696,6 +5717,8 @@ export interface components {
             tasks?: components["schemas"]["Task"][];
             /** @description Time limit per attempt; 0 means no limit. */
             timeout_ms?: number;
+            /** @description Set while a training job is stalled, and only in responses about a single run. */
+            training_stall?: components["schemas"]["TrainingStall"];
             /** @description What slows a training job that loses more than a fifth of its time. Set only in responses about a single run. */
             verdict?: components["schemas"]["Verdict"];
             /** @description Condition on the outputs of other steps; empty means always. */
@@ -5995,6 +6018,16 @@ export interface components {
             error?: string;
             /** @description Duration of the request. */
             seconds?: number | string;
+        };
+        /** @description TrainingStall describes a training job whose next training step is overdue. */
+        TrainingStall: {
+            /** @description What the job waits for, such as "waiting for worker 1 on n2, which does not respond". */
+            reason?: string;
+            /**
+             * Format: date-time
+             * @description When the leader saw the last training step, or began to watch the job.
+             */
+            since?: string;
         };
         /** @description TransferChoice reports whether an optimization is on. */
         TransferChoice: {
