@@ -266,4 +266,7 @@ const (
 	// selector and be spread over a label. It added Node.stopping_since, NodeChange.stopping, TaskGroup.where and spread,
 	// and Task.zone.
 	Spot Rule = 8
+	// Footprints: replicas move only to workers in whose memory they fit, and scripts that start slowly wait for a
+	// replacement first. It added Entry.footprint, Step.footprint and Step.awaits_replacement_until.
+	Footprints Rule = 8
 )
