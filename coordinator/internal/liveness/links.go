@@ -79,7 +79,10 @@ func (mon *Monitor) routeAround(ctx context.Context, status stateview.TrainingSt
 	processes := status.Processes(func(task string) bool { return mon.sessions.isConnected(task) && !mon.prober.isOverdue(task, now) })
 	var v linkfail.Verdict
 	mon.suspicions.withTracker(status.Training, func(links *linkfail.Tracker) {
-		links.Slack = slack
+		links.Slack, links.Cost = slack, 0
+		for _, task := range status.Tasks {
+			links.Cost = max(links.Cost, rebuildTime(task, status))
+		}
 		v = links.Decide(processes, now)
 	})
 	if v.Action == linkfail.None {

@@ -23,6 +23,8 @@ const (
 
 	// maxPause is the longest time between two reports of one silence. After a longer one, bytes may have been delivered.
 	maxPause = 2 * ReportEvery
+	// maxCost leaves the longest timeout below the eight seconds for which a worker reports before it reconnects.
+	maxCost = 3 * time.Second
 	// maxGap is the longest time between two reports of one failure, which may span several connections.
 	maxGap = 15 * time.Second
 	// firstPenalty is how long a process is set aside. The time doubles, up to maxDoublings times, whenever the process
@@ -73,6 +75,8 @@ type Verdict struct {
 type Tracker struct {
 	// Slack is added to Timeout while the job or the leader is overloaded: a starved process looks like a failed link.
 	Slack time.Duration
+	// Cost is the time that the job would need to make up for a wrong verdict. Up to maxCost of it is added to Timeout.
+	Cost time.Duration
 
 	failures  map[link]failure
 	penalties map[string]penalty // by process
@@ -113,6 +117,9 @@ func (t *Tracker) Report(reporter, peer, reason string, now time.Time) {
 	t.failures[link{reporter, peer}] = f
 }
 
+// extension returns the time that is added to Timeout.
+func (t *Tracker) extension() time.Duration { return t.Slack + min(t.Cost, maxCost) }
+
 // Progress records that the job has completed a training step, which shows that no reported link blocks it.
 func (t *Tracker) Progress(now time.Time) {
 	clear(t.failures)
@@ -125,7 +132,7 @@ func (t *Tracker) Progress(now time.Time) {
 func (t *Tracker) Penalized(process string, now time.Time) (peerNode string, ok bool) {
 	p, known := t.penalties[process]
 	for _, f := range t.failures {
-		if known && f.first.Before(p.until) && now.Sub(f.first) < Detection+t.Slack {
+		if known && f.first.Before(p.until) && now.Sub(f.first) < Detection+t.extension() {
 			return p.peerNode, true
 		}
 	}
@@ -145,7 +152,7 @@ func (t *Tracker) Decide(processes []Process, now time.Time) Verdict {
 	var best Verdict
 	for _, l := range links {
 		f, reporter, peer := t.failures[l], g.active[l.reporter], g.active[l.peer]
-		if f.longest < Timeout+t.Slack || !reporter.Responsive || !peer.Responsive {
+		if f.longest < Timeout+t.extension() || !reporter.Responsive || !peer.Responsive {
 			continue
 		}
 		// The reported end comes first, so it is chosen in a tie.

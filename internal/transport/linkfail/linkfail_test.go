@@ -152,8 +152,8 @@ func TestUselessReplacementsBackOff(t *testing.T) {
 	}
 }
 
-func TestSlackDelaysTheVerdict(t *testing.T) {
-	tracker, processes := Tracker{Slack: 2 * time.Second}, job("w0@a s0@b!")
+func TestSlackAndCostDelayTheVerdict(t *testing.T) {
+	tracker, processes := Tracker{Slack: time.Second, Cost: time.Second}, job("w0@a s0@b!")
 	for second, want := range []Action{None, None, None, None, None, Replace} {
 		report(&tracker, "w0>s0", second, second)
 		if got := tracker.Decide(processes, at(second)).Action; got != want {
