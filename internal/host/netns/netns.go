@@ -96,7 +96,7 @@ func (l *LAN) Close() error {
 	l.mu.Unlock()
 	var err error
 	for _, h := range hosts {
-		err = errors.Join(err, h.kill(), h.file.Close())
+		err = errors.Join(err, h.kill(), h.line.close(), h.file.Close())
 	}
 	return errors.Join(err, l.bridge.file.Close())
 }
@@ -106,6 +106,7 @@ type Host struct {
 	Name, Address string
 	namespace
 	bridge namespace
+	line   *delayLine // nil without a delay
 }
 
 // AddHost connects a new host with the address 10.77.0.number. Its name also names its port on the bridge, so it must

@@ -70,6 +70,16 @@ func TestHostsAreConnectedUntilPowerOff(t *testing.T) {
 		t.Errorf("no bytes were counted: %v", err)
 	}
 
+	for _, delay := range []time.Duration{5 * time.Millisecond, 20 * time.Millisecond} {
+		must(a.Delay(delay))
+		must(b.Delay(delay))
+		start := time.Now()
+		must(dial(timeout))
+		if elapsed := time.Since(start); elapsed < 4*delay {
+			t.Errorf("a round trip takes %v with a delay of %v on each link", elapsed, delay)
+		}
+	}
+
 	sleeper := b.Command(t.Context(), "sh", "-c", "echo; exec sleep 60")
 	output, err := sleeper.StdoutPipe()
 	must(err)
@@ -80,7 +90,7 @@ func TestHostsAreConnectedUntilPowerOff(t *testing.T) {
 	if sleeper.Wait() == nil {
 		t.Error("a process survived")
 	}
-	if dial(100*time.Millisecond) == nil {
+	if dial(200*time.Millisecond) == nil {
 		t.Error("the link is still up")
 	}
 }
