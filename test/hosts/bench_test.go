@@ -59,7 +59,7 @@ func TestNetworkBenchmark(t *testing.T) {
 		}
 	}
 
-	for only, want := range map[string]int{"4-hosts/copies-2": 2, "egress": 1} {
+	for only, want := range map[string]int{"4-hosts/copies-2": 3, "20ms/copies-1": 2, "egress": 1} {
 		t.Run(only, func(t *testing.T) {
 			_, finish := start(t, only)
 			stdout, stderr, err := finish()

@@ -35,6 +35,8 @@ type Job struct {
 	ModelBytes, LinkRate float64
 	// ComputeSeconds is the time in which a machine computes its gradients for one step.
 	ComputeSeconds float64
+	// RoundTripSeconds is the round trip between two machines on an idle network.
+	RoundTripSeconds float64
 }
 
 // LinkBytes returns the bytes that the busiest link carries in one direction per step.
@@ -48,7 +50,10 @@ func (j Job) LinkBytes() float64 {
 }
 
 // NetworkSeconds returns the time of an exchange over the busiest link.
-func (j Job) NetworkSeconds() float64 { return j.LinkBytes() / (LinkEfficiency * j.LinkRate) }
+func (j Job) NetworkSeconds() float64 { return j.LinkBytes()/(LinkEfficiency*j.LinkRate) + j.latency() }
+
+// latency returns the time of the round trips of a step: one to the primaries, and one from there to the backups.
+func (j Job) latency() float64 { return float64(min(max(j.Copies, 1), j.Servers, 2)) * j.RoundTripSeconds }
 
 // ServerSeconds returns the time in which a server handles a step: a push and a pull per node for each of two partitions.
 func (j Job) ServerSeconds() float64 {
@@ -96,6 +101,6 @@ func (j Job) Goodput(mtbf, checkpointInterval, storeRate float64) float64 {
 
 // WithStepSeconds returns the job with the link rate at which the network explains a measured step time.
 func (j Job) WithStepSeconds(seconds float64) Job {
-	j.LinkRate = j.LinkBytes() / LinkEfficiency / (seconds - (1-overlap)*j.ComputeSeconds)
+	j.LinkRate = j.LinkBytes() / LinkEfficiency / (seconds - (1-overlap)*j.ComputeSeconds - j.latency())
 	return j
 }

@@ -1,6 +1,6 @@
 """The PyTorch module of weir bench network, and its reference: one rank of DistributedDataParallel over gloo.
 
-python ddp.py RENDEZVOUS RANK RANKS BATCH WARM_UP WINDOWS STEPS BUCKET... trains once for each bucket size, in MB or "default".
+python ddp.py RENDEZVOUS RANK RANKS UNITS BATCH WARM_UP WINDOWS STEPS BUCKET... trains once for each bucket size, in MB or "default".
 It prints a JSON list for each: the mean time of a step in milliseconds, in each of WINDOWS windows of STEPS steps.
 """
 
@@ -14,15 +14,15 @@ INPUTS, UNITS, LAYERS, CLASSES = 64, 700, 4, 2  # as in networkjob.go
 
 
 class Net(torch.nn.Sequential):
-    def __init__(self, inputs: int, outputs: int) -> None:
+    def __init__(self, inputs: int, outputs: int, units: int = UNITS) -> None:
         layers: list[torch.nn.Module] = []
-        for width in [inputs] + [UNITS] * (LAYERS - 1):
-            layers += [torch.nn.Linear(width, UNITS), torch.nn.ReLU()]
-        super().__init__(*layers, torch.nn.Linear(UNITS, outputs))
+        for width in [inputs] + [units] * (LAYERS - 1):
+            layers += [torch.nn.Linear(width, units), torch.nn.ReLU()]
+        super().__init__(*layers, torch.nn.Linear(units, outputs))
 
 
-def step_times(bucket: str, batch: int, warm_up: int, windows: int, steps: int) -> list[float]:
-    net = torch.nn.parallel.DistributedDataParallel(Net(INPUTS, CLASSES), bucket_cap_mb=None if bucket == "default" else int(bucket))
+def step_times(bucket: str, units: int, batch: int, warm_up: int, windows: int, steps: int) -> list[float]:
+    net = torch.nn.parallel.DistributedDataParallel(Net(INPUTS, CLASSES, units), bucket_cap_mb=None if bucket == "default" else int(bucket))
     optimizer = torch.optim.SGD(net.parameters(), 0.01, momentum=0.9)
     records, labels = torch.randn(batch, INPUTS), torch.randint(CLASSES, (batch,))
 
@@ -38,14 +38,14 @@ def step_times(bucket: str, batch: int, warm_up: int, windows: int, steps: int) 
     return [window(steps) for _ in range(windows)]
 
 
-def main(rendezvous: str, rank: int, ranks: int, batch: int, warm_up: int, windows: int, steps: int, buckets: list[str]) -> None:
+def main(rendezvous: str, rank: int, ranks: int, units: int, batch: int, warm_up: int, windows: int, steps: int, buckets: list[str]) -> None:
     torch.set_num_threads(1)
     torch.distributed.init_process_group("gloo", store=torch.distributed.FileStore(rendezvous, ranks), rank=rank, world_size=ranks)
-    print(json.dumps([step_times(bucket, batch, warm_up, windows, steps) for bucket in buckets]))
+    print(json.dumps([step_times(bucket, units, batch, warm_up, windows, steps) for bucket in buckets]))
     torch.distributed.barrier()
     torch.distributed.destroy_process_group()
 
 
 if __name__ == "__main__":
-    rank, ranks, batch, warm_up, windows, steps = map(int, sys.argv[2:8])
-    main(sys.argv[1], rank, ranks, batch, warm_up, windows, steps, sys.argv[8:])
+    rank, ranks, units, batch, warm_up, windows, steps = map(int, sys.argv[2:9])
+    main(sys.argv[1], rank, ranks, units, batch, warm_up, windows, steps, sys.argv[9:])

@@ -12,6 +12,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/weir-ml/weir/internal/host/netns"
 	"github.com/weir-ml/weir/training/capacity"
@@ -21,6 +22,8 @@ const (
 	// linkRate is the nominal rate of a link in each direction, in bits per second.
 	linkRate  = 200_000_000
 	egressRow = "network/egress"
+	// Delayed frames pass through a process. Slower links and a smaller model keep the CPU from being the limit.
+	distantRate, distantUnits = 16_000_000, 200
 )
 
 // stepCase is a job whose step time is measured. It has as many hosts as workers, and as many servers.
@@ -37,6 +40,12 @@ var stepCases = []stepCase{
 	{"network/4-hosts/copies-2", networkJob{replicas: 4, workers: 4, servers: 4, copies: 2, batch: 8}, []string{"default"}},
 	{"network/2-hosts/built-in", networkJob{replicas: 2, workers: 2, servers: 2, copies: 1, batch: 2048}, []string{"default", "1"}},
 	{"network/2-hosts/module", networkJob{replicas: 2, workers: 2, servers: 2, copies: 1, batch: 2048, module: true}, []string{"default", "1"}},
+	distantCase(20, 1), distantCase(20, 2), distantCase(80, 1), distantCase(80, 2),
+}
+
+func distantCase(roundTripMS, copies int) stepCase {
+	job := networkJob{replicas: 4, workers: 4, servers: 4, copies: copies, batch: 8, roundTrip: time.Duration(roundTripMS) * time.Millisecond}
+	return stepCase{fmt.Sprintf("network/%dms/copies-%d", roundTripMS, copies), job, []string{"default"}}
 }
 
 // networkRows returns the names of the rows that contain only, divided by whether they need PyTorch.
@@ -44,7 +53,7 @@ func networkRows(only string) (plain, torch []string) {
 	for _, c := range stepCases {
 		for _, reference := range []string{"/limit", "/model", "/tcp", "/ddp"} {
 			switch name := c.name + reference; {
-			case !strings.Contains(name, only):
+			case !strings.Contains(name, only), reference == "/tcp" && c.job.roundTrip > 0:
 			case c.job.module || reference == "/ddp":
 				torch = append(torch, name)
 			default:
@@ -124,7 +133,7 @@ func Network(ctx context.Context, o Options, warnings io.Writer) ([]Row, error) 
 
 // IsolatedNetwork is the child process of Network. It reads a request from in, and writes each row to out as JSON.
 func IsolatedNetwork(ctx context.Context, in io.Reader, out io.Writer) error {
-	n := &networkBench{ddp: make(map[int]ddpResult)}
+	n := &networkBench{ddp: make(map[ddpKey]ddpResult)}
 	if err := json.NewDecoder(in).Decode(&n.request); err != nil {
 		return fmt.Errorf("read the request of 'weir bench network': %w", err)
 	}
@@ -154,11 +163,17 @@ type networkBench struct {
 	*suite
 	request networkRequest
 	dir     string
-	// goodput, in bits per second, and ddp, by the number of hosts, are measured once for all rows.
+	// goodput, in bits per second, and ddp are measured once for all rows.
 	goodput float64
-	ddp     map[int]ddpResult
+	ddp     map[ddpKey]ddpResult
 	// computeSeconds is the time per step in which the first worker of the last job computed.
 	computeSeconds float64
+}
+
+// ddpKey identifies the cases that share a measurement of DDP.
+type ddpKey struct {
+	hosts     int
+	roundTrip time.Duration
 }
 
 func (n *networkBench) isSelected(name string) bool { return slices.Contains(n.request.Rows, name) }
@@ -189,9 +204,15 @@ func (n *networkBench) measureStep(ctx context.Context, c stepCase) (err error) 
 			n.add(benchmark{name: name, unit: "ms/step", referenceName: description, clock: "wall"}, stepTimes(samples), references)
 		}
 	}
-	add("/limit", fmt.Sprintf("the links' limit at their nominal %d Mbit/s", linkRate/1_000_000), stepLimit(hosts, c.job.copies, networkModelBytes, linkRate))
+	rate, modelBytes := c.job.rate(), c.job.modelBytes()
+	limit := fmt.Sprintf("the links' limit at their nominal %d Mbit/s", rate/1_000_000)
+	if c.job.roundTrip > 0 {
+		limit += ", plus one round trip"
+	}
+	add("/limit", limit, stepLimit(hosts, c.job.copies, modelBytes, float64(rate))+milliseconds(c.job.roundTrip))
 	model := capacity.Job{
-		Nodes: hosts, Servers: hosts, Copies: c.job.copies, ModelBytes: networkModelBytes, LinkRate: linkRate / 8, ComputeSeconds: n.computeSeconds,
+		Nodes: hosts, Servers: hosts, Copies: c.job.copies, ModelBytes: float64(modelBytes), LinkRate: float64(rate) / 8,
+		ComputeSeconds: n.computeSeconds, RoundTripSeconds: c.job.roundTrip.Seconds(),
 	}
 	add("/model", fmt.Sprintf("the capacity model, for %.0f ms of computation", 1e3*n.computeSeconds), 1e3*model.StepSeconds())
 	if n.isSelected(c.name+"/tcp") && n.goodput == 0 {
@@ -200,13 +221,14 @@ func (n *networkBench) measureStep(ctx context.Context, c stepCase) (err error) 
 		}
 	}
 	add("/tcp", fmt.Sprintf("the links' limit at their TCP goodput of %.0f Mbit/s", n.goodput/1e6),
-		stepLimit(hosts, c.job.copies, networkModelBytes, n.goodput))
-	if n.isSelected(c.name+"/ddp") && n.ddp[hosts].times == nil {
-		if n.ddp[hosts], err = n.measureDDP(ctx, c); err != nil {
+		stepLimit(hosts, c.job.copies, modelBytes, n.goodput))
+	key := ddpKey{hosts, c.job.roundTrip}
+	if n.isSelected(c.name+"/ddp") && n.ddp[key].times == nil {
+		if n.ddp[key], err = n.measureDDP(ctx, c); err != nil {
 			return err
 		}
 	}
-	add("/ddp", n.ddp[hosts].description, n.ddp[hosts].times...)
+	add("/ddp", n.ddp[key].description, n.ddp[key].times...)
 	return nil
 }
 

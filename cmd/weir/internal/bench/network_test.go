@@ -26,7 +26,9 @@ func TestStepLimit(t *testing.T) {
 }
 
 func TestNetworkRowsAreSelectedByName(t *testing.T) {
-	for only, want := range map[string][2]int{"": {10, 7}, "copies-2": {3, 1}, "module": {0, 4}, "/limit": {3, 1}, "egress": {1, 0}, "other": {0, 0}} {
+	for only, want := range map[string][2]int{
+		"": {18, 11}, "4-hosts/copies-2": {3, 1}, "80ms": {4, 2}, "module": {0, 4}, "/limit": {7, 1}, "egress": {1, 0}, "other": {0, 0},
+	} {
 		if plain, torch := networkRows(only); [2]int{len(plain), len(torch)} != want {
 			t.Errorf("%q selects %q, and with PyTorch %q; want %v rows", only, plain, torch, want)
 		}

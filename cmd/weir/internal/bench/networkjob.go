@@ -26,11 +26,7 @@ import (
 )
 
 // The model of the network benchmarks, as in ddp.py.
-const (
-	networkInputs, networkUnits, networkLayers, networkClasses = 64, 700, 4, 2
-
-	networkModelBytes = 4 * ((networkInputs+1)*networkUnits + (networkLayers-1)*(networkUnits+1)*networkUnits + (networkUnits+1)*networkClasses)
-)
+const networkInputs, networkUnits, networkLayers, networkClasses = 64, 700, 4, 2
 
 // warmUpSteps are not measured. They open connections and let TCP's congestion windows grow.
 const warmUpSteps = 3
@@ -66,10 +62,32 @@ type networkJob struct {
 	module bool
 	// pinned requires all workers, and no server, to run on the first host.
 	pinned bool
+	// roundTrip is the delay between any two hosts. If it is set, the job uses distantRate and distantUnits.
+	roundTrip time.Duration
+}
+
+// rate returns the rate of the job's links in bits per second.
+func (j networkJob) rate() int {
+	if j.roundTrip > 0 {
+		return distantRate
+	}
+	return linkRate
+}
+
+func (j networkJob) units() int {
+	if j.roundTrip > 0 {
+		return distantUnits
+	}
+	return networkUnits
+}
+
+func (j networkJob) modelBytes() int {
+	units := j.units()
+	return 4 * ((networkInputs+1)*units + (networkLayers-1)*(units+1)*units + (units+1)*networkClasses)
 }
 
 func (j networkJob) workflow() string {
-	model := "{layers: [" + strings.Repeat(fmt.Sprintf("{type: dense, units: %d}, ", networkUnits), networkLayers) + "]}"
+	model := "{layers: [" + strings.Repeat(fmt.Sprintf("{type: dense, units: %d}, ", j.units()), networkLayers) + "]}"
 	if j.module {
 		model = `{class: "ddp:Net", code: code}`
 	}
@@ -139,7 +157,7 @@ func (n *networkBench) train(ctx context.Context, job networkJob, agents [][]str
 	if err != nil {
 		return nil, err
 	}
-	err = n.withCluster(ctx, agents, func(ctx context.Context, api weirv1.ControlClient, hosts []*netns.Host) error {
+	err = n.withCluster(ctx, job, agents, func(ctx context.Context, api weirv1.ControlClient, hosts []*netns.Host) error {
 		if err := submission.Store(ctx, api, nil); err != nil {
 			return err
 		}
@@ -183,8 +201,8 @@ func (j networkJob) checkTasks(run *weirv1.Run, firstHost string) error {
 	return nil
 }
 
-// withHosts calls f with a new LAN of hosts that have shaped links, and then deletes it with all its processes.
-func withHosts(count int, f func(*netns.LAN, []*netns.Host) error) (err error) {
+// withHosts calls f with a new LAN of hosts that have the links of a job, and then deletes it with all its processes.
+func withHosts(job networkJob, count int, f func(*netns.LAN, []*netns.Host) error) (err error) {
 	lan, err := netns.NewLAN()
 	if err != nil {
 		return err
@@ -195,8 +213,13 @@ func withHosts(count int, f func(*netns.LAN, []*netns.Host) error) (err error) {
 		if hosts[i], err = lan.AddHost(fmt.Sprint("host", i+1), i+1); err != nil {
 			return err
 		}
-		if err := hosts[i].Shape(linkRate); err != nil {
+		if err := hosts[i].Shape(job.rate()); err != nil {
 			return err
+		}
+		if job.roundTrip > 0 {
+			if err := hosts[i].Delay(job.roundTrip / 4); err != nil {
+				return err
+			}
 		}
 	}
 	return f(lan, hosts)
@@ -204,13 +227,15 @@ func withHosts(count int, f func(*netns.LAN, []*netns.Host) error) (err error) {
 
 // withCluster calls f with a new cluster. Its coordinator has a host of its own, and its blob store is a shared
 // directory, so the shaped links carry little but training traffic. The context of f ends if a daemon exits.
-func (n *networkBench) withCluster(ctx context.Context, agents [][]string, f func(context.Context, weirv1.ControlClient, []*netns.Host) error) error {
+func (n *networkBench) withCluster(
+	ctx context.Context, job networkJob, agents [][]string, f func(context.Context, weirv1.ControlClient, []*netns.Host) error,
+) error {
 	dir, err := os.MkdirTemp(n.dir, "cluster-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	return withHosts(len(agents), func(lan *netns.LAN, hosts []*netns.Host) error {
+	return withHosts(job, len(agents), func(lan *netns.LAN, hosts []*netns.Host) error {
 		coordinator, err := lan.AddHost("coordinator", 100)
 		if err != nil {
 			return err

@@ -29,11 +29,11 @@ type ddpResult struct {
 // measureDDP trains the model of a case with DistributedDataParallel, with one rank on each host.
 func (n *networkBench) measureDDP(ctx context.Context, c stepCase) (ddpResult, error) {
 	outputs := make([][]byte, c.job.workers)
-	err := withHosts(len(outputs), func(_ *netns.LAN, hosts []*netns.Host) error {
+	err := withHosts(c.job, len(outputs), func(_ *netns.LAN, hosts []*netns.Host) error {
 		group, ctx := errgroup.WithContext(ctx)
 		for rank, h := range hosts {
-			arguments := []string{filepath.Join(n.dir, "code", "ddp.py"), filepath.Join(n.dir, fmt.Sprint("rendezvous-", len(hosts)))}
-			for _, number := range []int{rank, len(hosts), c.job.batch, warmUpSteps, repeats, n.windowSteps()} {
+			arguments := []string{filepath.Join(n.dir, "code", "ddp.py"), filepath.Join(n.dir, fmt.Sprint("rendezvous-", len(hosts), "-", c.job.roundTrip))}
+			for _, number := range []int{rank, len(hosts), c.job.units(), c.job.batch, warmUpSteps, repeats, n.windowSteps()} {
 				arguments = append(arguments, fmt.Sprint(number))
 			}
 			command := h.Command(ctx, plugin.Interpreter(), append(arguments, c.buckets...)...)
@@ -77,7 +77,7 @@ func measureGoodput(ctx context.Context) (goodput float64, err error) {
 	const size = linkRate / 8 // about one second
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	err = withHosts(2, func(_ *netns.LAN, hosts []*netns.Host) error {
+	err = withHosts(networkJob{}, 2, func(_ *netns.LAN, hosts []*netns.Host) error {
 		var listener net.Listener
 		if err := hosts[0].Do(func() (err error) { listener, err = net.Listen("tcp", hosts[0].Address+":0"); return err }); err != nil {
 			return err

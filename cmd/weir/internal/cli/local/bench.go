@@ -165,15 +165,18 @@ func newBenchNetworkCommand() *cobra.Command {
   network/2-hosts/built-in  2 workers, 2 servers, batch 2,048, one copy
   network/2-hosts/module    the same with the model as a PyTorch module
   network/egress            bytes per step that leave a host with four workers, and with one
+  network/20ms/copies-1     4 hosts with a round trip of 20 ms, 0.5 MB and 16 Mbit/s
+  network/80ms/copies-1     the same with 80 ms; both also have copies-2, and no /tcp
 
 The time of a training step has four baselines, each in its own row: the least time that the
 links allow at their nominal rate (/limit) and at their measured TCP goodput (/tcp), the
 capacity model's prediction (/model), and PyTorch's DistributedDataParallel on such links (/ddp).
 A larger --seconds measures more steps.
 
-The command needs Linux, root, and the programs ip and tc. It does not change this machine's
-network, and leaves no processes or files even if it is killed. The module and DDP rows are
-skipped unless PyTorch is installed for python3, or for the interpreter in WEIR_PYTHON.`,
+The command needs Linux, root, and the programs ip and tc, and for a round trip /dev/net/tun.
+It does not change this machine's network, and leaves no processes or files even if it is
+killed. The module and DDP rows are skipped unless PyTorch is installed for python3, or for the
+interpreter in WEIR_PYTHON.`,
 		Example: `  weir bench network --only 4-hosts/copies-1/limit
   env WEIR_PYTHON=.venv/bin/python weir bench network --only 2-hosts`,
 	}
