@@ -44,6 +44,7 @@ func (p *peer) open() error {
 	defer p.mu.Unlock()
 	p.conn, p.r, p.w = stream, stream.Reader, transport.NewWriter(stream)
 	p.r.Meter, p.w.Meter = p.cfg.Meter, p.cfg.Meter
+	p.cfg.Meter.Watch(stream, transport.Socket(stream))
 	return nil
 }
 

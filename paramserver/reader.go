@@ -68,6 +68,7 @@ func (s *host) serve(ctx context.Context, nc net.Conn) error {
 	return serveFrames(ctx, nc, &s.conns, s.cfg.Faults, training.FlagAdmits, func(ctx context.Context, r *reader, nonce, hello []byte) error {
 		r.host, r.lastPull = s, make(map[uint32]*lookup)
 		r.frames.Meter, r.conn.out.Meter = s.meter, s.meter // The writer has nothing to send yet.
+		s.meter.Watch(nc, transport.Socket(nc))
 		g, err := r.awaitGang(ctx)
 		if err == nil {
 			err = r.verify(g.GetSecret(), nonce, hello)

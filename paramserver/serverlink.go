@@ -370,6 +370,7 @@ func (l *serverLink) open() error {
 	previous := l.fillBuf
 	l.fillBuf, l.sendBuf = transport.NewWriter(l.peer.conn), transport.NewWriter(l.peer.conn)
 	l.fillBuf.Meter, l.sendBuf.Meter = l.host.meter, l.host.meter
+	l.host.meter.Watch(l.peer.conn, transport.Socket(l.peer.conn))
 	clear(l.updates)
 	l.mu.Unlock()
 	return previous.Flush()

@@ -41,8 +41,10 @@ type Timing struct {
 	ObservedSeconds float64 `protobuf:"fixed64,7,opt,name=observed_seconds,json=observedSeconds,proto3" json:"observed_seconds,omitempty"`
 	LagSeconds      float64 `protobuf:"fixed64,8,opt,name=lag_seconds,json=lagSeconds,proto3" json:"lag_seconds,omitempty"`
 	LeadSeconds     float64 `protobuf:"fixed64,9,opt,name=lead_seconds,json=leadSeconds,proto3" json:"lead_seconds,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Unset if the process cannot measure its connections to other machines.
+	Traffic       *Traffic `protobuf:"bytes,10,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Timing) Reset() {
@@ -138,6 +140,111 @@ func (x *Timing) GetLeadSeconds() float64 {
 	return 0
 }
 
+func (x *Timing) GetTraffic() *Traffic {
+	if x != nil {
+		return x.Traffic
+	}
+	return nil
+}
+
+// Traffic is what the kernel has counted on a process's TCP connections to other machines, outside phase "start". Every
+// field is a sum.
+type Traffic struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Bytes that the peers have acknowledged, and bytes from them, including the headers of frames and TLS.
+	SentBytes     uint64 `protobuf:"varint,1,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
+	ReceivedBytes uint64 `protobuf:"varint,2,opt,name=received_bytes,json=receivedBytes,proto3" json:"received_bytes,omitempty"`
+	// Sent segments with data, and the retransmitted ones among them.
+	Segments        uint64 `protobuf:"varint,3,opt,name=segments,proto3" json:"segments,omitempty"`
+	Retransmissions uint64 `protobuf:"varint,4,opt,name=retransmissions,proto3" json:"retransmissions,omitempty"`
+	// Each sample adds the round trip to the farthest peer, without the time in queues.
+	Samples          uint64  `protobuf:"varint,5,opt,name=samples,proto3" json:"samples,omitempty"`
+	RoundTripSeconds float64 `protobuf:"fixed64,6,opt,name=round_trip_seconds,json=roundTripSeconds,proto3" json:"round_trip_seconds,omitempty"`
+	// The time that the sent bytes need at the delivery rate of their connection, if one connection sends at a time.
+	DeliverySeconds float64 `protobuf:"fixed64,7,opt,name=delivery_seconds,json=deliverySeconds,proto3" json:"delivery_seconds,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Traffic) Reset() {
+	*x = Traffic{}
+	mi := &file_weir_v1_timing_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Traffic) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Traffic) ProtoMessage() {}
+
+func (x *Traffic) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_timing_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Traffic.ProtoReflect.Descriptor instead.
+func (*Traffic) Descriptor() ([]byte, []int) {
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Traffic) GetSentBytes() uint64 {
+	if x != nil {
+		return x.SentBytes
+	}
+	return 0
+}
+
+func (x *Traffic) GetReceivedBytes() uint64 {
+	if x != nil {
+		return x.ReceivedBytes
+	}
+	return 0
+}
+
+func (x *Traffic) GetSegments() uint64 {
+	if x != nil {
+		return x.Segments
+	}
+	return 0
+}
+
+func (x *Traffic) GetRetransmissions() uint64 {
+	if x != nil {
+		return x.Retransmissions
+	}
+	return 0
+}
+
+func (x *Traffic) GetSamples() uint64 {
+	if x != nil {
+		return x.Samples
+	}
+	return 0
+}
+
+func (x *Traffic) GetRoundTripSeconds() float64 {
+	if x != nil {
+		return x.RoundTripSeconds
+	}
+	return 0
+}
+
+func (x *Traffic) GetDeliverySeconds() float64 {
+	if x != nil {
+		return x.DeliverySeconds
+	}
+	return 0
+}
+
 // TimingReport covers the time since a process's previous report.
 type TimingReport struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -154,7 +261,7 @@ type TimingReport struct {
 
 func (x *TimingReport) Reset() {
 	*x = TimingReport{}
-	mi := &file_weir_v1_timing_proto_msgTypes[1]
+	mi := &file_weir_v1_timing_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -166,7 +273,7 @@ func (x *TimingReport) String() string {
 func (*TimingReport) ProtoMessage() {}
 
 func (x *TimingReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[1]
+	mi := &file_weir_v1_timing_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -179,7 +286,7 @@ func (x *TimingReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimingReport.ProtoReflect.Descriptor instead.
 func (*TimingReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *TimingReport) GetTiming() *Timing {
@@ -232,7 +339,7 @@ type TransferPlan struct {
 
 func (x *TransferPlan) Reset() {
 	*x = TransferPlan{}
-	mi := &file_weir_v1_timing_proto_msgTypes[2]
+	mi := &file_weir_v1_timing_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -244,7 +351,7 @@ func (x *TransferPlan) String() string {
 func (*TransferPlan) ProtoMessage() {}
 
 func (x *TransferPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[2]
+	mi := &file_weir_v1_timing_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -257,7 +364,7 @@ func (x *TransferPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferPlan.ProtoReflect.Descriptor instead.
 func (*TransferPlan) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TransferPlan) GetOverlap() *TransferChoice {
@@ -293,7 +400,7 @@ type TransferChoice struct {
 
 func (x *TransferChoice) Reset() {
 	*x = TransferChoice{}
-	mi := &file_weir_v1_timing_proto_msgTypes[3]
+	mi := &file_weir_v1_timing_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -305,7 +412,7 @@ func (x *TransferChoice) String() string {
 func (*TransferChoice) ProtoMessage() {}
 
 func (x *TransferChoice) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[3]
+	mi := &file_weir_v1_timing_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -318,7 +425,7 @@ func (x *TransferChoice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferChoice.ProtoReflect.Descriptor instead.
 func (*TransferChoice) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TransferChoice) GetOn() bool {
@@ -348,7 +455,7 @@ type TracedStep struct {
 
 func (x *TracedStep) Reset() {
 	*x = TracedStep{}
-	mi := &file_weir_v1_timing_proto_msgTypes[4]
+	mi := &file_weir_v1_timing_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -360,7 +467,7 @@ func (x *TracedStep) String() string {
 func (*TracedStep) ProtoMessage() {}
 
 func (x *TracedStep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[4]
+	mi := &file_weir_v1_timing_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -373,7 +480,7 @@ func (x *TracedStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TracedStep.ProtoReflect.Descriptor instead.
 func (*TracedStep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TracedStep) GetVersion() uint64 {
@@ -412,7 +519,7 @@ type ProfileRecord struct {
 
 func (x *ProfileRecord) Reset() {
 	*x = ProfileRecord{}
-	mi := &file_weir_v1_timing_proto_msgTypes[5]
+	mi := &file_weir_v1_timing_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -424,7 +531,7 @@ func (x *ProfileRecord) String() string {
 func (*ProfileRecord) ProtoMessage() {}
 
 func (x *ProfileRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[5]
+	mi := &file_weir_v1_timing_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -437,7 +544,7 @@ func (x *ProfileRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileRecord.ProtoReflect.Descriptor instead.
 func (*ProfileRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ProfileRecord) GetFormat() uint32 {
@@ -492,7 +599,7 @@ type ProcessRecord struct {
 
 func (x *ProcessRecord) Reset() {
 	*x = ProcessRecord{}
-	mi := &file_weir_v1_timing_proto_msgTypes[6]
+	mi := &file_weir_v1_timing_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -504,7 +611,7 @@ func (x *ProcessRecord) String() string {
 func (*ProcessRecord) ProtoMessage() {}
 
 func (x *ProcessRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[6]
+	mi := &file_weir_v1_timing_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -517,7 +624,7 @@ func (x *ProcessRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessRecord.ProtoReflect.Descriptor instead.
 func (*ProcessRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ProcessRecord) GetServer() bool {
@@ -582,7 +689,7 @@ type Straggler struct {
 
 func (x *Straggler) Reset() {
 	*x = Straggler{}
-	mi := &file_weir_v1_timing_proto_msgTypes[7]
+	mi := &file_weir_v1_timing_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -594,7 +701,7 @@ func (x *Straggler) String() string {
 func (*Straggler) ProtoMessage() {}
 
 func (x *Straggler) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[7]
+	mi := &file_weir_v1_timing_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -607,7 +714,7 @@ func (x *Straggler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Straggler.ProtoReflect.Descriptor instead.
 func (*Straggler) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Straggler) GetReplicaLimit() uint32 {
@@ -637,7 +744,7 @@ type StragglerChange struct {
 
 func (x *StragglerChange) Reset() {
 	*x = StragglerChange{}
-	mi := &file_weir_v1_timing_proto_msgTypes[8]
+	mi := &file_weir_v1_timing_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -649,7 +756,7 @@ func (x *StragglerChange) String() string {
 func (*StragglerChange) ProtoMessage() {}
 
 func (x *StragglerChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[8]
+	mi := &file_weir_v1_timing_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -662,7 +769,7 @@ func (x *StragglerChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StragglerChange.ProtoReflect.Descriptor instead.
 func (*StragglerChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StragglerChange) GetTaskId() string {
@@ -699,7 +806,7 @@ type GetProfileRequest struct {
 
 func (x *GetProfileRequest) Reset() {
 	*x = GetProfileRequest{}
-	mi := &file_weir_v1_timing_proto_msgTypes[9]
+	mi := &file_weir_v1_timing_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +818,7 @@ func (x *GetProfileRequest) String() string {
 func (*GetProfileRequest) ProtoMessage() {}
 
 func (x *GetProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[9]
+	mi := &file_weir_v1_timing_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +831,7 @@ func (x *GetProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfileRequest.ProtoReflect.Descriptor instead.
 func (*GetProfileRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetProfileRequest) GetRun() string {
@@ -763,14 +870,16 @@ type GetProfileResponse struct {
 	// Some training steps of all processes, as JSON in the Chrome trace format.
 	Trace string `protobuf:"bytes,7,opt,name=trace,proto3" json:"trace,omitempty"`
 	// Unset if the workers ran an earlier release.
-	Transfer      *TransferPlan `protobuf:"bytes,8,opt,name=transfer,proto3" json:"transfer,omitempty"`
+	Transfer *TransferPlan `protobuf:"bytes,8,opt,name=transfer,proto3" json:"transfer,omitempty"`
+	// The nodes that exchange data over the network, by name.
+	Links         []*LinkProfile `protobuf:"bytes,9,rep,name=links,proto3" json:"links,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetProfileResponse) Reset() {
 	*x = GetProfileResponse{}
-	mi := &file_weir_v1_timing_proto_msgTypes[10]
+	mi := &file_weir_v1_timing_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -782,7 +891,7 @@ func (x *GetProfileResponse) String() string {
 func (*GetProfileResponse) ProtoMessage() {}
 
 func (x *GetProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[10]
+	mi := &file_weir_v1_timing_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -795,7 +904,7 @@ func (x *GetProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfileResponse.ProtoReflect.Descriptor instead.
 func (*GetProfileResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetProfileResponse) GetStep() string {
@@ -854,11 +963,169 @@ func (x *GetProfileResponse) GetTransfer() *TransferPlan {
 	return nil
 }
 
+func (x *GetProfileResponse) GetLinks() []*LinkProfile {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+// LinkProfile is the traffic of a training job on the network link of one node.
+type LinkProfile struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// If false, the fields below are unset: the node does not run Linux, runs an earlier release, or uses HTTP/2.
+	Measured             bool    `protobuf:"varint,2,opt,name=measured,proto3" json:"measured,omitempty"`
+	SentBytesPerStep     float64 `protobuf:"fixed64,3,opt,name=sent_bytes_per_step,json=sentBytesPerStep,proto3" json:"sent_bytes_per_step,omitempty"`
+	ReceivedBytesPerStep float64 `protobuf:"fixed64,4,opt,name=received_bytes_per_step,json=receivedBytesPerStep,proto3" json:"received_bytes_per_step,omitempty"`
+	// The round trip to the farthest node that it exchanges data with, without the time in queues.
+	RoundTripSeconds float64 `protobuf:"fixed64,5,opt,name=round_trip_seconds,json=roundTripSeconds,proto3" json:"round_trip_seconds,omitempty"`
+	// The fraction of the sent segments that were retransmissions.
+	Retransmitted float64 `protobuf:"fixed64,6,opt,name=retransmitted,proto3" json:"retransmitted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LinkProfile) Reset() {
+	*x = LinkProfile{}
+	mi := &file_weir_v1_timing_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LinkProfile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LinkProfile) ProtoMessage() {}
+
+func (x *LinkProfile) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_timing_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LinkProfile.ProtoReflect.Descriptor instead.
+func (*LinkProfile) Descriptor() ([]byte, []int) {
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *LinkProfile) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *LinkProfile) GetMeasured() bool {
+	if x != nil {
+		return x.Measured
+	}
+	return false
+}
+
+func (x *LinkProfile) GetSentBytesPerStep() float64 {
+	if x != nil {
+		return x.SentBytesPerStep
+	}
+	return 0
+}
+
+func (x *LinkProfile) GetReceivedBytesPerStep() float64 {
+	if x != nil {
+		return x.ReceivedBytesPerStep
+	}
+	return 0
+}
+
+func (x *LinkProfile) GetRoundTripSeconds() float64 {
+	if x != nil {
+		return x.RoundTripSeconds
+	}
+	return 0
+}
+
+func (x *LinkProfile) GetRetransmitted() float64 {
+	if x != nil {
+		return x.Retransmitted
+	}
+	return 0
+}
+
+// SettingChange is a change of one setting that is predicted to speed up a training job.
+type SettingChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A setting of the step, and its new value. An empty value means that the setting is removed.
+	Setting string `protobuf:"bytes,1,opt,name=setting,proto3" json:"setting,omitempty"`
+	Value   string `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	// The predicted speed with only this change, divided by the current speed.
+	Speedup       float64 `protobuf:"fixed64,3,opt,name=speedup,proto3" json:"speedup,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SettingChange) Reset() {
+	*x = SettingChange{}
+	mi := &file_weir_v1_timing_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SettingChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SettingChange) ProtoMessage() {}
+
+func (x *SettingChange) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_timing_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SettingChange.ProtoReflect.Descriptor instead.
+func (*SettingChange) Descriptor() ([]byte, []int) {
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *SettingChange) GetSetting() string {
+	if x != nil {
+		return x.Setting
+	}
+	return ""
+}
+
+func (x *SettingChange) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+func (x *SettingChange) GetSpeedup() float64 {
+	if x != nil {
+		return x.Speedup
+	}
+	return 0
+}
+
 // Verdict names what slows a training job most.
 type Verdict struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "none", "slow_worker", "slow_server", "slow_link", "uneven_replicas", "overload", "data", "checkpoints", "validation",
-	// "servers", "network", "jitter" or "short_steps".
+	// "servers", "network", "latency", "jitter" or "short_steps".
 	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
 	// One sentence with the evidence and the remedy.
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
@@ -868,14 +1135,17 @@ type Verdict struct {
 	Process string `protobuf:"bytes,4,opt,name=process,proto3" json:"process,omitempty"`
 	Node    string `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
 	// The mean duration of a training step.
-	StepSeconds   float64 `protobuf:"fixed64,6,opt,name=step_seconds,json=stepSeconds,proto3" json:"step_seconds,omitempty"`
+	StepSeconds float64 `protobuf:"fixed64,6,opt,name=step_seconds,json=stepSeconds,proto3" json:"step_seconds,omitempty"`
+	// The changes in text that have a prediction, the best first, and the predicted speedup with all of them.
+	Advice        []*SettingChange `protobuf:"bytes,17,rep,name=advice,proto3" json:"advice,omitempty"`
+	Speedup       float64          `protobuf:"fixed64,18,opt,name=speedup,proto3" json:"speedup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_weir_v1_timing_proto_msgTypes[11]
+	mi := &file_weir_v1_timing_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -887,7 +1157,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[11]
+	mi := &file_weir_v1_timing_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -900,7 +1170,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Verdict) GetCause() string {
@@ -945,6 +1215,20 @@ func (x *Verdict) GetStepSeconds() float64 {
 	return 0
 }
 
+func (x *Verdict) GetAdvice() []*SettingChange {
+	if x != nil {
+		return x.Advice
+	}
+	return nil
+}
+
+func (x *Verdict) GetSpeedup() float64 {
+	if x != nil {
+		return x.Speedup
+	}
+	return 0
+}
+
 // ProcessProfile is how a worker or parameter server spent its time.
 type ProcessProfile struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -971,7 +1255,7 @@ type ProcessProfile struct {
 
 func (x *ProcessProfile) Reset() {
 	*x = ProcessProfile{}
-	mi := &file_weir_v1_timing_proto_msgTypes[12]
+	mi := &file_weir_v1_timing_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +1267,7 @@ func (x *ProcessProfile) String() string {
 func (*ProcessProfile) ProtoMessage() {}
 
 func (x *ProcessProfile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[12]
+	mi := &file_weir_v1_timing_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -996,7 +1280,7 @@ func (x *ProcessProfile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessProfile.ProtoReflect.Descriptor instead.
 func (*ProcessProfile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ProcessProfile) GetName() string {
@@ -1073,7 +1357,7 @@ var File_weir_v1_timing_proto protoreflect.FileDescriptor
 
 const file_weir_v1_timing_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/timing.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa8\x02\n" +
+	"\x14weir/v1/timing.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd4\x02\n" +
 	"\x06Timing\x12\x18\n" +
 	"\aseconds\x18\x01 \x03(\x01R\aseconds\x12\x14\n" +
 	"\x05steps\x18\x02 \x01(\x04R\x05steps\x12\x14\n" +
@@ -1085,7 +1369,18 @@ const file_weir_v1_timing_proto_rawDesc = "" +
 	"\x10observed_seconds\x18\a \x01(\x01R\x0fobservedSeconds\x12\x1f\n" +
 	"\vlag_seconds\x18\b \x01(\x01R\n" +
 	"lagSeconds\x12!\n" +
-	"\flead_seconds\x18\t \x01(\x01R\vleadSeconds\"\x9d\x02\n" +
+	"\flead_seconds\x18\t \x01(\x01R\vleadSeconds\x12*\n" +
+	"\atraffic\x18\n" +
+	" \x01(\v2\x10.weir.v1.TrafficR\atraffic\"\x88\x02\n" +
+	"\aTraffic\x12\x1d\n" +
+	"\n" +
+	"sent_bytes\x18\x01 \x01(\x04R\tsentBytes\x12%\n" +
+	"\x0ereceived_bytes\x18\x02 \x01(\x04R\rreceivedBytes\x12\x1a\n" +
+	"\bsegments\x18\x03 \x01(\x04R\bsegments\x12(\n" +
+	"\x0fretransmissions\x18\x04 \x01(\x04R\x0fretransmissions\x12\x18\n" +
+	"\asamples\x18\x05 \x01(\x04R\asamples\x12,\n" +
+	"\x12round_trip_seconds\x18\x06 \x01(\x01R\x10roundTripSeconds\x12)\n" +
+	"\x10delivery_seconds\x18\a \x01(\x01R\x0fdeliverySeconds\"\x9d\x02\n" +
 	"\fTimingReport\x12'\n" +
 	"\x06timing\x18\x01 \x01(\v2\x0f.weir.v1.TimingR\x06timing\x123\n" +
 	"\x04lags\x18\x02 \x03(\v2\x1f.weir.v1.TimingReport.LagsEntryR\x04lags\x12\x16\n" +
@@ -1132,7 +1427,7 @@ const file_weir_v1_timing_proto_rawDesc = "" +
 	"\x11GetProfileRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x14\n" +
-	"\x05trace\x18\x03 \x01(\bR\x05trace\"\xc5\x02\n" +
+	"\x05trace\x18\x03 \x01(\bR\x05trace\"\xf1\x02\n" +
 	"\x12GetProfileResponse\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12*\n" +
 	"\averdict\x18\x02 \x01(\v2\x10.weir.v1.VerdictR\averdict\x125\n" +
@@ -1141,14 +1436,28 @@ const file_weir_v1_timing_proto_rawDesc = "" +
 	"\x05start\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05start\x12%\n" +
 	"\x0eperiod_seconds\x18\x06 \x01(\rR\rperiodSeconds\x12\x14\n" +
 	"\x05trace\x18\a \x01(\tR\x05trace\x121\n" +
-	"\btransfer\x18\b \x01(\v2\x15.weir.v1.TransferPlanR\btransfer\"\x98\x01\n" +
+	"\btransfer\x18\b \x01(\v2\x15.weir.v1.TransferPlanR\btransfer\x12*\n" +
+	"\x05links\x18\t \x03(\v2\x14.weir.v1.LinkProfileR\x05links\"\xf7\x01\n" +
+	"\vLinkProfile\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
+	"\bmeasured\x18\x02 \x01(\bR\bmeasured\x12-\n" +
+	"\x13sent_bytes_per_step\x18\x03 \x01(\x01R\x10sentBytesPerStep\x125\n" +
+	"\x17received_bytes_per_step\x18\x04 \x01(\x01R\x14receivedBytesPerStep\x12,\n" +
+	"\x12round_trip_seconds\x18\x05 \x01(\x01R\x10roundTripSeconds\x12$\n" +
+	"\rretransmitted\x18\x06 \x01(\x01R\rretransmitted\"Y\n" +
+	"\rSettingChange\x12\x18\n" +
+	"\asetting\x18\x01 \x01(\tR\asetting\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\x12\x18\n" +
+	"\aspeedup\x18\x03 \x01(\x01R\aspeedup\"\xe2\x01\n" +
 	"\aVerdict\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x12\n" +
 	"\x04lost\x18\x03 \x01(\x01R\x04lost\x12\x18\n" +
 	"\aprocess\x18\x04 \x01(\tR\aprocess\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\tR\x04node\x12!\n" +
-	"\fstep_seconds\x18\x06 \x01(\x01R\vstepSeconds\"\x85\x03\n" +
+	"\fstep_seconds\x18\x06 \x01(\x01R\vstepSeconds\x12.\n" +
+	"\x06advice\x18\x11 \x03(\v2\x16.weir.v1.SettingChangeR\x06advice\x12\x18\n" +
+	"\aspeedup\x18\x12 \x01(\x01R\aspeedup\"\x85\x03\n" +
 	"\x0eProcessProfile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12>\n" +
@@ -1178,49 +1487,55 @@ func file_weir_v1_timing_proto_rawDescGZIP() []byte {
 	return file_weir_v1_timing_proto_rawDescData
 }
 
-var file_weir_v1_timing_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_weir_v1_timing_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_weir_v1_timing_proto_goTypes = []any{
 	(*Timing)(nil),                // 0: weir.v1.Timing
-	(*TimingReport)(nil),          // 1: weir.v1.TimingReport
-	(*TransferPlan)(nil),          // 2: weir.v1.TransferPlan
-	(*TransferChoice)(nil),        // 3: weir.v1.TransferChoice
-	(*TracedStep)(nil),            // 4: weir.v1.TracedStep
-	(*ProfileRecord)(nil),         // 5: weir.v1.ProfileRecord
-	(*ProcessRecord)(nil),         // 6: weir.v1.ProcessRecord
-	(*Straggler)(nil),             // 7: weir.v1.Straggler
-	(*StragglerChange)(nil),       // 8: weir.v1.StragglerChange
-	(*GetProfileRequest)(nil),     // 9: weir.v1.GetProfileRequest
-	(*GetProfileResponse)(nil),    // 10: weir.v1.GetProfileResponse
-	(*Verdict)(nil),               // 11: weir.v1.Verdict
-	(*ProcessProfile)(nil),        // 12: weir.v1.ProcessProfile
-	nil,                           // 13: weir.v1.TimingReport.LagsEntry
-	nil,                           // 14: weir.v1.ProcessProfile.SecondsEntry
-	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
+	(*Traffic)(nil),               // 1: weir.v1.Traffic
+	(*TimingReport)(nil),          // 2: weir.v1.TimingReport
+	(*TransferPlan)(nil),          // 3: weir.v1.TransferPlan
+	(*TransferChoice)(nil),        // 4: weir.v1.TransferChoice
+	(*TracedStep)(nil),            // 5: weir.v1.TracedStep
+	(*ProfileRecord)(nil),         // 6: weir.v1.ProfileRecord
+	(*ProcessRecord)(nil),         // 7: weir.v1.ProcessRecord
+	(*Straggler)(nil),             // 8: weir.v1.Straggler
+	(*StragglerChange)(nil),       // 9: weir.v1.StragglerChange
+	(*GetProfileRequest)(nil),     // 10: weir.v1.GetProfileRequest
+	(*GetProfileResponse)(nil),    // 11: weir.v1.GetProfileResponse
+	(*LinkProfile)(nil),           // 12: weir.v1.LinkProfile
+	(*SettingChange)(nil),         // 13: weir.v1.SettingChange
+	(*Verdict)(nil),               // 14: weir.v1.Verdict
+	(*ProcessProfile)(nil),        // 15: weir.v1.ProcessProfile
+	nil,                           // 16: weir.v1.TimingReport.LagsEntry
+	nil,                           // 17: weir.v1.ProcessProfile.SecondsEntry
+	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
 }
 var file_weir_v1_timing_proto_depIdxs = []int32{
-	0,  // 0: weir.v1.TimingReport.timing:type_name -> weir.v1.Timing
-	13, // 1: weir.v1.TimingReport.lags:type_name -> weir.v1.TimingReport.LagsEntry
-	4,  // 2: weir.v1.TimingReport.traced:type_name -> weir.v1.TracedStep
-	2,  // 3: weir.v1.TimingReport.transfer:type_name -> weir.v1.TransferPlan
-	3,  // 4: weir.v1.TransferPlan.overlap:type_name -> weir.v1.TransferChoice
-	3,  // 5: weir.v1.TransferPlan.local_aggregation:type_name -> weir.v1.TransferChoice
-	3,  // 6: weir.v1.TransferPlan.speculation:type_name -> weir.v1.TransferChoice
-	15, // 7: weir.v1.ProfileRecord.start:type_name -> google.protobuf.Timestamp
-	6,  // 8: weir.v1.ProfileRecord.processes:type_name -> weir.v1.ProcessRecord
-	2,  // 9: weir.v1.ProfileRecord.transfer:type_name -> weir.v1.TransferPlan
-	0,  // 10: weir.v1.ProcessRecord.total:type_name -> weir.v1.Timing
-	4,  // 11: weir.v1.ProcessRecord.traced:type_name -> weir.v1.TracedStep
-	7,  // 12: weir.v1.StragglerChange.straggler:type_name -> weir.v1.Straggler
-	11, // 13: weir.v1.GetProfileResponse.verdict:type_name -> weir.v1.Verdict
-	12, // 14: weir.v1.GetProfileResponse.processes:type_name -> weir.v1.ProcessProfile
-	15, // 15: weir.v1.GetProfileResponse.start:type_name -> google.protobuf.Timestamp
-	2,  // 16: weir.v1.GetProfileResponse.transfer:type_name -> weir.v1.TransferPlan
-	14, // 17: weir.v1.ProcessProfile.seconds:type_name -> weir.v1.ProcessProfile.SecondsEntry
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	1,  // 0: weir.v1.Timing.traffic:type_name -> weir.v1.Traffic
+	0,  // 1: weir.v1.TimingReport.timing:type_name -> weir.v1.Timing
+	16, // 2: weir.v1.TimingReport.lags:type_name -> weir.v1.TimingReport.LagsEntry
+	5,  // 3: weir.v1.TimingReport.traced:type_name -> weir.v1.TracedStep
+	3,  // 4: weir.v1.TimingReport.transfer:type_name -> weir.v1.TransferPlan
+	4,  // 5: weir.v1.TransferPlan.overlap:type_name -> weir.v1.TransferChoice
+	4,  // 6: weir.v1.TransferPlan.local_aggregation:type_name -> weir.v1.TransferChoice
+	4,  // 7: weir.v1.TransferPlan.speculation:type_name -> weir.v1.TransferChoice
+	18, // 8: weir.v1.ProfileRecord.start:type_name -> google.protobuf.Timestamp
+	7,  // 9: weir.v1.ProfileRecord.processes:type_name -> weir.v1.ProcessRecord
+	3,  // 10: weir.v1.ProfileRecord.transfer:type_name -> weir.v1.TransferPlan
+	0,  // 11: weir.v1.ProcessRecord.total:type_name -> weir.v1.Timing
+	5,  // 12: weir.v1.ProcessRecord.traced:type_name -> weir.v1.TracedStep
+	8,  // 13: weir.v1.StragglerChange.straggler:type_name -> weir.v1.Straggler
+	14, // 14: weir.v1.GetProfileResponse.verdict:type_name -> weir.v1.Verdict
+	15, // 15: weir.v1.GetProfileResponse.processes:type_name -> weir.v1.ProcessProfile
+	18, // 16: weir.v1.GetProfileResponse.start:type_name -> google.protobuf.Timestamp
+	3,  // 17: weir.v1.GetProfileResponse.transfer:type_name -> weir.v1.TransferPlan
+	12, // 18: weir.v1.GetProfileResponse.links:type_name -> weir.v1.LinkProfile
+	13, // 19: weir.v1.Verdict.advice:type_name -> weir.v1.SettingChange
+	17, // 20: weir.v1.ProcessProfile.seconds:type_name -> weir.v1.ProcessProfile.SecondsEntry
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_timing_proto_init() }
@@ -1228,14 +1543,14 @@ func file_weir_v1_timing_proto_init() {
 	if File_weir_v1_timing_proto != nil {
 		return
 	}
-	file_weir_v1_timing_proto_msgTypes[7].OneofWrappers = []any{}
+	file_weir_v1_timing_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_timing_proto_rawDesc), len(file_weir_v1_timing_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -43,12 +44,14 @@ type Meter struct {
 	stride  uint64
 	tracing *weirv1.TracedStep
 	traced  []*weirv1.TracedStep
+	sockets sockets
 }
 
 // NewMeter returns a meter in phase Start, which lasts until the first Step. idle is the phase while no other is in progress.
 func NewMeter(idle timing.Phase) *Meter {
 	m := &Meter{idle: idle, origin: time.Now(), lags: make(map[uint32]time.Duration), stride: 2 * timing.BlockSteps}
 	m.paused = pausedUntil(m.origin)
+	m.sockets = sockets{last: make(map[syscall.RawConn]counters), traffic: new(weirv1.Traffic)}
 	m.Set(timing.Start, true)
 	return m
 }
@@ -92,6 +95,9 @@ func (m *Meter) setActive(p timing.Phase, isActive bool) {
 	}
 	if bits.TrailingZeros32(next) != bits.TrailingZeros32(m.active) {
 		m.advance()
+	}
+	if (next^m.active)&(1<<timing.Start) != 0 {
+		m.sampleSockets()
 	}
 	m.active = next
 }
@@ -226,6 +232,7 @@ func (m *Meter) Take() *weirv1.TimingReport {
 	defer m.mu.Unlock()
 	m.advance()
 	t := &weirv1.Timing{Steps: m.steps, Units: m.units, SentBytes: m.sent.Swap(0), ReceivedBytes: m.received.Swap(0), NetworkBytes: m.network.Swap(0)}
+	t.Traffic = m.takeTraffic()
 	for p, elapsed := range m.spent {
 		t.Seconds, m.spent[p] = append(t.Seconds, max(elapsed, 0).Seconds()), min(elapsed, 0) // Shift may have moved time that was reported.
 	}

@@ -1,0 +1,89 @@
+package stopwatch
+
+import (
+	"net"
+	"syscall"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
+)
+
+// counters is the kernel's account of one TCP connection since it was opened.
+type counters struct {
+	sentBytes, receivedBytes  uint64
+	segments, retransmissions uint32 // They wrap around.
+	// roundTrip is the least of the last minutes, and deliveryRate the latest in bytes per second. Each is 0 if unknown.
+	roundTrip    time.Duration
+	deliveryRate uint64
+}
+
+// sockets holds the watched connections with their last counters, and their traffic since the last report.
+type sockets struct {
+	last    map[syscall.RawConn]counters
+	traffic *weirv1.Traffic
+	// isIncomplete is set once a connection that may leave the machine could not be watched.
+	isIncomplete bool
+}
+
+// Watch adds the traffic of a connection to the reports until it is closed, unless it stays on this machine (TM7). socket
+// carries conn. If it is nil, the traffic is unknown, and the meter reports none from then on.
+func (m *Meter) Watch(conn net.Conn, socket syscall.RawConn) {
+	if m == nil || isLocal(conn) {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if socket == nil {
+		m.sockets.isIncomplete = true
+	} else if c, ok := readCounters(socket); ok {
+		m.sockets.last[socket] = c
+	}
+}
+
+func isLocal(conn net.Conn) bool {
+	switch local := conn.LocalAddr().(type) {
+	case *net.UnixAddr:
+		return true
+	case *net.TCPAddr:
+		remote, ok := conn.RemoteAddr().(*net.TCPAddr)
+		return ok && (remote.IP.IsLoopback() || remote.IP.Equal(local.IP))
+	}
+	return false
+}
+
+// takeTraffic returns the traffic since its last call, or nil if that is unknown.
+func (m *Meter) takeTraffic() *weirv1.Traffic {
+	m.sampleSockets()
+	t := m.sockets.traffic
+	if m.sockets.traffic = new(weirv1.Traffic); !hasCounters || m.sockets.isIncomplete {
+		return nil
+	}
+	return t
+}
+
+// sampleSockets accounts for the traffic since its last call, and forgets the closed sockets. It discards the traffic of
+// phase Start, which belongs to no counted step.
+func (m *Meter) sampleSockets() {
+	s, farthest := &m.sockets, time.Duration(0)
+	for socket, last := range s.last {
+		now, ok := readCounters(socket)
+		if !ok {
+			delete(s.last, socket)
+			continue
+		}
+		if s.last[socket] = now; m.active&(1<<timing.Start) != 0 {
+			continue
+		}
+		t, sent := s.traffic, now.sentBytes-last.sentBytes
+		t.SentBytes, t.ReceivedBytes = t.SentBytes+sent, t.ReceivedBytes+now.receivedBytes-last.receivedBytes
+		t.Segments, t.Retransmissions = t.Segments+uint64(now.segments-last.segments), t.Retransmissions+uint64(now.retransmissions-last.retransmissions)
+		if now.deliveryRate > 0 {
+			t.DeliverySeconds += float64(sent) / float64(now.deliveryRate)
+		}
+		farthest = max(farthest, now.roundTrip)
+	}
+	if farthest > 0 {
+		s.traffic.Samples, s.traffic.RoundTripSeconds = s.traffic.Samples+1, s.traffic.RoundTripSeconds+farthest.Seconds()
+	}
+}
