@@ -76,6 +76,7 @@ type Analysis struct {
 	isRecent bool
 	// workers and servers are those of all that took part in a training step.
 	all, workers, servers []*sample
+	links []*link
 }
 
 func newAnalysis(job Job, record *weirv1.ProfileRecord, all []*sample) *Analysis {
@@ -90,6 +91,7 @@ func newAnalysis(job Job, record *weirv1.ProfileRecord, all []*sample) *Analysis
 		}
 	}
 	a.divideWaits()
+	a.links = a.measureLinks()
 	return a
 }
 
@@ -135,7 +137,7 @@ func mean(samples []*sample, phases ...timing.Phase) float64 {
 }
 
 // median returns the lower median of a value, or 0 if there are no samples. With two samples, it is thus the better one.
-func median(samples []*sample, value func(*sample) float64) float64 {
+func median[T any](samples []T, value func(T) float64) float64 {
 	values := make([]float64, len(samples))
 	for i, s := range samples {
 		values[i] = value(s)
@@ -165,6 +167,9 @@ func (a *Analysis) stepSeconds() float64 {
 func (a *Analysis) Response() *weirv1.GetProfileResponse {
 	r := &weirv1.GetProfileResponse{Verdict: a.Verdict(), Recent: a.isRecent, Start: a.record.Start, PeriodSeconds: a.record.PeriodSeconds}
 	r.Transfer = a.record.Transfer
+	for _, l := range a.links {
+		r.Links = append(r.Links, l.response())
+	}
 	fastest, periods := make(map[bool]float64), 0 // by ProcessRecord.Server
 	for _, s := range a.all {
 		if periods = max(periods, len(s.process.Busy)); s.pace > 0 && (fastest[s.process.Server] == 0 || s.pace < fastest[s.process.Server]) {

@@ -42,8 +42,12 @@ func (s Slot) String() string {
 
 // Job holds the settings that a verdict depends on.
 type Job struct {
-	Replicas, Partitions, Copies, CheckpointEvery          int
-	IsStream, IsScript, HasTrees, IsAsync, IsModelParallel bool
+	// Copies is 0 if the setting is absent.
+	Replicas, Partitions, Copies, CheckpointEvery                   int
+	IsStream, IsScript, HasTrees, IsAsync, IsLocal, IsModelParallel bool
+	// Codec is the value of 'codec'. The others are set by 'clip_norm', 'non_finite: skip' and 'speculate_after'.
+	Codec                                 string
+	ClipsNorm, SkipsNonFinite, Speculates bool
 	// KeepsReplicas is set by 'rebalance: false'.
 	KeepsReplicas bool
 }
@@ -147,6 +151,7 @@ func add(sum, t *weirv1.Timing) {
 	sum.Steps, sum.Units = sum.Steps+t.Steps, sum.Units+t.Units
 	sum.SentBytes, sum.ReceivedBytes, sum.NetworkBytes = sum.SentBytes+t.SentBytes, sum.ReceivedBytes+t.ReceivedBytes, sum.NetworkBytes+t.NetworkBytes
 	sum.ObservedSeconds, sum.LagSeconds, sum.LeadSeconds = sum.ObservedSeconds+t.ObservedSeconds, sum.LagSeconds+t.LagSeconds, sum.LeadSeconds+t.LeadSeconds
+	addTraffic(sum, t.Traffic)
 }
 
 // periodAt returns the index of a time in the timeline, and makes the periods longer if necessary.

@@ -32,6 +32,8 @@ type gang struct {
 	linkLag    []float64
 	isRemote   bool
 	isParallel bool // A worker computes its replicas at the same time.
+	// traffic returns what a process has measured on its connections in a step; nil if none measures.
+	traffic func(Member) *weirv1.Traffic
 }
 
 func newGang(workers, replicas, servers int) *gang {
@@ -84,6 +86,9 @@ func (g *gang) step() float64 {
 		if g.isRemote {
 			r.Timing.NetworkBytes = 1e6
 		}
+		if g.traffic != nil {
+			r.Timing.Traffic = g.traffic(m)
+		}
 		rest := timing.WaitServers
 		if m.IsServer {
 			rest, r.Timing.Units = timing.WaitWorkers, 1
@@ -135,15 +140,15 @@ func TestVerdicts(t *testing.T) {
 		{CauseSlowWorker, "mostly to load data", 4, func(g *gang) { g.perReplica[1][timing.Data] = 0.05 }},
 		{CauseSlowServer, "Server 3 on n3 takes", 4, func(g *gang) { g.perStep[3][timing.Update] = 0.05 }},
 		{CauseSlowLink, "weir node drain n3", 4, func(g *gang) { g.isRemote, g.linkLag[3] = true, 0.1 }},
-		{CauseUnevenReplicas, "a divisor of the 5 replicas", 4, func(g *gang) { g.job.Replicas = 5; g.assign() }},
+		{CauseUnevenReplicas, "raise 'workers' to 5 for about 1.8 times", 4, func(g *gang) { g.job.Replicas = 5; g.assign() }},
 		{CauseOverload, "short of CPU", 4, func(g *gang) { all(g.perReplica, timing.Paused, 0.03) }},
 		{CauseOverload, "as they did earlier", 4, func(g *gang) { g.run(10 * time.Second); all(g.perReplica, timing.Compute, 0.04) }},
 		{CauseData, "raise 'num_workers'", 4, func(g *gang) { g.job.IsScript = true; all(g.perReplica, timing.Data, 0.02) }},
 		{CauseValidation, "validate_every", 4, func(g *gang) { g.perReplica[0][timing.Validate] = 0.02 }},
 		{CauseCheckpoints, "'checkpoint_every' from 1", 4, func(g *gang) { g.transfer = 0.03; all(g.perStep, timing.Checkpoint, 0.05) }},
 		{CauseServers, "raise 'servers' to 4.", 2, func(g *gang) { all(g.perStep, timing.Update, 0.05) }},
-		{CauseServers, "to 4, one for each node, for about 1.9 times", 1, func(g *gang) { g.isRemote, g.transfer = true, 0.3 }},
-		{CauseNetwork, "1.4 MiB per step", 4, func(g *gang) { g.isRemote, g.transfer = true, 0.3 }},
+		{CauseServers, "raise 'servers' to 4 for about 2.7 times", 1, func(g *gang) { g.isRemote, g.transfer = true, 0.3 }},
+		{CauseNetwork, "its links are not measured", 4, func(g *gang) { g.isRemote, g.transfer = true, 0.3 }},
 		{CauseShortSteps, "raise 'batch'", 4, func(g *gang) { g.transfer = 0.04 }},
 	} {
 		g := newGang(4, 16, c.servers)

@@ -3,7 +3,6 @@ package profile
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
-	"github.com/weir-ml/weir/training/capacity"
 )
 
 // The values of Verdict.cause.
@@ -27,6 +25,7 @@ const (
 	CauseValidation     = "validation"
 	CauseServers        = "servers"
 	CauseNetwork        = "network"
+	CauseLatency = "latency"
 	CauseJitter         = "jitter"
 	CauseShortSteps     = "short_steps"
 )
@@ -38,6 +37,8 @@ const (
 	slowFactor = 1.5
 	// Servers that write checkpoints for more than busyWriting of their time compete with training.
 	busyWriting = 0.3
+	// notableLoss is the fraction of retransmitted segments from which they are reported.
+	notableLoss = 0.01
 )
 
 // finding is a cause of lost time.
@@ -48,6 +49,8 @@ type finding struct {
 	culprit *sample // nil if no single process is at fault
 	// The sentence of a verdict is "problem; remedy".
 	problem, remedy string
+	// isForecast is set if the forecast covers the cause. Its advice, if there is any, then replaces remedy.
+	isForecast bool
 }
 
 func percent(fraction float64) string { return fmt.Sprintf("%.0f%%", 100*fraction) }
@@ -64,7 +67,7 @@ func (a *Analysis) diagnose() (f finding, lost float64) {
 	switch {
 	case f.cost >= Notable:
 	case lost > Notable:
-		f = worst(f, a.busyServers(), a.exchange(), a.jitter())
+		f = worst(f, a.busyServers(), a.exchange(a.newForecast()), a.jitter())
 	default:
 		f = finding{
 			cause: CauseNone, problem: "Workers compute " + percent(1-lost) + " of the time", remedy: "to go faster, raise 'workers' or 'resources.cpu'",
@@ -79,7 +82,16 @@ func (a *Analysis) Verdict() *weirv1.Verdict {
 		return nil
 	}
 	f, lost := a.diagnose()
-	v := &weirv1.Verdict{Cause: f.cause, Text: strings.ToUpper(f.problem[:1]) + f.problem[1:] + "; " + f.remedy + ".", Lost: lost, StepSeconds: a.stepSeconds()}
+	v := &weirv1.Verdict{Cause: f.cause, Lost: lost, StepSeconds: a.stepSeconds()}
+	if f.isForecast {
+		if advice := a.advise(a.newForecast()); len(advice.changes) > 0 {
+			f.remedy, v.Advice, v.Speedup = advice.String(), advice.response(), math.Round(100*advice.speedup)/100
+			if f.cause == CauseNetwork && advice.changes[0].setting == "servers" {
+				v.Cause = CauseServers
+			}
+		}
+	}
+	v.Text = strings.ToUpper(f.problem[:1]) + f.problem[1:] + "; " + f.remedy + "."
 	if f.culprit != nil {
 		v.Process, v.Node = f.culprit.process.slot().String(), f.culprit.process.Node
 	}
@@ -132,8 +144,11 @@ func (s *sample) drainAdvice() string {
 
 // slowLink finds the node whose pushes and responses are late for no reason of its processes. Some lag is normal, because
 // connections share a link, and the backward pass finishes one partition after another. With two nodes, there is only one
-// path to measure.
+// path to measure. Lag that the job's placement explains is no fault of a node (TM9).
 func (a *Analysis) slowLink() []finding {
+	if a.isCrowded() {
+		return nil
+	}
 	lags, culprits, usual := make(map[string]float64), make(map[string]*sample), 0.0 // by node
 	for _, role := range [][]*sample{a.workers, a.servers} {
 		own, upperMedian := median(role, ownOf), -median(role, func(s *sample) float64 { return -s.lag })
@@ -149,9 +164,12 @@ func (a *Analysis) slowLink() []finding {
 			lags[node] += excess
 		}
 	}
-	for _, node := range slices.Sorted(maps.Keys(culprits)) {
-		if s := culprits[node]; len(lags) > 2 && lags[node] >= max(Notable, usual) {
+	for _, l := range a.links {
+		if node, s := l.node, culprits[l.node]; s != nil && len(lags) > 2 && lags[node] >= max(Notable, usual) && a.excessLoad(l) < unevenFactor {
 			problem := fmt.Sprintf("the link of node %s is slow, so the others wait for it %s of the time", node, percent(min(lags[node], 1)))
+			if l.retransmitted() >= notableLoss {
+				problem += ", and it retransmits " + percent(l.retransmitted()) + " of its segments"
+			}
 			return []finding{{cause: CauseSlowLink, cost: lags[node], culprit: s, problem: problem, remedy: s.drainAdvice()}}
 		}
 	}
@@ -180,10 +198,12 @@ func (a *Analysis) unevenReplicas() finding {
 	if a.job.Replicas%len(slots) == 0 || most != least+1 {
 		return finding{}
 	}
+	// A worker with fewer replicas waits for at most the time of one.
+	idle := median(a.workers, paceOf) / a.stepSeconds() * (most - float64(a.job.Replicas)/float64(len(slots)))
 	return finding{
-		cause: CauseUnevenReplicas, cost: min(mean(a.workers, timing.WaitWorkers), 1-float64(a.job.Replicas)/(most*float64(len(slots)))),
+		cause: CauseUnevenReplicas, cost: min(mean(a.workers, timing.WaitWorkers), idle),
 		problem: fmt.Sprintf("some workers compute %.0f replicas and the others %.0f", most, least),
-		remedy:  fmt.Sprintf("set 'workers' to a divisor of the %d replicas", a.job.Replicas),
+		remedy:  "no other number of 'workers' is predicted to be faster", isForecast: true,
 	}
 }
 
@@ -254,48 +274,84 @@ func (a *Analysis) moreServers(n int) string {
 }
 
 // exchange explains the time of the exchange that the servers' computation leaves.
-func (a *Analysis) exchange() finding {
-	f := finding{cause: CauseShortSteps, cost: mean(a.workers, timing.WaitServers, timing.Send, timing.Other) - a.updateShare()}
-	job, isRemote := a.capacityJob()
-	if !isRemote {
-		f.problem = fmt.Sprintf("exchanging gradients and parameters takes %s of each step of %s", percent(f.cost), humanize.Seconds(a.stepSeconds()))
-		f.remedy = "raise 'batch', which changes the result, or try fewer 'workers'"
-		return f
+func (a *Analysis) exchange(fc *forecast) finding {
+	f := finding{cause: CauseNetwork, cost: mean(a.workers, timing.WaitServers, timing.Send, timing.Other) - a.updateShare(), isForecast: true}
+	if fc.busiest != nil {
+		// Workers also wait for each other because their pushes share links, or cross none.
+		f.cost = max(f.cost, ratio(fc.latency+fc.transfer, fc.step))
 	}
-	f.cause = CauseNetwork
-	f.problem = fmt.Sprintf("the network takes %s of the time, with %s per step on the busiest link", percent(f.cost), humanize.Bytes(uint64(job.LinkBytes())))
-	f.remedy = "use faster links, or raise 'batch' or set a 'codec', which change the result"
-	spread := job
-	spread.Servers = max(job.Nodes, job.Servers)
-	if speedup := job.StepSeconds() / spread.StepSeconds(); speedup > 1+Notable {
-		f.cause = CauseServers
-		f.problem = fmt.Sprintf("traffic to and from %s takes %s of the time", humanize.Amount(job.Servers, "server node"), percent(f.cost))
-		f.remedy = fmt.Sprintf("%s, one for each node, for about %.1f times the speed", a.moreServers(job.Nodes), speedup)
+	switch {
+	case fc.busiest == nil || fc.latency+fc.transfer < f.cost*fc.step/2:
+		f.cause = CauseShortSteps
+		f.problem = fmt.Sprintf("exchanging gradients and parameters takes %s of each step of %s", percent(f.cost), humanize.Seconds(fc.step))
+		f.remedy = fmt.Sprintf("raise 'batch', which changes the result: twice the size gives about %.1f times the records per second", 2/(2-f.cost))
+	case !fc.isMeasured:
+		f.problem = fmt.Sprintf("the network takes %s of the time, and its links are not measured", percent(f.cost))
+		f.remedy = "check their rate and round trip"
+	case fc.latency > fc.transfer:
+		f.cause, f.remedy = CauseLatency, "no setting is predicted to help, so use nodes that are closer to each other"
+		f.problem = fmt.Sprintf("latency takes %s of the time: %s", percent(fc.latency/fc.step), a.describeRoundTrips(fc))
+	default:
+		f.remedy = "no setting is predicted to help, so use faster links"
+		f.problem = fmt.Sprintf("bandwidth takes %s of the time: %s", percent(fc.transfer/fc.step), a.describeLoad(fc.busiest))
+	}
+	// Name the second of two causes too.
+	if f.cause == CauseLatency && fc.transfer >= Notable*fc.step {
+		f.problem += fmt.Sprintf(", and bandwidth takes %s: %s", percent(fc.transfer/fc.step), a.describeLoad(fc.busiest))
+	} else if f.cause == CauseNetwork && fc.isMeasured && fc.latency >= Notable*fc.step {
+		f.problem += fmt.Sprintf(", and latency takes %s: %s", percent(fc.latency/fc.step), a.describeRoundTrips(fc))
 	}
 	return f
 }
 
-// capacityJob returns the job for the capacity model, with the link rate that explains its step time. isRemote is false if
-// it uses no network.
-func (a *Analysis) capacityJob() (job capacity.Job, isRemote bool) {
-	workerNodes, serverNodes := make(map[string]bool), make(map[string]bool)
-	for _, w := range a.workers {
-		workerNodes[w.process.Node], isRemote = true, isRemote || w.NetworkBytes > 0
+// describeRoundTrips names what costs the round trips of a step.
+func (a *Analysis) describeRoundTrips(fc *forecast) string {
+	e := fc.exchange
+	if !fc.isModeled {
+		return "a round trip takes " + humanize.Seconds(fc.roundTrip)
 	}
-	job = capacity.Job{Dedicated: true, Copies: max(a.job.Copies, 1), LinkRate: 1, ComputeSeconds: mean(a.workers, timing.Compute) * a.stepSeconds()}
-	for _, s := range a.servers {
-		serverNodes[s.process.Node], job.Dedicated = true, job.Dedicated && !workerNodes[s.process.Node]
+	var reasons []string
+	if e.CopyTrips > 0 {
+		reasons = append(reasons, "1 for 'copies'")
 	}
-	job.Nodes, job.Servers = len(workerNodes), max(len(serverNodes), 1)
-	job.ModelBytes = median(a.workers, func(s *sample) float64 { return ratio(float64(s.ReceivedBytes), float64(s.Steps)) })
-	job = job.WithStepSeconds(a.stepSeconds())
-	return job, isRemote && job.LinkBytes() > 0
+	if e.NormTrips > 0 {
+		reasons = append(reasons, map[bool]string{true: "1 for 'clip_norm'", false: "1 for 'non_finite'"}[a.job.ClipsNorm])
+	}
+	if e.GrantTrips > 0 {
+		reasons = append(reasons, fmt.Sprint(e.GrantTrips, " for the admission of many pushes"))
+	}
+	text := fmt.Sprintf("a step waits for %s of %s", humanize.Amount(e.RoundTrips(), "round trip"), humanize.Seconds(fc.roundTrip))
+	if len(reasons) > 0 {
+		text += " (" + strings.Join(reasons, ", ") + ")"
+	}
+	return text
+}
+
+// describeLoad describes the busiest link.
+func (a *Analysis) describeLoad(l *link) string {
+	text := fmt.Sprintf("the busiest link carries %s per step", humanize.Bytes(uint64(l.load())))
+	var notes []string
+	if excess := a.excessLoad(l); excess >= unevenFactor {
+		notes = append(notes, fmt.Sprintf("%.1f times the median, because of the job's placement", excess))
+	}
+	if l.retransmitted() >= notableLoss {
+		notes = append(notes, percent(l.retransmitted())+" of its segments are retransmitted")
+	}
+	if len(notes) > 0 {
+		text += " (" + strings.Join(notes, ", and ") + ")"
+	}
+	return text
 }
 
 func (a *Analysis) jitter() finding {
 	cost := mean(a.workers, timing.WaitWorkers)
-	return finding{
+	f := finding{
 		cause: CauseJitter, cost: cost, problem: "workers wait for each other " + percent(cost) + " of the time, although none is steadily slow",
-		remedy: "if they share CPUs, lower 'workers' or raise 'resources.cpu', and otherwise set 'speculate_after'",
+		remedy: "if they share CPUs, lower 'workers' or raise 'resources.cpu'",
 	}
+	// On a network, speculation costs local aggregation and sends gradients twice.
+	if !a.job.Speculates && len(a.links) == 0 && !a.job.IsScript && !a.job.HasTrees && !a.job.IsAsync && !a.job.IsModelParallel {
+		f.remedy += ", and otherwise set 'speculate_after'"
+	}
+	return f
 }

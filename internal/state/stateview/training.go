@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/topology"
 	"github.com/weir-ml/weir/internal/transport/linkfail"
 	"github.com/weir-ml/weir/training/profile"
+	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -133,13 +134,18 @@ func ProfileJob(step *weirv1.Step) profile.Job {
 		Rebalance       *bool
 		Command         []string
 		Model           struct{ Trees json.RawMessage }
+		Codec           string
+		ClipNorm        float64 `json:"clip_norm"`
+		NonFinite       string  `json:"non_finite"`
+		SpeculateAfter  any     `json:"double_after"`
 	}
 	_ = json.Unmarshal([]byte(step.Config), &config) // The step was queued with valid settings.
 	return profile.Job{
-		Replicas: int(config.Replicas), Partitions: int(config.Partitions), Copies: int(step.Assignment.GetCopiesWanted()),
+		Replicas: int(config.Replicas), Partitions: int(config.Partitions), Copies: int(config.Copies),
 		CheckpointEvery: config.CheckpointEvery, KeepsReplicas: config.Rebalance != nil && !*config.Rebalance,
 		IsStream: step.Stream != nil, IsScript: config.Command != nil, HasTrees: config.Model.Trees != nil,
-		IsAsync: config.IsAsync(), IsModelParallel: config.Parallel.Shards > 1,
+		IsAsync: config.IsAsync(), IsModelParallel: config.Parallel.Shards > 1, IsLocal: config.Mode == workflow.ModeLocal,
+		Codec: config.Codec, ClipsNorm: config.ClipNorm > 0, SkipsNonFinite: config.NonFinite == "skip", Speculates: config.SpeculateAfter != nil,
 	}
 }
 

@@ -27,7 +27,8 @@ func newRunProfileCommand() *cobra.Command {
 parameter server spends its time. While the job runs, this describes about the last 15 seconds,
 and afterward the whole job. PACE is a process's time for one gradient or partition update,
 relative to the fastest process of its role. LAG is how much of a step its messages arrive after
-the first.
+the first. For a job on several nodes, a table shows each node's link: its bytes per step, the
+round trip to its farthest peer, and the share of its segments that TCP retransmitted.
 
 ` + cmdline.RunHelp,
 		Example: `  weir run profile 12
@@ -77,7 +78,29 @@ func printProfile(w io.Writer, p *weirv1.GetProfileResponse) error {
 			return err
 		}
 	}
+	if err := printLinks(w, p.Links); err != nil {
+		return err
+	}
 	return printTransfer(w, p.Transfer)
+}
+
+func printLinks(w io.Writer, links []*weirv1.LinkProfile) error {
+	if len(links) == 0 {
+		return nil
+	}
+	rows := [][]string{{"LINK", "SENT/STEP", "RECEIVED/STEP", "ROUND TRIP", "RETRANSMITTED"}}
+	for _, l := range links {
+		row := []string{l.Node, "not measured", "-", "-", "-"}
+		if l.Measured {
+			row = []string{
+				l.Node, humanize.Bytes(uint64(l.SentBytesPerStep)), humanize.Bytes(uint64(l.ReceivedBytesPerStep)),
+				humanize.Seconds(l.RoundTripSeconds), fmt.Sprintf("%.1f%%", 100*l.Retransmitted),
+			}
+		}
+		rows = append(rows, row)
+	}
+	fmt.Fprintln(w)
+	return output.Table(w, rows)
 }
 
 // printTransfer lists the optimizations of gradient transfers, and why each is off.
