@@ -53,7 +53,9 @@ func (j Job) LinkBytes() float64 {
 func (j Job) NetworkSeconds() float64 { return j.LinkBytes()/(LinkEfficiency*j.LinkRate) + j.latency() }
 
 // latency returns the time of the round trips of a step: one to the primaries, and one from there to the backups.
-func (j Job) latency() float64 { return float64(min(max(j.Copies, 1), j.Servers, 2)) * j.RoundTripSeconds }
+func (j Job) latency() float64 {
+	return float64(min(max(j.Copies, 1), j.Servers, 2)) * j.RoundTripSeconds
+}
 
 // ServerSeconds returns the time in which a server handles a step: a push and a pull per node for each of two partitions.
 func (j Job) ServerSeconds() float64 {

@@ -74,7 +74,8 @@ func (a *Analysis) newForecast() *forecast {
 		f.isMeasured, f.roundTrip, delivery = f.isMeasured && l.isMeasured, max(f.roundTrip, l.roundTrip), max(delivery, l.deliverySeconds)
 	}
 	l := f.layout
-	if job.HasTrees || job.IsAsync || job.IsModelParallel || job.IsLocal || len(l.Servers) == 0 || len(l.Servers) > l.Partitions || len(l.Workers) > l.Replicas {
+	isPlain := !job.HasTrees && !job.IsAsync && !job.IsModelParallel && !job.IsLocal
+	if !isPlain || len(l.Servers) == 0 || len(l.Servers) > l.Partitions || len(l.Workers) > l.Replicas {
 		f.exchange = capacity.Exchange{LinkBytes: 1} // It has at least one round trip.
 	} else {
 		f.exchange = l.Exchange()
@@ -153,7 +154,10 @@ func (a *Analysis) changes(f *forecast) (all []change) {
 		})
 	}
 	if a.job.ClipsNorm && !a.job.SkipsNonFinite {
-		all = append(all, change{setting: "clip_norm", action: "remove 'clip_norm'", caveat: changesResult, apply: func(l *capacity.Layout) { l.NeedsNorm = false }})
+		all = append(all, change{
+			setting: "clip_norm", action: "remove 'clip_norm'", caveat: changesResult,
+			apply: func(l *capacity.Layout) { l.NeedsNorm = false },
+		})
 	}
 	if l.CodecRatio > 0 {
 		return append(all, change{setting: "codec", action: "remove 'codec'", caveat: changesResult, apply: func(l *capacity.Layout) { l.CodecRatio = 0 }})

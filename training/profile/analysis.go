@@ -76,7 +76,7 @@ type Analysis struct {
 	isRecent bool
 	// workers and servers are those of all that took part in a training step.
 	all, workers, servers []*sample
-	links []*link
+	links                 []*link
 }
 
 func newAnalysis(job Job, record *weirv1.ProfileRecord, all []*sample) *Analysis {

@@ -90,7 +90,8 @@ func (l *link) response() *weirv1.LinkProfile {
 		return &weirv1.LinkProfile{Node: l.node}
 	}
 	return &weirv1.LinkProfile{
-		Node: l.node, Measured: true, SentBytesPerStep: l.sent, ReceivedBytesPerStep: l.received, RoundTripSeconds: l.roundTrip, Retransmitted: l.retransmitted(),
+		Node: l.node, Measured: true, SentBytesPerStep: l.sent, ReceivedBytesPerStep: l.received,
+		RoundTripSeconds: l.roundTrip, Retransmitted: l.retransmitted(),
 	}
 }
 

@@ -25,7 +25,7 @@ const (
 	CauseValidation     = "validation"
 	CauseServers        = "servers"
 	CauseNetwork        = "network"
-	CauseLatency = "latency"
+	CauseLatency        = "latency"
 	CauseJitter         = "jitter"
 	CauseShortSteps     = "short_steps"
 )

@@ -79,7 +79,7 @@ var jobs = []job{
 	{name: "large-jobs", minutes: 1, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
 		"test/hosts": "TestDrillOfLargeJob TestLargeJobRoutesAroundAFailedLink TestServerMemoryDoesNotGrowWithWorkers",
 	}},
-	{name: "profiles", minutes: 5, contents: "planted bottlenecks and stragglers", tests: map[string]string{
+	{name: "profiles", minutes: 3, contents: "planted bottlenecks and stragglers", tests: map[string]string{
 		"test/hosts": "TestProfileNamesEachBottleneck TestPythonProfileNamesSlowData TestStragglersAreRelieved TestAdviceHelps",
 	}},
 	{name: "sharing", minutes: 6, contents: "preemption, noisy neighbors, and job throughput beside Slurm", tests: e2e(`TestTrainingYieldsToOtherWork
