@@ -70,7 +70,7 @@ func TestAdviceHelps(t *testing.T) {
 	}
 	type settings = map[string]string
 	c, numAccurate := newProfiledCluster(t, 4, "3"), 0
-	c.laptop.write("slow.py", edit.First(t, sleeperScript, "delay = [0.01]", "delay = [0.1]"))
+	c.laptop.write("slow.py", edit.First(sleeperScript, "delay = [0.01]", "delay = [0.1]"))
 	for _, b := range []struct {
 		name, cause string
 		rate        int
