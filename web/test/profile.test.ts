@@ -26,7 +26,9 @@ function largeJob() {
   }))
   const text = 'Worker 37 on node9 is paused or short of CPU 53% of the time.'
   const verdict = { cause: 'slow_worker', text, process: 'worker 37', node: 'node9', lost: 0.78, step_seconds: 0.42 }
-  return { step: 'train', verdict, processes: [...workers, ...servers], period_seconds: 8 }
+  const traffic = { sent_bytes_per_step: 2048, received_bytes_per_step: 4096, round_trip_seconds: 0.02, retransmitted: 0.015 }
+  const links = [{ node: 'node0', measured: true, ...traffic }, { node: 'node1' }]
+  return { step: 'train', verdict, links, processes: [...workers, ...servers], period_seconds: 8 }
 }
 
 test('the profile has a bar and a heat map for each process', async ({ page, weir, write, checkPage }) => {
@@ -49,5 +51,8 @@ test('the profile has a bar and a heat map for each process', async ({ page, wei
   await expect(page.getByRole('link', { name: 'Why is it slow?' })).toBeVisible()
   await expect(table.getByRole('row')).toHaveCount(81)
   await expect(table.getByRole('row', { name: /worker 37/ }).getByRole('img', { name: /Paused 53%/ })).toBeVisible()
+  const links = page.getByRole('table', { name: 'Network links' })
+  await expect(links.getByRole('row', { name: /node0.*20\.00 ms.*1\.5%/ })).toBeVisible()
+  await expect(links.getByRole('row', { name: /node1 Not measured/ })).toBeVisible()
   await checkPage('run-profile')
 })

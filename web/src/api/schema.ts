@@ -3109,6 +3109,8 @@ export interface components {
             total_running?: number;
         };
         GetProfileResponse: {
+            /** @description The nodes that exchange data over the network, by name. */
+            links?: components["schemas"]["LinkProfile"][];
             period_seconds?: number;
             /** @description The workers, then the servers. */
             processes?: components["schemas"]["ProcessProfile"][];
@@ -3702,6 +3704,20 @@ export interface components {
             used_by?: number[];
             /** @description Total number of runs that used the version. */
             uses?: number;
+        };
+        /** @description LinkProfile is the traffic of a training job on the network link of one node. */
+        LinkProfile: {
+            /** @description If false, the fields below are unset: the node does not run Linux, runs an earlier release, or uses HTTP/2. */
+            measured?: boolean;
+            node?: string;
+            /** @description NaN, Infinity and -Infinity are strings. */
+            received_bytes_per_step?: number | string;
+            /** @description The fraction of the sent segments that were retransmissions. */
+            retransmitted?: number | string;
+            /** @description The round trip to the farthest node that it exchanges data with, without the time in queues. */
+            round_trip_seconds?: number | string;
+            /** @description NaN, Infinity and -Infinity are strings. */
+            sent_bytes_per_step?: number | string;
         };
         ListApprovalsResponse: {
             /** @description Up to 1,000 pending approvals, in the order of their run numbers. */
@@ -5418,6 +5434,14 @@ export interface components {
             team?: string;
         };
         SetStoreQuotaResponse: Record<string, never>;
+        /** @description SettingChange is a change of one setting that is predicted to speed up a training job. */
+        SettingChange: {
+            /** @description A setting of the step, and its new value. An empty value means that the setting is removed. */
+            setting?: string;
+            /** @description The predicted speed with only this change, divided by the current speed. */
+            speedup?: number | string;
+            value?: string;
+        };
         /** @description Share is the current and recent usage of a team, or of a user in a team. */
         Share: {
             allowance?: components["schemas"]["Allowance"];
@@ -6105,13 +6129,17 @@ export interface components {
         };
         /** @description Verdict names what slows a training job most. */
         Verdict: {
-            /** @description "none", "slow_worker", "slow_server", "slow_link", "uneven_replicas", "overload", "data", "checkpoints", "validation", "servers", "network", "jitter" or "short_steps". */
+            /** @description The changes in text that have a prediction, the best first, and the predicted speedup with all of them. */
+            advice?: components["schemas"]["SettingChange"][];
+            /** @description "none", "slow_worker", "slow_server", "slow_link", "uneven_replicas", "overload", "data", "checkpoints", "validation", "servers", "network", "latency", "jitter" or "short_steps". */
             cause?: string;
             /** @description The fraction of the workers' time in which they did not compute at their usual speed. */
             lost?: number | string;
             node?: string;
             /** @description The process that is at fault, such as "worker 3", and its node; empty if there is none. */
             process?: string;
+            /** @description NaN, Infinity and -Infinity are strings. */
+            speedup?: number | string;
             /** @description The mean duration of a training step. */
             step_seconds?: number | string;
             /** @description One sentence with the evidence and the remedy. */

@@ -69,12 +69,46 @@ function Row({ process, isCulprit, periodMs }: { process: Process; isCulprit: bo
   )
 }
 
+/** Links lists the traffic of the job on the network link of each node. */
+function Links({ links }: { links: Schemas['LinkProfile'][] }) {
+  return (
+    <table className="profile-links" aria-label="Network links">
+      <thead>
+        <tr>
+          {['Link', 'Sent per step', 'Received per step', 'Round trip', 'Retransmitted'].map((head) => (
+            <th key={head} scope="col">
+              {head}
+            </th>
+          ))}
+        </tr>
+      </thead>
+      <tbody>
+        {links.map((link) => (
+          <tr key={link.node}>
+            <th scope="row">{link.node}</th>
+            {link.measured ? (
+              <>
+                <td>{formatBytes(Math.round(Number(link.sent_bytes_per_step ?? 0)))}</td>
+                <td>{formatBytes(Math.round(Number(link.received_bytes_per_step ?? 0)))}</td>
+                <td>{(1000 * Number(link.round_trip_seconds ?? 0)).toFixed(2)} ms</td>
+                <td>{(100 * Number(link.retransmitted ?? 0)).toFixed(1)}%</td>
+              </>
+            ) : (
+              <td colSpan={4}>Not measured</td>
+            )}
+          </tr>
+        ))}
+      </tbody>
+    </table>
+  )
+}
+
 /** Profile shows the verdict of a training step, and the timing of its processes. */
 export default function Profile({ run, step, active }: { run: string; step: Schemas['Step']; active: boolean }) {
   const query = useGet('/runs/{run}/profile', { run, step: step.name ?? '' }, { enabled: active, pollMs: step.ended_at ? undefined : 3000 })
   return (
     <QueryView query={query}>
-      {({ verdict, processes = [], recent, period_seconds: period = 0 }) => {
+      {({ verdict, processes = [], links = [], recent, period_seconds: period = 0 }) => {
         if (!verdict) return <Empty>{step.name} has reported no training step.</Empty>
         const shown = new Set(processes.flatMap((process) => sharesOf(process).map(({ key }) => key)))
         const length = formatDuration(1000 * period * (processes[0]?.busy?.length ?? 0))
@@ -114,6 +148,7 @@ export default function Profile({ run, step, active }: { run: string; step: Sche
                 ))}
               </tbody>
             </table>
+            {links.length > 0 && <Links links={links} />}
           </section>
         )
       }}
