@@ -46,6 +46,7 @@ func (p *peer) open(patience patience) error {
 	p.conn, p.r, p.w = stream, stream.Reader, transport.NewWriter(stream)
 	p.r.Meter, p.w.Meter = p.cfg.Meter, p.cfg.Meter
 	p.watchdog = startWatchdog(p.ctx, stream, patience)
+	p.cfg.Meter.Watch(stream, transport.Socket(stream))
 	return nil
 }
 

@@ -76,7 +76,7 @@ var jobs = []job{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
 	}},
-	{name: "slow-links", minutes: 5, contents: "large models on slow links, and a wrong MTU", tests: map[string]string{
+	{name: "slow-links", minutes: 7, contents: "large models on slow links, and a wrong MTU", tests: map[string]string{
 		"test/hosts": "TestSlowLinksAreNotFailedLinks TestJobLeavesHostWithWrongMTU",
 	}},
 	{name: "large-jobs", minutes: 1, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
@@ -85,8 +85,8 @@ var jobs = []job{
 	{name: "spot", minutes: 7, contents: "lost worker hosts, and link traffic after kills and scaling", tests: map[string]string{
 		"test/hosts": "TestTrainingOnSpotMachines TestLinksStayEvenThroughKillsAndScaling",
 	}},
-	{name: "profiles", minutes: 3, contents: "planted bottlenecks and stragglers", tests: map[string]string{
-		"test/hosts": "TestProfileNamesEachBottleneck TestPythonProfileNamesSlowData TestStragglersAreRelieved",
+	{name: "profiles", minutes: 6, contents: "planted bottlenecks and stragglers", tests: map[string]string{
+		"test/hosts": "TestProfileNamesEachBottleneck TestPythonProfileNamesSlowData TestStragglersAreRelieved TestAdviceHelps",
 	}},
 	{name: "sharing", minutes: 6, contents: "preemption, noisy neighbors, and job throughput beside Slurm", tests: e2e(`TestTrainingYieldsToOtherWork
 		TestNoisyNeighbor TestSpeedOfJobs`)},
