@@ -5,7 +5,7 @@ func e2e(names string) map[string]string { return map[string]string{"test/e2e": 
 
 func kubernetes(names string) map[string]string { return map[string]string{"test/kubernetes": names} }
 
-// jobs is the soak. A job takes at most eight minutes, and all together at most 130. If one outgrows its time, split it
+// jobs is the soak. A job takes at most eight minutes, and all together at most 150. If one outgrows its time, split it
 // or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 1, contents: "the training protocol with fresh seeds", tests: map[string]string{

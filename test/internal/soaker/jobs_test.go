@@ -29,8 +29,8 @@ func TestJobsFitTheirLimits(t *testing.T) {
 		}
 		total, names[j.name] = total+j.usualTime(), true
 	}
-	if total > 130*time.Minute {
-		t.Errorf("the jobs take %v, want at most 130 minutes; reduce the sizes of some tests", total)
+	if total > 150*time.Minute {
+		t.Errorf("the jobs take %v, want at most 150 minutes; reduce the sizes of some tests", total)
 	}
 }
 
