@@ -29,7 +29,7 @@ type transfer struct {
 }
 
 // transmit returns the time at which a frame that is sent now has crossed the network, apart from the latency. TCP retransmits it
-// until a failure ends. A payload queues behind the earlier frames of its connection, and shares the bandwidth with other connections.
+// until a failure ends. A payload queues behind the earlier ones of its connection, and shares the bandwidth with other connections.
 func (l *link) transmit(from *process, receiver int, hasPayload bool) time.Duration {
 	to := l.ends[receiver]
 	at := from.down[route{from.node, to.node}]
@@ -39,7 +39,12 @@ func (l *link) transmit(from *process, receiver int, hasPayload bool) time.Durat
 	l.heldUntil = max(l.heldUntil, at)
 	at = max(at, from.now)
 	if until := max(from.congested[from.node], from.congested[to.node]); hasPayload && until > at {
-		t := transfer{receiver: receiver, start: max(at, l.arrival[receiver])}
+		t := transfer{receiver: receiver, start: at}
+		for _, earlier := range l.transfers {
+			if earlier.receiver == receiver {
+				t.start = max(t.start, earlier.end)
+			}
+		}
 		t.end = min(t.start+payloadTime*time.Duration(1+from.busyLinks()), until)
 		if t.end > t.start {
 			l.transfers = append(l.transfers, t)
