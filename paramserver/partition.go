@@ -135,7 +135,7 @@ type partitionError struct {
 
 func (e partitionError) Unwrap() error { return e.error }
 
-// nameSuspects adds the two nodes to a mismatch. Two results cannot tell which of them is faulty (C2).
+// nameSuspects adds the two nodes to a mismatch. Two results do not show which of them is faulty (C2).
 func (g *gang) nameSuspects(err error) error {
 	var mismatch *shard.MismatchError
 	if !errors.As(err, &mismatch) {

@@ -22,7 +22,7 @@ var (
 	errRelaySilent = errors.New("the node's relay does not respond")
 )
 
-// patience says what to do about the silence of a connection.
+// patience is the policy for the silence of a connection.
 type patience struct {
 	// isWaiting reports whether the peer owes this process anything.
 	isWaiting func() bool

@@ -20,7 +20,7 @@ const (
 	minReportedStartup = time.Second
 )
 
-// footprintReporter tells the leader what it costs to move or rebuild this worker's work. The leader derives its
+// footprintReporter reports to the leader what it costs to move or rebuild this worker's work. The leader derives its
 // timeouts from that, and the number of replicas that fit on a worker. It is safe for concurrent use.
 type footprintReporter struct {
 	session Session // nil if the leader accepts no footprint

@@ -21,7 +21,7 @@ func (s *scriptPool) isExtensible() bool {
 	return s.stop == 0 && s.edition.Has(edition.SeveralLoops)
 }
 
-// scriptJob is a job whose gradients come from scripts with training loops of their own.
+// scriptJob is a job whose gradients come from scripts with custom training loops.
 type scriptJob struct {
 	job
 	gradientLoop

@@ -37,7 +37,7 @@ func (c *compiler) expandRefits(section *syntax.Node) *syntax.Node {
 				settings := inherit(with, original.Get("with"), validationSettings)
 				section = section.WithField(f.Name, inherit(f.Value, original, ownFields).WithField("with", settings))
 			} else {
-				c.signatures[f.Name] = &signature{name: f.Name} // Its missing settings are not mistakes of their own.
+				c.signatures[f.Name] = &signature{name: f.Name} // Its missing settings are not separate mistakes.
 			}
 		}
 	}

@@ -196,7 +196,7 @@ func placeServers(step *weirv1.Step, settings map[string]any) {
 	}
 }
 
-// PlacesServers reports whether the parameter servers of a step have placement settings of their own.
+// PlacesServers reports whether the parameter servers of a step have their own placement settings.
 func PlacesServers(step *weirv1.Step) bool {
 	return slices.ContainsFunc(step.GetGroups(), func(g *weirv1.TaskGroup) bool { return len(g.Where) > 0 || g.Spread != "" })
 }

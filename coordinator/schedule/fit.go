@@ -186,7 +186,7 @@ func (f *cluster) fit(s *shape, nodes []int32, avail func(int32) Resources, pref
 			f.visits += 4
 		}
 		f.candidates, f.visits = candidates, f.visits+len(nodes)
-		if total < g.count && i > 0 && prefer.share > 0 { // Packed workers may leave room for the servers.
+		if total < g.count && i > 0 && prefer.share > 0 { // Packed workers may leave capacity for the servers.
 			prefer.share = 0
 			return f.fit(s, nodes, avail, prefer)
 		}

@@ -496,7 +496,7 @@ class Cluster:
             The new dataset version, such as `"clicks@3"`.
         """
         if append and not file and frames.is_frame(table):
-            raise ValueError("file: an appended data frame needs a name of its own; pass one such as file='2026-03-01.csv'")
+            raise ValueError("file: an appended data frame needs a distinct name; pass one such as file='2026-03-01.csv'")
         path = frames.as_file(table)
         with path.open("rb") as content:
             file = quote(file or path.name, safe="")

@@ -198,7 +198,7 @@ def _verify(model: Any, run: Callable[[list[Any]], list[Any]], inputs: Inputs, r
         return doubt
     if _rounding_matters(model):
         return "ONNX rounds to float32, which can move a new record across one of the model's thresholds"
-    # No convertible step tells integers from floats, and the variations would need almost one call per record.
+    # No convertible step distinguishes integers from floats, and the variations would need almost one call per record.
     predictor = Predictor(model, records.columns, bool(inputs.names), coupled=True)
     for title, sent in _variations(records):
         if (want := _try_predict(predictor, sent)) and (doubt := compare(sent, want, f"records with {title}", TOLERANCE, max_gross=1)):

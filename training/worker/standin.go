@@ -8,7 +8,7 @@ import (
 )
 
 // StandIns returns the subtrees of a training step that a worker computes speculatively (AS5). They are those that the owners
-// of the missing replicas push, as pushesOf says, because only equal subtrees can be compared (C2). Each has one stand-in
+// of the missing replicas push, according to pushesOf, because only equal subtrees can be compared (C2). Each has one stand-in
 // among the workers that own no missing replica. Whenever it is still missing after another delay, which turn counts, the next
 // worker becomes its stand-in.
 func StandIns(a *weirv1.Assignment, task string, missing []uint32, turn int, pushesOf func(owned []uint32) []shard.Subtree) (mine []shard.Subtree) {

@@ -43,7 +43,7 @@ func (h *Host) Delay(delay time.Duration) error {
 		return err
 	})
 	if err == nil {
-		// The host's port moves to a bridge of its own, which only the line connects to the LAN.
+		// The host's port moves to a separate bridge, which only the line connects to the LAN.
 		err = h.bridge.configure("ip link add name "+pair+" up type bridge", "ip link set dev "+near+" up master "+pair,
 			"ip link set dev "+far+" up master wire", "ip link set dev "+h.Name+" master "+pair)
 	}

@@ -57,7 +57,7 @@ type Node struct {
 var ErrNotJoined = errors.New("this machine has not joined a cluster yet")
 
 // ErrCoordinatorName is returned for a requested host name with which the node could pass as a coordinator.
-var ErrCoordinatorName = errors.New("a node cannot have a certificate for a coordinator's name; give the gateways a name of their own")
+var ErrCoordinatorName = errors.New("a node cannot have a certificate for a coordinator's name; give the gateways a separate name")
 
 // Join enrolls this machine in a cluster. An enrolled node calls it at every start to refresh its configuration, and
 // waits indefinitely for the cluster. A first join times out after some seconds.

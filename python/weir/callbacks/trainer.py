@@ -33,7 +33,7 @@ class TrainerCallback(transformers.TrainerCallback):
         self._stop_after_save = False
 
     def on_init_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
-        # Trainer's handler saves on a timer: ranks may save different steps, or within a step, and no callback is told.
+        # Trainer's handler saves on a timer: ranks may save different steps, or within a step, and no callback is notified.
         if _saves_on_sigterm(args):
             signal.signal(signal.SIGTERM, self._handle_sigterm)
 

@@ -11,7 +11,7 @@ import (
 // A read is linearizable if a majority of the voters is still in the leader's term after the read has begun (ReadIndex;
 // Ongaro 2014, section 6.4). VerifyLeader of hashicorp/raft 1.7.3 does not establish that: it counts non-voters, and
 // responses to requests that were sent before the read. A Barrier does, but costs a disk write on a majority. The leader
-// therefore sends heartbeats of its own (K7).
+// therefore sends its own heartbeats (K7).
 
 // readQuorum confirms the reads of one term. Reads are numbered, and a heartbeat confirms all that began before it was
 // sent. At most one is in flight to each voter, so concurrent reads share heartbeats.

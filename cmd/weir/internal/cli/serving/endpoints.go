@@ -38,7 +38,7 @@ func newHTTPClient(ctx context.Context, authRequired bool) *httpClient {
 	c := &httpClient{client: http.Client{Transport: &http.Transport{
 		MaxIdleConnsPerHost: 4,
 		DialContext:         func(ctx context.Context, _, address string) (net.Conn, error) { return dialer.Connect(ctx, address) },
-		// Only the URL of --serve-url has the scheme https. It leads to a gateway, or to a proxy with a certificate of its own.
+		// Only the URL of --serve-url has the scheme https. It leads to a gateway, or to a proxy with its own certificate.
 		DialTLSContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			if conn, err := (pki.Dialer{Keys: dialer.Keys, Roles: dialer.Roles, AlwaysTLS: true}).Connect(ctx, address); err == nil {
 				return conn, nil
