@@ -71,13 +71,13 @@ func (virtualEnv) Sleep(d time.Duration) { time.Sleep(d) }
 func (virtualEnv) Inject(fault.Fault)    {}
 func (virtualEnv) Write(string)          {}
 
-// The straggler pushes the sum of its two replicas.
+// The straggler pushes the sum of its two replicas, several steps late.
 func TestSpeculationRevealsAFaultyWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := trainConfig(t)
 		config.DoubleAfter = 1
 		g, plan := newGang(t, config), fault.New(virtualEnv{})
-		if err := plan.Add("delay=320ms@computed:9,flip-bit@pushing:9"); err != nil {
+		if err := plan.Add("delay=900ms@computed:9,flip-bit@pushing:9"); err != nil {
 			t.Fatal(err)
 		}
 		g.node, g.faults = "n1", map[string]*fault.Plan{trainingName + "/1/worker/1/1": plan}

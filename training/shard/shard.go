@@ -206,14 +206,15 @@ type Partition struct {
 	current   *Values
 	previous  *Values // nil once it is retired (P3)
 
-	contributions []Contribution // accepted for the step in progress, or sums of them; disjoint and ascending
-	names         []Name         // the accepted contributions as they arrived
-	numLeaves     int            // number of replicas that they cover
-	reduced       bool           // the step in progress only awaits Apply
-	last          []Name         // contributions of the last reduced step, to check duplicates against
-	free          [][]float32    // buffers for gradients
-	old           []*Values      // retired versions, possibly still being read
-	skipped       uint64         // number of skipped training steps
+	contributions []Contribution             // accepted for the step in progress, or sums of them; disjoint and ascending
+	names         []Name                     // the accepted contributions as they arrived
+	numLeaves     int                        // number of replicas that they cover
+	reduced       bool                       // the step in progress only awaits Apply
+	last          []Name                     // contributions of the last reduced step, to check duplicates against
+	earlier       [comparedSteps]reducedStep // the same for the steps before it, by step modulo comparedSteps
+	free          [][]float32                // buffers for gradients
+	old           []*Values                  // retired versions, possibly still being read
+	skipped       uint64                     // number of skipped training steps
 
 	history   history     // of the blocks of state
 	preimages [][]float32 // saved blocks of state, by slot

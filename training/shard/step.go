@@ -60,7 +60,19 @@ func (p *Partition) IsDuplicate(step uint64, name *Name) (bool, error) {
 	case step == version, step+1 == version && !p.reduced:
 		return true, p.compare(step, name, p.last)
 	}
+	if earlier := &p.earlier[step%comparedSteps]; earlier.step == step {
+		return true, p.compare(step, name, earlier.names)
+	}
 	return true, nil
+}
+
+// comparedSteps is for how many steps a straggler's contribution is still compared with that of its stand-in (AS5).
+const comparedSteps = 8
+
+// reducedStep has the contributions that a training step has used.
+type reducedStep struct {
+	step  uint64
+	names []Name
 }
 
 // Accepted returns the contributions that the step in progress holds, in ascending order. The caller must not modify or
@@ -213,6 +225,9 @@ func (p *Partition) Reduce() Update {
 	p.last = p.names
 	p.names = unused
 	p.reduced = true
+	earlier := &p.earlier[p.current.Version%comparedSteps]
+	earlier.step = p.current.Version
+	earlier.names = append(earlier.names[:0], p.last...)
 	return Update{
 		Version: p.current.Version + 1, Tables: sum.Tables, Records: sum.Records, Loss: sum.Loss, Control: sum.Control, Freeze: sum.Freeze,
 		Contributions: p.last, numAverages: p.cfg.Averages,

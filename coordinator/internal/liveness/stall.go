@@ -82,8 +82,7 @@ func (mon *Monitor) watchStall(training string, w stallWatch, now time.Time) sta
 func (mon *Monitor) silences(status stateview.TrainingStatus, since, now time.Time) (silent map[string]bool, peers map[string]string) {
 	silent, peers = make(map[string]bool), make(map[string]string)
 	for _, task := range status.Tasks {
-		absentSince, isAbsent := mon.sessions.absentSince(task.ID, wait.Later(task.Joined, mon.heartbeats.listeningSince()))
-		silent[task.ID] = isAbsent && now.Sub(absentSince) >= minSilence
+		silent[task.ID] = !mon.sessions.isConnected(task.ID) // A keepalive closes the stream of a frozen process.
 	}
 	mon.prober.mu.Lock()
 	defer mon.prober.mu.Unlock()

@@ -147,7 +147,7 @@ func Judge(o Observation, baselineDigest string, expect Expect) Verdict {
 		addViolation("the training job failed: %s", o.Failure)
 	case o.Deterministic && o.Digest != baselineDigest && corrupted:
 		v.Notes = append(v.Notes, "the model changed because a corrupted value was computed by only one worker; "+
-			"set 'speculate_after' so that other workers can cross-check results")
+			"only the results of a straggler are cross-checked, and only with 'speculate_after'")
 	case o.Deterministic && o.Digest != baselineDigest:
 		addViolation("the model's digest is %s, but %s without faults", o.Digest, baselineDigest)
 	}
