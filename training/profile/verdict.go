@@ -37,6 +37,8 @@ const (
 	slowFactor = 1.5
 	// Servers that write checkpoints for more than busyWriting of their time compete with training.
 	busyWriting = 0.3
+	// minLagSteps is over how many steps a node must lag. On equal, saturated links, some node lags for several in a row.
+	minLagSteps = 8
 	// notableLoss is the fraction of retransmitted segments from which they are reported.
 	notableLoss = 0.01
 )
@@ -146,7 +148,7 @@ func (s *sample) drainAdvice() string {
 // connections share a link, and the backward pass finishes one partition after another. With two nodes, there is only one
 // path to measure. Lag that the job's placement explains is no fault of a node (TM9).
 func (a *Analysis) slowLink() []finding {
-	if a.isCrowded() {
+	if a.isCrowded() || median(a.workers, func(s *sample) float64 { return float64(s.Steps) }) < minLagSteps {
 		return nil
 	}
 	lags, culprits, usual := make(map[string]float64), make(map[string]*sample), 0.0 // by node

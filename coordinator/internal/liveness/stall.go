@@ -29,6 +29,8 @@ const (
 	stallRefresh = 5 * time.Second
 	// maxNamed limits the processes or links that a reason names.
 	maxNamed = 3
+	// checkNetwork follows the failed links. A wrong MTU is easy to miss, because pings pass.
+	checkNetwork = " (check the network and its MTU)"
 )
 
 // stallWatch is the state that watchStall keeps for a job.
@@ -134,9 +136,9 @@ func (f stallFacts) causes() (causes []string) {
 		causes = append(causes, listSome(silent)+", which do not respond")
 	}
 	if links := f.failedLinks(); len(links) == 1 {
-		causes = append(causes, "the failed link "+links[0])
+		causes = append(causes, "the failed link "+links[0]+checkNetwork)
 	} else if len(links) > 1 {
-		causes = append(causes, "the failed links "+listSome(links))
+		causes = append(causes, "the failed links "+listSome(links)+checkNetwork)
 	}
 	var missing []string
 	for _, task := range f.status.Missing {
@@ -159,19 +161,27 @@ func (f stallFacts) causes() (causes []string) {
 	return nil
 }
 
-// failedLinks describes the reported links between working processes that respond to the leader.
-func (f stallFacts) failedLinks() (links []string) {
-	works := func(t stateview.TrainingTask) bool { return t.LateSince.IsZero() && !f.silent[t.ID] }
+// failedLinks describes the reported links between processes that respond to the leader. It prefers those between two nodes
+// whose ends are both working, and returns others only if there are none.
+func (f stallFacts) failedLinks() []string {
+	var blocking, others []string
 	for _, task := range f.status.Tasks {
-		peer, reported := f.silentPeers[task.ID]
-		if !reported || !works(task) {
+		i := slices.IndexFunc(f.status.Tasks, func(t stateview.TrainingTask) bool { return t.ID == f.silentPeers[task.ID] })
+		if i < 0 || f.silent[task.ID] || f.silent[f.status.Tasks[i].ID] {
 			continue
 		}
-		if i := slices.IndexFunc(f.status.Tasks, func(t stateview.TrainingTask) bool { return t.ID == peer && works(t) }); i >= 0 {
-			links = append(links, "from "+nameOf(task)+" to "+nameOf(f.status.Tasks[i]))
+		peer := f.status.Tasks[i]
+		link := "from " + nameOf(task) + " to " + nameOf(peer)
+		if task.LateSince.IsZero() && peer.LateSince.IsZero() && task.Node != peer.Node {
+			blocking = append(blocking, link)
+		} else {
+			others = append(others, link)
 		}
 	}
-	return links
+	if len(blocking) > 0 {
+		return blocking
+	}
+	return others
 }
 
 // names returns the names of the selected processes. It omits those that are set aside, for which the job does not wait.

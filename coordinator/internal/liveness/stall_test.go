@@ -38,7 +38,11 @@ func TestStallNamesWhatTheJobWaitsFor(t *testing.T) {
 			"its silence is no failed link", 3, func(f *stallFacts) { f.silent[ps0], f.silentPeers[w0] = true, ps0 },
 			"waiting for ps 0 on n2, which does not respond",
 		},
-		{"a failed link", 3, func(f *stallFacts) { f.silentPeers[w0] = ps0 }, "waiting for the failed link from worker 0 on n0 to ps 0 on n2"},
+		{"a failed link", 3, func(f *stallFacts) { f.silentPeers[w0] = ps0 }, "waiting for the failed link from worker 0 on n0 to ps 0 on n2" + checkNetwork},
+		{
+			"the link of a process that is set aside", 3, func(f *stallFacts) { f.silentPeers[w1], f.status.Tasks[1].LateSince = ps0, since },
+			"waiting for the failed link from worker 1 on n1 to ps 0 on n2" + checkNetwork,
+		},
 		{"a replacement that starts", 3, func(f *stallFacts) { f.status.Tasks[1].Joined = since.Add(1) }, "waiting for the start-up of worker 1 on n1"},
 		{"too few workers", 3, func(f *stallFacts) {
 			f.status.Missing = []stateview.TrainingTask{{ID: "A/train/1/worker/2/1"}}

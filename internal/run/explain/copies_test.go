@@ -24,6 +24,11 @@ func TestDegradedExplainsMissingCopies(t *testing.T) {
 	}{
 		"all there": {func(*weirv1.Step) {}, ""},
 		"one node":  {func(s *weirv1.Step) { s.Tasks[1].Node = "n0" }, "all copies are on n0: they survive a parameter server failure, but not the loss of that node"},
+		"no backup on one node": {func(s *weirv1.Step) {
+			s.Tasks[1].Node = "n0"
+			s.Tasks = append(s.Tasks, &weirv1.Task{Role: weirv1.Role_ROLE_WORKER, Node: "n1", State: weirv1.TaskState_TASK_STATE_RUNNING})
+			s.Assignment.Servers, s.Assignment.CopiesWanted = []*weirv1.Member{{}, {}}, 1
+		}, "all parameter servers are on n0, so partitions have no backup; losing a server rolls the job back to a checkpoint"},
 		"scaled below its copies": {
 			func(s *weirv1.Step) { s.Config = `{"copies": 3}` },
 			"degraded: partitions have 2 instead of 3 copies, because each copy needs a separate parameter server; restore them with 'weir run scale --servers 3'",
