@@ -27,7 +27,7 @@ var stablePackages = []string{
 	"coordinator", "paramserver", "worker", "checkpoint", "dataloader", "workflow", "serve", "model",
 }
 
-// goExceptions are the lines of apiFile that contradict the API of a later release. docs/operations/upgrade.md lists
+// goExceptions are the lines of apiFile that contradict the API of a later release. docs/operations/upgrade-early.md lists
 // them for users. In release 48085094, each of these structs has an exported field that is not comparable.
 var goExceptions = []string{
 	"dataloader.Selection: comparable", // Downsample is a map.
