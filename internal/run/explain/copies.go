@@ -73,7 +73,9 @@ func replicationRisk(step *weirv1.Step) string {
 			nodes = append(nodes, task.GetNode())
 		}
 	}
-	isElsewhere := func(task *weirv1.Task) bool { return task.GetState() == weirv1.TaskState_TASK_STATE_RUNNING && task.GetNode() != nodes[0] }
+	isElsewhere := func(task *weirv1.Task) bool {
+		return task.GetState() == weirv1.TaskState_TASK_STATE_RUNNING && task.GetNode() != nodes[0]
+	}
 	if config.Copies == 0 && len(a.GetServers()) > 1 && len(nodes) == 1 && slices.ContainsFunc(step.GetTasks(), isElsewhere) {
 		return "all parameter servers are on " + nodes[0] + ", so partitions have no backup; losing a server rolls the job back to a checkpoint"
 	}

@@ -38,7 +38,9 @@ def step_times(bucket: str, units: int, batch: int, warm_up: int, windows: int, 
     return [window(steps) for _ in range(windows)]
 
 
-def main(rendezvous: str, rank: int, ranks: int, units: int, batch: int, warm_up: int, windows: int, steps: int, buckets: list[str]) -> None:
+def main(
+    rendezvous: str, rank: int, ranks: int, units: int, batch: int, warm_up: int, windows: int, steps: int, buckets: list[str]
+) -> None:
     torch.set_num_threads(1)
     torch.distributed.init_process_group("gloo", store=torch.distributed.FileStore(rendezvous, ranks), rank=rank, world_size=ranks)
     print(json.dumps([step_times(bucket, units, batch, warm_up, windows, steps) for bucket in buckets]))
