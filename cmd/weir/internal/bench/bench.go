@@ -46,7 +46,7 @@ type Row struct {
 	// Reference is the baseline, measured alternately with Value and in the same unit. Conditions.Reference describes
 	// it.
 	Reference float64 `json:"reference"`
-	// Ratio is Value divided by Reference. Whether higher is better depends on the unit.
+	// Ratio is Value divided by Reference, or 0 if that is 0. Whether higher is better depends on the unit.
 	Ratio      float64    `json:"ratio"`
 	Conditions Conditions `json:"conditions"`
 	// Comparison is set only by Peers.
@@ -109,7 +109,9 @@ func (s *suite) run(ctx context.Context, b benchmark) error {
 // add appends and reports a row with the medians of the measurements.
 func (s *suite) add(f benchmark, values, references []float64) {
 	row := Row{Name: f.name, Unit: f.unit, Value: median(values), Reference: median(references), Conditions: s.host, Comparison: f.comparison}
-	row.Ratio = row.Value / row.Reference
+	if row.Reference != 0 {
+		row.Ratio = row.Value / row.Reference
+	}
 	row.Conditions.Reference, row.Conditions.Clock, row.Conditions.Repeats = f.referenceName, f.clock, len(values)
 	row.Conditions.Load = loadAverage()
 	s.rows = append(s.rows, row)

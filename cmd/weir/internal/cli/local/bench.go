@@ -66,6 +66,7 @@ its processes end even if the command is killed.`,
 		newSimpleBenchmark("serving", "Benchmark serving through a gateway against a plain HTTP server", "--only gateway", bench.Serving),
 		newBenchPeersCommand(),
 		newBenchTorchCommand(),
+		newBenchTransformerCommand(),
 		newBenchNetworkCommand(),
 		task,
 		listener,
@@ -152,6 +153,38 @@ PyTorch must be installed for python3, or for the interpreter in WEIR_PYTHON.`,
   env WEIR_PYTHON=.venv/bin/python weir bench torch`,
 	}, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
 		return bench.Torch(ctx, o)
+	})
+}
+
+func newBenchTransformerCommand() *cobra.Command {
+	var job bench.TransformerJob
+	cmd := &cobra.Command{
+		Use: "transformer", Short: "Benchmark the memory and times of a large model against PyTorch DDP", Args: cobra.NoArgs,
+		Long: `Train a transformer with AdamW, tiny batches and one checkpoint on the way: with PyTorch's
+DistributedDataParallel, and with 'replicate' and 'train' on a temporary cluster that keeps one
+copy of each partition. The command fails if their losses differ. The rows of each operator are:
+
+  transformer/OPERATOR/footprint   peak memory against the model's size, and its parts
+  transformer/OPERATOR/restarts    the most restarts of one process for lack of memory
+  transformer/OPERATOR/memory      peak memory against DDP's
+  transformer/OPERATOR/first-step  the time until the first training step has ended
+  transformer/OPERATOR/step        the median time of the later steps
+
+Memory is the summed proportional set size (PSS) of the job's processes, without the cluster's
+own. Each file of shared memory counts once, with the pages that no process has mapped.
+
+The command needs Linux, and PyTorch for python3 or for the interpreter in WEIR_PYTHON. The size
+gpt2 needs about 12 GB of memory. --seconds affects only the timeout.`,
+		Example: `  weir bench transformer --size 40m --replicas 4
+  weir bench transformer --size gpt2 --default-resources --only replicate/`,
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&job.Size, "size", "40m", "the model: gpt2 (124 million parameters), 40m or tiny")
+	flags.IntVar(&job.Replicas, "replicas", 2, "number of replicas, each with its own process")
+	flags.IntVar(&job.Steps, "steps", 12, "number of training steps")
+	flags.BoolVar(&job.DefaultResources, "default-resources", false, "set no 'resources', so that Weir has to find the memory that the job needs")
+	return asBenchmark(cmd, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
+		return bench.Transformer(ctx, o, job)
 	})
 }
 

@@ -1,0 +1,110 @@
+package bench
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// sharedKind is the kind under which a jobMemory lists the files of shared memory.
+const sharedKind = "shared"
+
+// jobMemory is the memory of a job in bytes, by kind of process.
+type jobMemory map[string]int64
+
+func (m jobMemory) total() (sum int64) {
+	for _, size := range m {
+		sum += size
+	}
+	return sum
+}
+
+// jobProcesses returns the kind of each descendant of a process, except for the daemons of a cluster. The kind is the
+// subcommand of Weir, or "python".
+func jobProcesses(root int) map[int]string {
+	kinds := make(map[int]string)
+	for queue := []int{root}; len(queue) > 0; queue = queue[1:] {
+		lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", queue[0])) // the pattern is valid
+		for _, list := range lists {
+			content, _ := os.ReadFile(list) // empty if the thread has exited
+			for _, child := range strings.Fields(string(content)) {
+				pid, _ := strconv.Atoi(child) // All fields are process ids.
+				queue = append(queue, pid)
+				line, _ := os.ReadFile("/proc/" + child + "/cmdline") // empty if the process has exited
+				switch arguments := strings.Split(string(line), "\x00"); {
+				case len(arguments) < 2 || slices.Contains([]string{"dev", "coordinator", "agent", "gateway"}, arguments[1]):
+				case arguments[1] == "worker" || arguments[1] == "ps":
+					kinds[pid] = arguments[1]
+				default:
+					kinds[pid] = "python"
+				}
+			}
+		}
+	}
+	return kinds
+}
+
+// measureMemory returns the summed proportional set size (PSS) of processes. PSS omits the pages of a shared memory file
+// that no process has mapped, so a file that is open counts with its allocated size instead, once, as sharedKind.
+func measureMemory(kinds map[int]string) jobMemory {
+	memory, open := make(jobMemory), make(map[string]bool) // by path and inode
+	for pid := range kinds {
+		links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid)) // the pattern is valid
+		for _, link := range links {
+			var file syscall.Stat_t
+			target, _ := os.Readlink(link) // empty if it was closed
+			if !isSharedMemory(target) || syscall.Stat(link, &file) != nil {
+				continue
+			}
+			if key := fmt.Sprint(strings.Fields(target)[0], " ", file.Ino); !open[key] {
+				open[key] = true
+				memory[sharedKind] += 512 * file.Blocks
+			}
+		}
+	}
+	for pid, kind := range kinds {
+		content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", pid)) // empty if the process has exited
+		counted, owner := "Pss:", kind
+		for line := range strings.Lines(string(content)) {
+			if size, found := strings.CutPrefix(line, counted); found {
+				kibibytes, _ := strconv.ParseInt(strings.Trim(size, " kB\n"), 10, 64) // The kernel prints a number.
+				memory[owner] += kibibytes << 10
+			} else if line[0] < 'A' || line[0] > 'Z' { // The line starts a mapping: range, mode, offset, device, inode, path.
+				counted, owner = "Pss:", kind
+				if fields := strings.Fields(line); len(fields) > 5 && open[fields[5]+" "+fields[4]] {
+					counted = "Anonymous:" // the pages that a private mapping has copied
+				} else if len(fields) > 5 && isSharedMemory(fields[5]) && strings.HasSuffix(fields[1], "s") {
+					owner = sharedKind
+				}
+			}
+		}
+	}
+	return memory
+}
+
+func isSharedMemory(path string) bool {
+	return strings.HasPrefix(path, "/memfd:") || strings.HasPrefix(path, "/dev/shm/")
+}
+
+// peakDuring returns the largest memory of the job below this process while f runs. A sample walks all page tables, so
+// the pauses grow with its duration, to take at most a fifth of a CPU.
+func peakDuring(f func() error) (peak jobMemory, err error) {
+	done := make(chan error, 1)
+	go func() { done <- f() }()
+	for {
+		began := time.Now()
+		if memory := measureMemory(jobProcesses(os.Getpid())); memory.total() > peak.total() {
+			peak = memory
+		}
+		select {
+		case err := <-done:
+			return peak, err
+		case <-time.After(max(4*time.Since(began), 50*time.Millisecond)):
+		}
+	}
+}

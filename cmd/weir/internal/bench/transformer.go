@@ -1,0 +1,375 @@
+package bench
+
+import (
+	"bytes"
+	"context"
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/client"
+	"github.com/weir-ml/weir/internal/host/exitcode"
+	"github.com/weir-ml/weir/internal/plugin"
+)
+
+//go:embed transformer.py
+var transformerScript []byte
+
+// The training settings of the transformer. Batches are tiny, so that the results show the cost of the model's size.
+const (
+	transformerBatch, transformerTokens = 2, 16
+	transformerRate, transformerDecay   = 5e-5, 0.1
+	// lossTolerance is the relative difference from DDP's losses that other orders of summation may cause.
+	lossTolerance = 1e-3
+)
+
+type transformerShape struct{ vocabulary, positions, width, heads, layers int }
+
+var transformerShapes = map[string]transformerShape{
+	"gpt2": {50257, 1024, 768, 12, 12},
+	"40m":  {28672, 256, 512, 8, 8},
+	"tiny": {256, 16, 64, 2, 2},
+}
+
+// bytes returns the size of the parameters of Net in transformer.py.
+func (s transformerShape) bytes() int {
+	return 4 * s.width * (s.vocabulary + s.positions + s.layers*(12*s.width+13) + 2)
+}
+
+// TransformerJob configures Transformer.
+type TransformerJob struct {
+	// Size is "gpt2", "40m" or "tiny".
+	Size string
+	// Replicas is the number of replicas, workers and DDP ranks. Steps is at least 4.
+	Replicas, Steps int
+	// DefaultResources leaves it to Weir to find the memory that the job needs.
+	DefaultResources bool
+}
+
+// Transformer trains a transformer with PyTorch's DistributedDataParallel, and with the operators replicate and train
+// on a development cluster. It compares their memory and times, and fails if their losses differ.
+func Transformer(ctx context.Context, o Options, job TransformerJob) ([]Row, error) {
+	shape, known := transformerShapes[job.Size]
+	switch {
+	case !known:
+		return nil, exitcode.Usagef("--size must be gpt2, 40m or tiny, got %q", job.Size)
+	case job.Replicas < 1:
+		return nil, exitcode.Usagef("--replicas must be at least 1, got %d", job.Replicas)
+	case job.Steps < 4:
+		return nil, exitcode.Usagef("--steps must be at least 4, got %d", job.Steps)
+	case runtime.GOOS != "linux":
+		return nil, errors.New("benchmark: it reads memory usage from /proc; run it on Linux")
+	}
+	dir, err := os.MkdirTemp("", "weir-bench-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	t := &transformerBench{suite: newSuite(o), job: job, shape: shape, dir: dir}
+	if err := t.prepare(); err != nil {
+		return nil, err
+	}
+	for _, operator := range []string{"replicate", "train"} {
+		if err := t.measure(ctx, operator); err != nil {
+			return nil, fmt.Errorf("transformer/%s: %w", operator, err)
+		}
+	}
+	if t.isSelected("transformer/ddp/footprint") {
+		err = t.runDDP(ctx)
+	}
+	return t.rows, err
+}
+
+type transformerBench struct {
+	*suite
+	job   TransformerJob
+	shape transformerShape
+	dir   string
+	ddp   *transformerResult // nil until it is needed
+}
+
+// transformerResult is the result of one training.
+type transformerResult struct {
+	peak            jobMemory
+	firstStep, step float64   // seconds
+	losses          []float64 // by step, then by replica
+	restarts        int       // for memory, of the process that needed most
+}
+
+func (t *transformerBench) code() string { return filepath.Join(t.dir, "code") }
+
+// checkpointEvery selects a step after which the training goes on.
+func (t *transformerBench) checkpointEvery() int { return t.job.Steps/2 + 1 }
+
+// prepare writes the script, its settings, and the records of the train operator.
+func (t *transformerBench) prepare() error {
+	s := t.shape
+	settings, err := json.Marshal(map[string]any{
+		"vocabulary": s.vocabulary, "positions": s.positions, "width": s.width, "heads": s.heads, "layers": s.layers,
+		"batch": transformerBatch, "tokens": transformerTokens, "rate": transformerRate, "decay": transformerDecay,
+		"replicas": t.job.Replicas, "steps": t.job.Steps, "checkpoint_every": t.checkpointEvery(),
+	})
+	records := []byte("record,unused\n")
+	for i := range t.job.Steps * t.job.Replicas * transformerBatch {
+		records = fmt.Appendf(records, "r%d,%d\n", i, i%2)
+	}
+	return errors.Join(err, os.Mkdir(t.code(), 0o700), os.WriteFile(filepath.Join(t.code(), "transformer.py"), transformerScript, 0o600),
+		os.WriteFile(filepath.Join(t.code(), "job.json"), settings, 0o600), os.WriteFile(filepath.Join(t.dir, "records.csv"), records, 0o600))
+}
+
+// measure adds the selected rows of an operator. DDP runs only if one of them needs it.
+func (t *transformerBench) measure(ctx context.Context, operator string) error {
+	prefix := "transformer/" + operator + "/"
+	selects := func(names ...string) bool {
+		return slices.ContainsFunc(names, func(name string) bool { return t.isSelected(prefix + name) })
+	}
+	compares := selects("memory", "first-step", "step")
+	if !compares && !selects("restarts", "footprint") {
+		return nil
+	}
+	if compares {
+		if err := t.runDDP(ctx); err != nil {
+			return err
+		}
+	}
+	result, err := t.runWeir(ctx, operator)
+	if err != nil {
+		return err
+	}
+	t.addFootprint(prefix, result.peak)
+	t.addIfSelected(prefix+"restarts", "restarts", "none", float64(result.restarts), 0)
+	if !compares {
+		return nil
+	}
+	const reference = "PyTorch DDP with gloo"
+	t.addIfSelected(prefix+"memory", "MiB", reference, mebibytes(result.peak.total()), mebibytes(t.ddp.peak.total()))
+	t.addIfSelected(prefix+"first-step", "s", reference, result.firstStep, t.ddp.firstStep)
+	t.addIfSelected(prefix+"step", "ms", reference, 1000*result.step, 1000*t.ddp.step)
+	return compareLosses(result.losses, t.ddp.losses, t.job.Replicas)
+}
+
+func compareLosses(losses, reference []float64, replicas int) error {
+	for i, want := range reference {
+		if !(math.Abs(losses[i]-want) <= lossTolerance*want) {
+			return fmt.Errorf("replica %d has the loss %g in step %d, but with DDP it has %g", i%replicas, losses[i], i/replicas, want)
+		}
+	}
+	return nil
+}
+
+func mebibytes(size int64) float64 { return float64(size) / (1 << 20) }
+
+func (t *transformerBench) addIfSelected(name, unit, referenceName string, value, reference float64) {
+	if t.isSelected(name) {
+		t.add(benchmark{name: name, unit: unit, referenceName: referenceName, clock: "wall"}, []float64{value}, []float64{reference})
+	}
+}
+
+// addFootprint adds rows that compare a peak, and its parts, with the size of the model.
+func (t *transformerBench) addFootprint(prefix string, peak jobMemory) {
+	model := mebibytes(int64(t.shape.bytes()))
+	t.addIfSelected(prefix+"footprint", "MiB", "the model's parameters", mebibytes(peak.total()), model)
+	if len(peak) > 1 {
+		for _, kind := range slices.Sorted(maps.Keys(peak)) {
+			t.addIfSelected(prefix+"footprint/"+kind, "MiB", "the model's parameters", mebibytes(peak[kind]), model)
+		}
+	}
+}
+
+// runDDP sets t.ddp, unless it is set.
+func (t *transformerBench) runDDP(ctx context.Context) error {
+	if t.ddp != nil {
+		return nil
+	}
+	logs, began := make([]bytes.Buffer, t.job.Replicas), time.Now()
+	peak, err := peakDuring(func() error {
+		group, ctx := errgroup.WithContext(ctx)
+		for rank := range logs {
+			command := exec.CommandContext(ctx, plugin.Interpreter(),
+				filepath.Join(t.code(), "transformer.py"), "ddp", filepath.Join(t.dir, "rendezvous"), strconv.Itoa(rank))
+			command.Env, command.Stderr = append(os.Environ(), "GLOO_SOCKET_IFNAME=lo", "OMP_NUM_THREADS=1"), &logs[rank]
+			group.Go(func() error {
+				err := startChild(command)
+				if err == nil {
+					err = command.Wait()
+				}
+				if err != nil {
+					return fmt.Errorf("PyTorch DDP: %w: %s", err, bytes.TrimSpace(logs[rank].Bytes()))
+				}
+				return nil
+			})
+		}
+		return group.Wait()
+	})
+	if err != nil {
+		return err
+	}
+	var log strings.Builder
+	for i := range logs {
+		log.Write(logs[i].Bytes())
+	}
+	if t.ddp, err = t.job.readResult(log.String(), began); err != nil {
+		return err
+	}
+	t.ddp.peak = peak
+	t.addFootprint("transformer/ddp/", peak)
+	return nil
+}
+
+// workflow returns a workflow whose step "train" has the given operator. settings are added to that step.
+func (t *transformerBench) workflow(operator, settings string) string {
+	resources := fmt.Sprintf("{memory: %dMiB}", 1024+8*t.shape.bytes()>>20)
+	if t.job.DefaultResources {
+		resources = "{}"
+	}
+	head := "steps:"
+	with := "command: [python3, transformer.py, replicate], code: code"
+	if operator == "train" {
+		head = `inputs: {data: {type: file, default: records.csv}}
+steps:
+  split: {operator: split, with: {data: "${inputs.data}", label: unused, predict: number, text: [record], holdout: 0}}`
+		with = fmt.Sprintf(`data: "${steps.split.train}", model: {class: "transformer:Net", code: code}, batch: %d, epochs: 1, order: file,
+      optimizer: {name: adam, learning_rate: %f, weight_decay: %f}`, transformerBatch, transformerRate, transformerDecay)
+	}
+	return fmt.Sprintf(`apiVersion: weir/v1
+kind: Workflow
+name: transformer
+%s
+  train:
+    operator: %s
+    resources: %s
+    with: {%s, replicas: %d, workers: %[5]d, copies: 1, %s}
+`, head, operator, resources, with, t.job.Replicas, settings)
+}
+
+// withWorkflow calls f with a new development cluster that has the files of a workflow.
+func (t *transformerBench) withWorkflow(ctx context.Context, spec string, f func(weirv1.ControlClient, *weirv1.SubmitRunRequest) error) (err error) {
+	file, home := filepath.Join(t.dir, "transformer.yaml"), filepath.Join(t.dir, "cluster")
+	if err := os.WriteFile(file, []byte(spec), 0o600); err != nil {
+		return err
+	}
+	submission, err := client.Prepare(ctx, file, nil)
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(home)
+	contextPath := filepath.Join(home, "context.json")
+	dev := t.options.Weir(ctx, "dev", "--port", "0", "--serve-port", "0", "--dir", filepath.Join(home, "data"))
+	dev.Env = append(daemonEnvironment(os.Environ(), home, ""), "WEIR_CONTEXT="+contextPath)
+	stop, err := startCluster(dev)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, stop()) }()
+	api, err := connect(contextPath)
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	if err := submission.Store(ctx, api.Control(), nil); err != nil {
+		return err
+	}
+	return f(api.Control(), submission.Request)
+}
+
+func (t *transformerBench) runWeir(ctx context.Context, operator string) (result *transformerResult, err error) {
+	spec := t.workflow(operator, fmt.Sprint("checkpoint_every: ", t.checkpointEvery()))
+	err = t.withWorkflow(ctx, spec, func(api weirv1.ControlClient, request *weirv1.SubmitRunRequest) error {
+		var run *weirv1.Run
+		peak, err := peakDuring(func() (err error) {
+			run, err = submitAndWatch(ctx, api, request, func(update *weirv1.WatchRunResponse) bool { return update.GetRun().GetEndedAt() != nil })
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		log, err := readLog(ctx, api, run)
+		if err != nil {
+			return err
+		}
+		step := run.GetSteps()[slices.IndexFunc(run.GetSteps(), func(s *weirv1.Step) bool { return s.GetName() == "train" })]
+		if result, err = t.job.readResult(log, step.GetQueuedAt().AsTime()); err != nil {
+			return err
+		}
+		result.peak, result.restarts = peak, restartsForMemory(run)
+		return nil
+	})
+	return result, err
+}
+
+// readLog returns the output of all tasks of a run.
+func readLog(ctx context.Context, api weirv1.ControlClient, run *weirv1.Run) (string, error) {
+	stream, err := api.ReadLogs(ctx, &weirv1.ReadLogsRequest{Run: run.GetId(), Follow: true})
+	if err != nil {
+		return "", err
+	}
+	var log strings.Builder
+	for {
+		chunk, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return log.String(), nil
+		}
+		if err != nil {
+			return "", err
+		}
+		for _, line := range chunk.GetLines() {
+			fmt.Fprintf(&log, "%s\n", line.GetText())
+		}
+	}
+}
+
+// restartsForMemory returns the largest number of times that one process of a run was restarted for lack of memory.
+func restartsForMemory(run *weirv1.Run) (most int) {
+	bySlot := make(map[string]int)
+	for _, event := range run.GetEvents() {
+		if exit := event.GetExit(); exit.GetOutOfMemory() || exit.GetNeededMemoryBytes() > 0 {
+			slot := path.Dir(event.GetTaskId())
+			bySlot[slot]++
+			most = max(most, bySlot[slot])
+		}
+	}
+	return most
+}
+
+// readResult takes the times and losses from the output of transformer.py. A step has ended when all replicas have begun
+// the next. The last pass over a batch counts, because a start-up check or a restart may precede it.
+func (j TransformerJob) readResult(log string, began time.Time) (*transformerResult, error) {
+	r, starts := &transformerResult{losses: make([]float64, j.Steps*j.Replicas)}, make([]float64, j.Steps*j.Replicas)
+	for line := range strings.Lines(log) {
+		var record uint
+		var start, loss float64
+		_, pass, _ := strings.Cut(line, "forward ")
+		if _, err := fmt.Sscan(pass, &record, &start, &loss); err != nil {
+			continue
+		}
+		if i := record / transformerBatch; i < uint(len(starts)) && start > starts[i] {
+			starts[i], r.losses[i] = start, loss
+		}
+	}
+	if i := slices.Index(starts, 0); i >= 0 {
+		return nil, fmt.Errorf("replica %d has not reported step %d", i%j.Replicas, i/j.Replicas)
+	}
+	startOf := func(step int) float64 { return slices.Max(starts[step*j.Replicas:][:j.Replicas]) }
+	var durations []float64
+	for step := 2; step < j.Steps; step++ {
+		durations = append(durations, startOf(step)-startOf(step-1))
+	}
+	r.firstStep, r.step = startOf(1)-float64(began.UnixMicro())/1e6, median(durations)
+	return r, nil
+}
