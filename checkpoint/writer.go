@@ -139,8 +139,12 @@ type partWriter struct {
 }
 
 // writeSlots starts writing all slots. The chunks are complete once p.group finishes.
+//
+// The parameters come last: the next update has to copy whatever optimizer state is still unwritten.
 func (p *partWriter) writeSlots(s *State, values int, slots [][]Chunk) error {
-	for i, chunks := range slots {
+	for n := range slots {
+		i := (n + 1) % len(slots)
+		chunks := slots[i]
 		for c := range chunks {
 			offset := c * chunkValues
 			size := min(chunkValues, values-offset)

@@ -8,7 +8,6 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -71,13 +70,4 @@ func (s *host) resume() error {
 		return err
 	}
 	return s.assign(deferred.assignment)
-}
-
-// initialModel returns a user program's model at version 0.
-func (s *host) initialModel() (*model.Model, error) {
-	start, err := modelspec.ReadStart(s.ctx, s.cfg.Store, s.spec.Config.Model.Layout)
-	if err != nil {
-		return nil, err
-	}
-	return s.spec.Model.BeginWith(start), nil
 }

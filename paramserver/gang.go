@@ -61,9 +61,11 @@ func (s *host) assign(a *weirv1.Assignment) error {
 		if old != nil { // Free the old partitions first, because the restore may need their memory.
 			err = s.closeLineage(old, next)
 			s.gang.Store(nil) // Only now, because a closing connection must find the partitions that may still write to its memory.
+			s.returnGarbage()
 		}
 		if err == nil {
 			next.partitions, err = s.load(next)
+			s.returnGarbage()
 		}
 	}
 	if errors.Is(err, checkpoint.ErrDamaged) || errors.Is(err, blob.ErrNotFound) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/training/warmstart"
@@ -22,19 +23,17 @@ import (
 
 // stateSource is the source of a lineage's initial state.
 type stateSource struct {
-	manifest   *checkpoint.Manifest // nil for version 0
-	start      *warmstart.Start     // nil without a warm start
-	initialize func(dst []float32, first int, seed uint64)
+	manifest *checkpoint.Manifest // nil for version 0
+	start    *warmstart.Start     // nil without a warm start
+	// initialize sets zeroed values, from offset first of the flat vector. The ranges must ascend.
+	initialize func(dst []float32, first int) error
+	stored     *modelspec.Start // from which initialize reads; nil for a built-in model
 }
 
 // load creates this server's partitions from the lineage's checkpoint or from the initial model. All listed copies load
 // the same state independently.
 func (s *host) load(g *gang) (map[uint32]*partition, error) {
-	from, err := s.stateSourceOf(g)
-	if err != nil {
-		return nil, err
-	}
-	shards, err := s.loadShards(g, from)
+	shards, err := s.loadShards(g)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +52,14 @@ func (s *host) load(g *gang) (map[uint32]*partition, error) {
 }
 
 // loadShards loads the listed copies on this server, indexed by partition. It reads a checkpoint on all CPUs.
-func (s *host) loadShards(g *gang, from stateSource) ([]*shard.Partition, error) {
+func (s *host) loadShards(g *gang) ([]*shard.Partition, error) {
+	from, err := s.stateSourceOf(g)
+	if from.stored != nil {
+		defer from.stored.Close()
+	}
+	if err != nil {
+		return nil, err
+	}
 	shards := make([]*shard.Partition, len(g.Partitions))
 	group := new(errgroup.Group)
 	group.SetLimit(1)
@@ -90,23 +96,28 @@ func (s *host) stateSourceOf(g *gang) (from stateSource, err error) {
 		return from, nil
 	}
 	if s.spec.Trees != nil {
-		return stateSource{initialize: func(dst []float32, _ int, _ uint64) { raw.Clear(dst) }}, nil
+		return stateSource{initialize: func([]float32, int) error { return nil }}, nil
 	}
-	from.initialize = s.spec.Division.Initialize
+	from.initialize = func(dst []float32, first int) error {
+		s.spec.Division.Initialize(dst, first, s.spec.Seed)
+		return nil
+	}
 	if s.spec.Config.Model.Program != nil {
-		initial, err := s.initialModel()
+		from.stored, err = modelspec.OpenStart(s.ctx, s.cfg.Store, s.spec.Config.Model.Layout)
 		if errors.Is(err, blob.ErrNotFound) {
 			return from, permanentError{errors.New(err.Error())} // Drop ErrNotFound, which would be reported as checkpoint damage.
 		} else if err != nil {
 			return from, err
 		}
-		from.initialize = initial.Initialize
+		from.initialize = from.stored.Read
 	}
 	if !s.warmStart.Exists() {
 		return from, nil
 	}
 	initial := make([]float32, s.spec.Model.NumParameters())
-	from.initialize(initial, 0, s.spec.Seed)
+	if err := from.initialize(initial, 0); err != nil {
+		return from, err
+	}
 	from.start, err = s.warmStart.Begin(s.ctx, &s.spec.Config, s.spec.Model, initial)
 	if errors.Is(err, warmstart.ErrIncompatible) || errors.Is(err, blob.ErrNotFound) || errors.Is(err, checkpoint.ErrDamaged) {
 		return from, permanentError{errors.New(err.Error())} // Drop the cause, which would be reported as damage to this job's checkpoint.
@@ -155,7 +166,9 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 		}
 	default:
 		parameters := make([]float32, end-first)
-		from.initialize(parameters, first, s.spec.Seed)
+		if err := from.initialize(parameters, first); err != nil {
+			return nil, err
+		}
 		state = shard.Initial(cfg, parameters)
 	}
 	loaded, err := shard.New(cfg, state)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training/server"
 )
@@ -37,6 +38,13 @@ func (s *host) watchMemory() error {
 		}
 	}
 	return nil
+}
+
+// returnGarbage frees what the partitions of a large model, or loading them, have left behind.
+func (s *host) returnGarbage() {
+	if s.spec.Model != nil {
+		raw.ReturnGarbage(4 * s.spec.Model.NumParameters())
+	}
 }
 
 // dropBackup frees one backup copy, if there is one.

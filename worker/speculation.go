@@ -10,6 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
@@ -150,6 +151,7 @@ func (sp *speculator) run(ctx context.Context) {
 		if err := sp.computeMissing(client, version, freeze, turn, adopted); err != nil && !errors.Is(err, paramserver.ErrGone) {
 			return
 		}
+		raw.ReturnGarbage(4 * sp.trainer.model.NumParameters())
 		sp.mu.Lock()
 		if sp.waiting && sp.version == version && sp.delay > 0 { // A worker that waited for room may yet become a straggler.
 			sp.turn++

@@ -102,24 +102,6 @@ func Read(ctx context.Context, store blob.Store, key string) (d Description, err
 	return d, nil
 }
 
-// ReadStart returns the initial parameters.
-func ReadStart(ctx context.Context, store blob.Store, l *model.Layout) ([]float32, error) {
-	content, err := store.Get(ctx, l.Start, maxStartBytes)
-	if err != nil {
-		return nil, fmt.Errorf("read the model's initial parameters: %w", err)
-	}
-	size := 0
-	for _, t := range l.Tensors {
-		size += t.Size()
-	}
-	if len(content) != 4*size {
-		return nil, fmt.Errorf("initial parameter size mismatch: the model definition requires %d bytes, got %d", 4*size, len(content))
-	}
-	values := make([]float32, size)
-	raw.Copy(raw.Bytes(values), content)
-	return values, nil
-}
-
 // ApplyTo updates config with the layout and embeddings of the description.
 func (d Description) ApplyTo(config *workflow.TrainConfig) {
 	program := *config.Model.Program
