@@ -68,25 +68,42 @@ func (l *loop) digestCheckpoint(version uint64) error {
 		return nil
 	}
 	if err == nil {
-		l.deliverDigest(l.taskCtx, version, tables)
+		l.deliverDigest(version, tables)
 	}
 	return err
 }
 
-// deliverDigest completes the checkpoint of the version in t.parameters in the background.
-func (t *trainer) deliverDigest(ctx context.Context, version uint64, tables []sparse.Digest) {
-	// Allocating costs more than copying, so reuse the buffer unless the previous digest is still using it.
-	var buffer []float32
-	if pooled := t.digestBuffer.Swap(nil); pooled != nil {
-		buffer = *pooled
+// maxCopiedParameters is the size up to which a model is copied for its digest. A larger one is hashed in place, while the
+// next step reads it: that step takes about as long, and a copy would cost as much memory as a replica's gradient.
+var maxCopiedParameters = 16 << 20
+
+// deliverDigest completes the checkpoint of the version in l.parameters in the background.
+func (l *loop) deliverDigest(version uint64, tables []sparse.Digest) {
+	parameters, a := l.parameters, l.assignment
+	release := func() { l.digestBuffer.Store(&parameters) }
+	if len(parameters) > maxCopiedParameters {
+		hashed := make(chan struct{})
+		l.hashed, release = hashed, func() { close(hashed) }
+	} else if pooled := l.digestBuffer.Swap(nil); pooled != nil { // Allocating costs more than copying.
+		parameters = raw.CloneInto(*pooled, parameters)
+	} else {
+		parameters = raw.Clone(parameters)
 	}
-	parameters, a := raw.CloneInto(buffer, t.parameters), t.assignment
-	t.reports.Go(func() {
-		digest := t.model.Digest(parameters, tables...)
-		t.digestBuffer.Store(&parameters)
+	l.reports.Go(func() {
+		digest := l.model.Digest(parameters, tables...)
+		release()
 		// An error means that the task is ending, which abandons the checkpoint.
-		_ = t.reportDigest(ctx, a, version, digest, false)
+		_ = l.reportDigest(l.taskCtx, a, version, digest, false)
 	})
+}
+
+// awaitHash waits until l.parameters may change.
+func (l *loop) awaitHash() {
+	if l.hashed != nil {
+		defer l.timeCheckpoint()()
+		<-l.hashed
+		l.hashed = nil
+	}
 }
 
 // reportDigest completes a checkpoint by reporting its digest, after storing all pending metrics (T1). best marks it as

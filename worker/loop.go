@@ -16,11 +16,12 @@ type loop struct {
 	*trainer
 	taskCtx    context.Context // for reports, which may outlive the loop
 	client     *paramserver.Client
-	assigned   []uint32    // the replicas, or shards of replicas, that this worker computes
-	isLead     bool        // It runs replica 0, and so reports for the job.
-	joined     uint64      // version at which the loop began
-	speculator *speculator // nil unless this worker can compute for others
-	overlap    *overlap    // nil unless gradients may be pushed while they are computed
+	assigned   []uint32      // the replicas, or shards of replicas, that this worker computes
+	isLead     bool          // It runs replica 0, and so reports for the job.
+	joined     uint64        // version at which the loop began
+	speculator *speculator   // nil unless this worker can compute for others
+	overlap    *overlap      // nil unless gradients may be pushed while they are computed
+	hashed     chan struct{} // unless it is nil or closed, a digest is reading the parameters
 }
 
 // trainingStep leads from the parameters of one version to those of the next.
@@ -116,6 +117,7 @@ func (l *loop) compute(ctx context.Context, job job, step *trainingStep) (err er
 		if err := l.decideCheckpoint(job, step); err != nil {
 			return err
 		}
+		l.awaitHash() // Its response overwrites parameters.
 		l.overlap.begin(step.version, step.freeze)
 		defer l.overlap.end()
 	}
@@ -137,6 +139,7 @@ func (l *loop) decideCheckpoint(job job, step *trainingStep) (err error) {
 
 // beginWait precedes the push of a step. While this worker waits for the others, it may compute their replicas too.
 func (l *loop) beginWait(step *trainingStep) {
+	l.awaitHash()
 	if step.freeze {
 		l.cfg.Faults.At(fault.CheckpointWished, step.version+1)
 	}

@@ -219,6 +219,7 @@ func (t *trainer) join(ctx, taskCtx context.Context, assigned []uint32, spec *sp
 	l := &loop{trainer: t, taskCtx: taskCtx, client: client, assigned: assigned, isLead: assigned[0] == 0, speculator: spec}
 	job, leave := l.newJob(ctx)
 	defer leave()
+	defer l.awaitHash()
 	return l.run(ctx, job)
 }
 
