@@ -1,6 +1,8 @@
 package paramserver
 
 import (
+	"os"
+
 	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/internal/transport/wire"
 )
@@ -12,7 +14,7 @@ type vectors struct{ memory *shm.Memory }
 // including rows, are zero-copy with servers on this machine. Such a gradient must not change until Step returns, so it
 // cannot be used with Contribute. Vectors must be called before any other method, if at all.
 func (c *Client) Vectors(lengths ...int) [][]float32 {
-	const page = 4096 // Each vector starts on a new page.
+	page := os.Getpagesize() // Each vector starts on a new page, so that it can be mapped alone.
 	size := func(length int) int { return (4*length + page - 1) &^ (page - 1) }
 	total := 0
 	for _, n := range lengths {

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
+	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/codec"
@@ -145,6 +146,7 @@ type replica struct {
 	index     int
 	shard     int               // shard whose gradient this is; 0 unless the model is sharded
 	seat      *paramserver.Seat // endpoint for exchanging activations; nil unless the model is sharded
+	memory    *shm.Memory       // that holds the gradient and the worker's parameters; nil if they are private
 	workspace *model.Workspace
 	records   []int
 	current   loadedBatch

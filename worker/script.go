@@ -31,9 +31,12 @@ type script struct {
 	joined    bool
 	startedAt time.Time
 	gradients uint64 // how many it has submitted
-	// If hasGradient is set, the shared memory holds the gradient of this training step.
+	// lent locates the worker's buffers that the script uses, and is zero while it uses its own memory.
+	lent lentBuffers
+	// If hasGradient is set, the script has submitted the gradient of this training step.
 	step        uint64
 	hasGradient bool
+	consumed    bool        // The worker may have added other gradients to the lent buffer.
 	hasLoss     atomic.Bool // The latest gradient came with a loss.
 	done        bool        // The script has left its last training loop.
 }
@@ -53,6 +56,8 @@ type scriptRequest struct {
 	Reserved int `json:"reserved"`
 	// Numerics is the numerics class of a script that computes on a GPU.
 	Numerics string `json:"numerics"`
+	// Shares means that the script can use the worker's buffers; see scriptResponse. It is not part of the public protocol.
+	Shares bool `json:"shares"`
 	// For "step": sums over the gradient's records. The loss is optional.
 	Records int      `json:"records"`
 	Loss    *float64 `json:"loss"`
@@ -60,6 +65,24 @@ type scriptRequest struct {
 	Control *optim.Control `json:"control"`
 	// Loading is the time in seconds that the script waited for this step's data, if it knows that.
 	Loading float64 `json:"loading"`
+}
+
+// scriptResponse is one JSON line sent to a script.
+type scriptResponse struct {
+	Version uint64 `json:"version"`
+	Stop    uint64 `json:"stop,omitempty"`
+	// Shared replaces the regions of "join" until the next response. The values that Control writes stay in the script's memory.
+	Shared lentBuffers `json:"shared,omitzero"`
+	// Again asks for the pending "step" once more, because the worker has used up the buffer that held its gradient.
+	Again bool `json:"again,omitempty"`
+}
+
+// lentBuffers locates the parameters and one replica's gradient in the memory that the worker shares with local servers.
+type lentBuffers struct {
+	Path     string `json:"path"`
+	File     uint64 `json:"file"` // distinguishes files that have had the same path
+	Values   int    `json:"values"`
+	Gradient int    `json:"gradient"`
 }
 
 // scriptMemory is the size of the memory that a script shares with its worker. Pages are allocated only when written.
@@ -71,6 +94,7 @@ func (s *scriptPool) start(replica int) (*script, error) {
 		return nil, fmt.Errorf("allocate shared memory for the script: %w", err)
 	}
 	environment := append(slices.Clone(s.environment), "WEIR_RANK="+strconv.Itoa(replica), "WEIR_INTERRUPTED="+s.interruptedFile(replica))
+	environment = append(environment, "WEIR_MEMORY="+memory.Path())              // A script that can open it can open the worker's buffers too.
 	_ = s.user.Do(func() error { return os.Remove(s.interruptedFile(replica)) }) // It exists only if the previous script was interrupted.
 	if replica == 0 {
 		environment = append(environment, "WEIR_OUTPUTS="+s.outputsFile(), "WEIR_NOTES="+s.notesFile())
@@ -111,18 +135,32 @@ func (s *scriptPool) leastUsedGPU() int {
 	return slices.Index(scripts, slices.Min(scripts))
 }
 
-// sendVersion responds to a script with the parameters of a version.
-func (s *scriptPool) sendVersion(p *script, version uint64, parameters []float32) error {
-	raw.Copy(p.values(), parameters)
-	p.hasGradient = false
-	response := map[string]uint64{"version": version}
-	if s.stop > 0 {
-		response["stop"] = s.stop
+// respond sends the script of replica r the parameters of a version. They must not change until its next request.
+func (s *scriptPool) respond(p *script, r *replica, response scriptResponse, parameters []float32) error {
+	if response.Stop = s.stop; p.request.Shares {
+		response.Shared = buffersOf(r, parameters)
 	}
+	if response.Shared == (lentBuffers{}) {
+		raw.Copy(p.values(), parameters)
+	} else if p.lent == (lentBuffers{}) {
+		p.memory.Discard()
+	}
+	p.lent, p.hasGradient, p.consumed = response.Shared, false, false
 	if err := p.process.Send(response); err != nil {
 		return s.scriptError(p, err)
 	}
 	return nil
+}
+
+// buffersOf returns where a script finds the parameters and a replica's gradient. The result is zero if they are private,
+// as those of a speculator are.
+func buffersOf(r *replica, parameters []float32) lentBuffers {
+	valuesAt, hasValues := r.memory.Offset(raw.Bytes(parameters))
+	gradientAt, hasGradient := r.memory.Offset(raw.Bytes(r.gradient))
+	if !hasValues || !hasGradient {
+		return lentBuffers{}
+	}
+	return lentBuffers{Path: r.memory.Path(), File: r.memory.FileID(), Values: valuesAt, Gradient: gradientAt}
 }
 
 // exitSuccess is the exit description of a process that succeeded.

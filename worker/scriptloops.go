@@ -92,7 +92,7 @@ func (j *scriptJob) followLoops(ctx context.Context, version uint64) error {
 	var group errgroup.Group
 	for i, r := range j.set.replicas {
 		group.Go(func() (err error) {
-			ends[i], err = j.scripts.loopEnd(r.index, version, j.parameters)
+			ends[i], err = j.scripts.loopEnd(r, version, j.parameters)
 			return err
 		})
 	}
@@ -137,15 +137,15 @@ func (j *scriptJob) commitLoop(ctx context.Context, version uint64) error {
 
 // loopEnd sends a version to the script of a replica, and returns the version at which its current loop ends. That is
 // version itself if the script has exited.
-func (s *scriptPool) loopEnd(replica int, version uint64, parameters []float32) (uint64, error) {
-	p, err := s.scriptFor(replica)
+func (s *scriptPool) loopEnd(r *replica, version uint64, parameters []float32) (uint64, error) {
+	p, err := s.scriptFor(r.index)
 	if err == nil && p.done && uint64(p.request.Steps) == version {
 		return version, nil
 	}
 	if IsPermanent(err) {
 		return 0, err
 	}
-	switch p, err = s.awaitGradient(replica, version, parameters); {
+	switch p, err = s.awaitGradient(r, version, parameters); {
 	case err == nil:
 	case !errors.Is(err, errScriptExited) || uint64(p.request.Steps) > version:
 		return 0, err

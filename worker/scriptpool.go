@@ -288,14 +288,17 @@ const maxScriptCrashes = 3
 
 // gradient implements gradientSource.
 func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) error {
-	p, err := s.awaitGradient(r.index, t, parameters)
+	p, err := s.awaitGradient(r, t, parameters)
 	if err != nil {
 		return err
 	}
 	if p.gradients++; bits.OnesCount64(p.gradients) == 1 { // The peak grows in the first steps, and reading it is costly.
 		s.reportFootprint(p, 0)
 	}
-	raw.Copy(r.gradient, p.gradient())
+	if p.lent == (lentBuffers{}) {
+		raw.Copy(r.gradient, p.gradient())
+	}
+	p.consumed = true
 	r.loss, r.count, r.control = 0, p.request.Records, p.request.Control
 	if r.index == 0 {
 		s.rates.record(t+1, r.control)
@@ -308,10 +311,10 @@ func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) error 
 
 // awaitGradient returns the script of a replica once it has submitted the gradient of training step t. It restarts a
 // script that was killed. If the error wraps errScriptExited, it also returns the script.
-func (s *scriptPool) awaitGradient(replica int, t uint64, parameters []float32) (p *script, err error) {
+func (s *scriptPool) awaitGradient(r *replica, t uint64, parameters []float32) (p *script, err error) {
 	start := time.Now()
 	for crashes := range maxScriptCrashes {
-		if p, err = s.fetchGradient(replica, t, parameters); crashes > 0 {
+		if p, err = s.fetchGradient(r, t, parameters); crashes > 0 {
 			s.restartTime.Store(int64(time.Since(start)))
 		}
 		if errors.Is(err, errScriptExited) && p != nil && uint64(p.request.Steps) < t {
@@ -321,7 +324,7 @@ func (s *scriptPool) awaitGradient(replica int, t uint64, parameters []float32) 
 		if err == nil || IsPermanent(err) || s.ctx.Err() != nil {
 			return p, err
 		}
-		s.stopScript(replica)
+		s.stopScript(r.index)
 	}
 	return nil, err
 }
@@ -346,21 +349,30 @@ func (s *scriptPool) stopScript(replica int) {
 	}
 }
 
-func (s *scriptPool) fetchGradient(replica int, t uint64, parameters []float32) (*script, error) {
-	p, err := s.scriptFor(replica)
+func (s *scriptPool) fetchGradient(r *replica, t uint64, parameters []float32) (*script, error) {
+	p, err := s.scriptFor(r.index)
 	// After a rollback, a script cannot return to a loop that it has left.
 	if err == nil && (p.done || t < p.step && p.request.Steps > s.loop.Steps) {
-		s.stopScript(replica)
-		p, err = s.scriptFor(replica)
+		s.stopScript(r.index)
+		p, err = s.scriptFor(r.index)
 	}
-	if err != nil || p.hasGradient && p.step == t { // The script has submitted this gradient and awaits the next version.
+	if err != nil {
 		return p, err
 	}
-	if err := s.sendVersion(p, t, parameters); err != nil {
+	isSubmitted := p.hasGradient && p.step == t // The script awaits the next version.
+	if isSubmitted && (p.lent == lentBuffers{} || !p.consumed && p.lent == buffersOf(r, parameters)) {
+		return p, nil
+	}
+	control := p.request.Control
+	if err := s.respond(p, r, scriptResponse{Version: t, Again: isSubmitted}, parameters); err != nil {
 		return nil, err
 	}
 	if err := s.receive(p); err != nil {
 		return p, err
+	}
+	if isSubmitted { // Only the gradient is new. The values that the control writes were copied the first time.
+		p.request.Control, p.hasGradient = control, true
+		return p, nil
 	}
 	if p.request.Verb != "step" || p.request.Records < 0 {
 		return nil, Permanent(fmt.Errorf("%s sent %q in training step %d, expected a gradient", p.title(), p.request.Verb, t))
@@ -391,7 +403,7 @@ func (s *scriptPool) finish(replicas []*replica, version uint64, parameters []fl
 		if p.done {
 			continue
 		}
-		if err := s.sendVersion(p, version, parameters); err != nil {
+		if err := s.respond(p, r, scriptResponse{Version: version}, parameters); err != nil {
 			return nil, err
 		}
 		p.done = true

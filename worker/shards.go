@@ -63,6 +63,9 @@ func (t *trainer) allocate(client *paramserver.Client, assigned []uint32) *repli
 	for i, buffer := range vectors[1+len(assigned) : numDense] {
 		s.replicas[i].current.batch.Features = buffer[:0]
 	}
+	for _, r := range s.replicas {
+		r.memory = client.SharedMemory()
+	}
 	s.useRowBuffers(vectors[numDense:])
 	return s
 }

@@ -5,22 +5,23 @@ docs/reference/plugins.md describes the protocol and the shared memory.
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 import json
 import math
 import mmap
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TextIO
 
 import numpy as np
 
 from weir.optimizers import Optimizer, Values
+from weir.replica.window import Window
 
 # File descriptors in a replicate step: responses from the worker, requests to it, and the shared memory.
 RESPONSES, REQUESTS, MEMORY = 3, 4, 5
-PAGE = 4096
 AVERAGE_RATE = 0.1  # The servers move a running average by this fraction of the mean distance that the replicas send.
 CONTROL_EDITION = 3
 EXTEND_EDITION = 4
@@ -44,18 +45,26 @@ class Gang:
     rank: int
     size: int
     version: int  # the parameter version, which is the number of completed steps
-    values: Values  # all tensors, concatenated
+    values: Values  # all tensors of the current version, concatenated
     gradient: Values
+    writes: Values  # where the values go that a step's control overwrites; possibly the same memory as values
+    scratch: Values | None = None  # a copy-on-write view of values, whose changes the next version discards
+    # Writes the gradient of the pending step again. If it is set before join, values and gradient may be the worker's own buffers.
+    rewrite: Callable[[], None] | None = None
     stop: float = math.inf  # the step at which successive halving pauses the job, ending the loop early
     numerics = ""  # the numerics class of the GPU that computes the gradients, on which all replicas must agree
     loading = 0.0  # seconds that the current step has waited for its batch
     controls = True  # whether step accepts a control message; false in editions 1 and 2
     extensible = True  # whether extend may be called; false before edition 4
 
-    def join(self, tensors: Sequence[Tensor], start: Values, optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
+    def allocate(self, size: int) -> Values:
+        """Create the vectors, and return the zeros that the caller replaces with the initial values before `join`."""
+        raise NotImplementedError
+
+    def join(self, tensors: Sequence[Tensor], optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
         """Join the job at its current step and adopt its parameters. The first replica to join supplies the initial values.
 
-        The last `averages` values of the tensors are running averages. The rest of `start` is reserved for the loop's
+        The last `averages` values of the tensors are running averages. The rest of the vector is reserved for the loop's
         state.
         """
         raise NotImplementedError
@@ -74,8 +83,13 @@ class LocalGang(Gang):
     def __init__(self) -> None:
         self.rank, self.size, self.version = 0, 1, 0
 
-    def join(self, tensors: Sequence[Tensor], start: Values, optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
-        self.version, self.values, self.gradient = 0, start, np.zeros_like(start)
+    def allocate(self, size: int) -> Values:
+        self.values = self.writes = np.zeros(size, np.float32)
+        self.gradient = np.zeros(size, np.float32)
+        return self.writes
+
+    def join(self, tensors: Sequence[Tensor], optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
+        self.version = 0
         ends = [0, *itertools.accumulate(tensor.size for tensor in tensors)]
         self._trained = ends[-1] - averages
         self._tensors = [
@@ -108,15 +122,20 @@ class ClusterGang(Gang):
         self._responses: TextIO = os.fdopen(RESPONSES, encoding="utf-8")
         self._requests: TextIO = os.fdopen(REQUESTS, "w", encoding="utf-8", buffering=1)
         os.set_inheritable(REQUESTS, False)  # The worker learns from the end of this pipe that the script has exited.
+        self._descriptor, self._offset = MEMORY, 0  # of the current version
+        self._location: dict[str, Any] | None = {}  # the latest argument of _select
 
-    def join(self, tensors: Sequence[Tensor], start: Values, optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
+    def allocate(self, size: int) -> Values:
         if hasattr(self, "values"):
             raise RuntimeError("a second optimizer began a training loop; use one optimizer with several parameter groups, or two steps")
-        gradient_offset = -(-start.nbytes // PAGE) * PAGE  # The gradient starts on a page boundary.
-        memory = mmap.mmap(MEMORY, gradient_offset + start.nbytes)
-        self.values = np.frombuffer(memory, np.float32, start.size)
-        self.gradient = np.frombuffer(memory, np.float32, start.size, gradient_offset)
-        self.values[:] = start
+        self._values, self._gradient, self._scratch = Window(size), Window(size), Window(size)
+        self.values, self.gradient, self.scratch = self._values.values, self._gradient.values, self._scratch.values
+        self.writes = np.frombuffer(mmap.mmap(MEMORY, 4 * size), np.float32)
+        self._gradient_offset = -(-4 * size // mmap.PAGESIZE) * mmap.PAGESIZE
+        self._select(None)
+        return self.writes
+
+    def join(self, tensors: Sequence[Tensor], optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
         response = self._request(
             "join",
             tensors=[{"name": tensor.name, "shape": tensor.shape} for tensor in tensors],
@@ -124,18 +143,23 @@ class ClusterGang(Gang):
             steps=steps,
             averages=averages,
             numerics=self.numerics,
-            reserved=start.size - sum(tensor.size for tensor in tensors),
-            values={"offset": 0, "bytes": start.nbytes},
-            gradient={"offset": gradient_offset, "bytes": start.nbytes},
+            reserved=self.values.size - sum(tensor.size for tensor in tensors),
+            values={"offset": 0, "bytes": self.values.nbytes},
+            gradient={"offset": self._gradient_offset, "bytes": self.values.nbytes},
+            shares=self.rewrite is not None and _can_open_worker(),
         )
         self.version, self.stop = response["version"], response.get("stop", math.inf)
+        if self.rewrite:
+            os.register_at_fork(before=self._scratch.detach)  # A child keeps the parameters that it was forked with.
 
     def extend(self, steps: int) -> None:
         self._requests.write(json.dumps({"verb": "extend", "steps": steps}) + "\n")
 
     def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
         loading, self.loading = self.loading, 0.0
-        response = self._request("step", records=records, loss=loss if math.isfinite(loss) else None, control=control, loading=loading)
+        request = {"records": records, "loss": loss if math.isfinite(loss) else None, "control": control, "loading": loading}
+        while (response := self._request("step", **request)).get("again") and self.rewrite:
+            self.rewrite()
         self.version = response["version"]
 
     def _request(self, verb: str, **content: Any) -> dict[str, Any]:
@@ -146,7 +170,30 @@ class ClusterGang(Gang):
         response: dict[str, Any] = json.loads(line)
         if "error" in response:
             raise RuntimeError(response["error"])
+        self._select(response.get("shared"))
+        self._scratch.show(self._descriptor, self._offset, private=True)
         return response
+
+    def _select(self, shared: dict[str, Any] | None) -> None:
+        """Use the worker's buffers for the values and the gradient, or this script's own if `shared` is None."""
+        if shared == self._location:
+            return
+        if self._descriptor != MEMORY:
+            os.close(self._descriptor)
+        self._location = shared
+        if shared is None:
+            self._descriptor, self._offset, gradient_offset = MEMORY, 0, self._gradient_offset
+        else:
+            self._descriptor, self._offset, gradient_offset = os.open(shared["path"], os.O_RDWR), shared["values"], shared["gradient"]
+        self._values.show(self._descriptor, self._offset)
+        self._gradient.show(self._descriptor, gradient_offset)
+
+
+def _can_open_worker() -> bool:
+    """Report whether this process can open the worker's files. It cannot if it runs as another user."""
+    with contextlib.suppress(KeyError, OSError):
+        return os.path.samestat(os.stat(os.environ["WEIR_MEMORY"]), os.fstat(MEMORY))
+    return False
 
 
 _gang: Gang | None = None

@@ -148,8 +148,9 @@ class KeyValue:
         if not self._initial:
             raise RuntimeError("kv.steps: no keys are initialized; call kv.init first")
         self._initial = dict(sorted(self._initial.items()))
-        start = np.concatenate([value.reshape(-1) for value in self._initial.values()])
-        self._gang.join([Tensor(name, value.shape) for name, value in self._initial.items()], start, self._optimizer, steps)
+        start = [value.reshape(-1) for value in self._initial.values()]
+        np.concatenate(start, out=self._gang.allocate(sum(value.size for value in start)))
+        self._gang.join([Tensor(name, value.shape) for name, value in self._initial.items()], self._optimizer, steps)
         self._clear()
         first = 0
         for name, value in self._initial.items():

@@ -370,12 +370,11 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._state = state.State(self._parameters, modules, self._module is not None, kept)
         if self._gang.controls:
             self._first_state = self._state.dump(self.param_groups, 0)
-            self._vector = Vector(
-                self._gang, self._parameters, self._state.averages, FLAGS + state.capacity(self._first_state), self._spec, steps
-            )
+            reserved = FLAGS + state.capacity(self._first_state)
+            self._vector = Vector(self._gang, self._parameters, self._state.averages, reserved, self._spec, steps, self._rewrite)
             self._needs_restore = isinstance(self._gang, ClusterGang) and self._gang.version > 0
         else:
-            self._vector = Vector(self._gang, self._parameters, {}, 0, self._spec, steps)
+            self._vector = Vector(self._gang, self._parameters, {}, 0, self._spec, steps, self._rewrite)
             if self._kept or self._state.averages:
                 self._notes.add(Note.EDITION)
         self._vector.read()
@@ -458,7 +457,9 @@ class DistributedOptimizer(torch.optim.Optimizer):
     def _exchange(self, records: int, loss: float) -> None:
         """Send this replica's gradient and read the updated parameters."""
         vector, control, expected = self._vector, self._control(), self._gang.version + 1
+        self._records = records
         complete = vector.write_gradients(records)
+        vector.keep_aliases()
         if not self._gang.controls:
             self._gang.step(records, loss)
             vector.read()
@@ -480,7 +481,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             self._notes.add(Note.NONDETERMINISTIC)
         self._notes.send(vector.flag_distances)
         if self.rank == 0:
-            control["writes"] = [*writes, {"first": vector.state_first, "count": state.encode(local_state, vector.state)}]
+            control["writes"] = [*writes, {"first": vector.state_first, "count": state.encode(local_state, vector.new_state)}]
         self._gang.step(records, loss, control if self.rank == 0 else {"absent": control["absent"]})
         vector.read()
         self._notes.receive(vector.flags)
@@ -489,6 +490,12 @@ class DistributedOptimizer(torch.optim.Optimizer):
             self._state.adopt(stored)
             if not state.agree(stored, local_state):
                 self._notes.add(Note.DISAGREEMENT)
+
+    def _rewrite(self) -> None:
+        """Write the gradient of the pending step again, because the worker has replaced its buffers."""
+        self._vector.write_gradients(self._records)
+        if self._gang.controls:
+            self._notes.send(self._vector.flag_distances)
 
     def _restore(self) -> None:
         """Restore the state of the current version."""

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync/atomic"
 )
 
 // ErrUnsupported is returned on platforms without shared memory. Callers then send the data over the socket.
@@ -14,9 +15,13 @@ var ErrUnsupported = errors.New("shared memory is not supported on this platform
 
 // Memory is a shared memory segment, mapped into this process until Close.
 type Memory struct {
-	bytes []byte
-	file  *os.File // nil in the receiving process
+	bytes  []byte
+	file   *os.File // nil in the receiving process
+	fileID uint64
 }
+
+// numFiles counts the files that this process has created.
+var numFiles atomic.Uint64
 
 // Bytes returns the mapped memory, which must not be accessed after Close. Pages are allocated on first write, so the
 // size may be generous.
@@ -28,3 +33,6 @@ func (m *Memory) File() *os.File { return m.file }
 // Path returns a path that other processes of the same user can open to map the memory, while this process keeps it
 // open. It works only on Linux.
 func (m *Memory) Path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), m.file.Fd()) }
+
+// FileID identifies the file at Path within this process. Unlike a descriptor, it is never reused. Renew changes it.
+func (m *Memory) FileID() uint64 { return m.fileID }

@@ -48,8 +48,14 @@ func (m *Memory) Renew() error {
 		return errors.Join(fmt.Errorf("renew shared memory of %d bytes: %w", len(m.bytes), err), file.Close())
 	}
 	old := m.file
-	m.file = file
+	m.file, m.fileID = file, numFiles.Add(1)
 	return old.Close()
+}
+
+// Discard frees all pages of a segment that this process has created. The content is then undefined.
+func (m *Memory) Discard() {
+	// On failure the pages merely stay allocated.
+	_ = unix.Fallocate(int(m.file.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 0, int64(len(m.bytes)))
 }
 
 // newFile creates a sealed memfd of the given size.
@@ -72,7 +78,7 @@ func newFile(size int) (*os.File, error) {
 func newMemory(file *os.File, size int) (*Memory, error) {
 	m, err := mapFile(file, size)
 	if err == nil {
-		m.file = file
+		m.file, m.fileID = file, numFiles.Add(1)
 	}
 	return m, err
 }

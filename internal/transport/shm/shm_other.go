@@ -52,3 +52,6 @@ func (m *Memory) Close() error {
 
 // Renew does nothing.
 func (m *Memory) Renew() error { return nil }
+
+// Discard does nothing.
+func (m *Memory) Discard() {}

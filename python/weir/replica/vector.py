@@ -1,17 +1,20 @@
-"""Copy a replica's tensors to and from its gang's flat parameter vector."""
+"""Connect a replica's tensors to its gang's flat parameter vector."""
 
 from __future__ import annotations
 
 import ctypes
+import itertools
 import zlib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 import numpy as np
 import torch
 
 from weir.gang import AVERAGE_RATE, Gang, Tensor
+from weir.optimizers import Values
 from weir.replica import state
+from weir.replica.binding import Binding, is_plain
 from weir.replica.notes import FLAGS
 
 _memcmp = ctypes.CDLL(None).memcmp  # several times faster than torch.equal
@@ -29,72 +32,83 @@ class Vector:
         reserved: int,
         optimizer: Mapping[str, Any],
         steps: int,
+        rewrite: Callable[[], None],
     ) -> None:
-        """Join the gang. `reserved` is the number of values that follow the tensors."""
+        """Join the gang. `reserved` is the number of values that follow the tensors, and `rewrite` is as in `Gang`."""
         self._trained, self._averages = list(trained.values()), list(averages.values())
         tensors = [*trained.items(), *((name, member.tensor) for name, member in averages.items())]
-        start = torch.cat(
-            [*(tensor.detach().reshape(-1).float().cpu() for _, tensor in tensors), torch.zeros(reserved, dtype=torch.float32)]
-        )
         shapes = [Tensor(name, tuple(tensor.shape)) for name, tensor in tensors]
-        gang.join(shapes, start.numpy(), optimizer, steps, sum(shape.size for shape in shapes[len(trained) :]))
+        *self._firsts, end = itertools.accumulate((shape.size for shape in shapes), initial=0)
+
+        def split(flat: Values) -> list[torch.Tensor]:
+            return [torch.from_numpy(flat[first:][: s.size].reshape(s.shape)) for first, s in zip(self._firsts, shapes, strict=True)]
+
+        self._writes = split(gang.allocate(end + reserved))
+        for start, (_, tensor) in zip(self._writes, tensors, strict=True):
+            start.copy_(tensor.detach())
+        gang.rewrite = rewrite
+        gang.join(shapes, optimizer, steps, sum(shape.size for shape in shapes[len(trained) :]))
         self.values, self._gradient = gang.values, gang.gradient
-        self._views: list[tuple[int, torch.Tensor, torch.Tensor]] = []  # each tensor's offset, values and gradient
-        self._as_read: dict[int, torch.Tensor] = {}  # by offset, a copy of each parameter that is on a device
-        first = 0
-        for shape in shapes:
-            values, gradient = (
-                torch.from_numpy(flat[first : first + shape.size]).reshape(shape.shape) for flat in (gang.values, gang.gradient)
-            )
-            self._views.append((first, values, gradient))
-            first += shape.size
-        self.flags, self.flag_distances = gang.values[first:][:FLAGS], gang.gradient[first:][:FLAGS]
-        self.state, self.state_first = gang.values[first + FLAGS :], first + FLAGS
+        self._values, self._gradients = split(gang.values), split(gang.gradient)
+        self._binding = Binding(zip(self._trained, [] if gang.scratch is None else split(gang.scratch), strict=False))
+        self._as_read: dict[int, torch.Tensor] = {}  # by position, a copy of each parameter that is on a device
+        self._distances = gang.gradient[end:]
+        self.flags, self.flag_distances = gang.values[end:][:FLAGS], gang.gradient[end:][:FLAGS]
+        self.state, self.new_state, self.state_first = gang.values[end + FLAGS :], gang.writes[end + FLAGS :], end + FLAGS
 
     def read(self) -> None:
         """Set all tensors to the values of the current version."""
-        for parameter, (first, values, _) in zip(self._trained, self._views, strict=False):
+        self._binding.restore_released()
+        for position, (parameter, values) in enumerate(zip(self._trained, self._values, strict=False)):
+            if self._binding.holds(parameter):
+                torch.autograd.graph.increment_version(parameter)
+                continue
             parameter.copy_(values)
             if not parameter.is_cpu:
-                self._as_read[first] = parameter.detach().clone()
-        for member, (_, values, _) in zip(self._averages, self._views[len(self._trained) :], strict=True):
+                self._as_read[position] = parameter.detach().clone()
+        for member, values in zip(self._averages, self._values[len(self._trained) :], strict=True):
             if member.tensor is not None and member.tensor.shape == values.shape:
                 member.tensor.copy_(values)
 
+    def keep_aliases(self) -> None:
+        """Prepare for the arrival of the next version, which must change no tensor but the parameters."""
+        self._binding.keep_released()
+
     def write_gradients(self, records: int) -> bool:
         """Write the gradients and the distances of the averages, summed over the records. Return False if a buffer was resized."""
-        complete = True
-        for parameter, (_, _, gradient) in zip(self._trained, self._views, strict=False):
+        complete, trained = True, len(self._trained)
+        for parameter, gradient in zip(self._trained, self._gradients, strict=False):
             if parameter.grad is None:
                 gradient.zero_()
             else:
                 gradient.copy_(parameter.grad.to_dense())
-        for member, (_, values, distance) in zip(self._averages, self._views[len(self._trained) :], strict=True):
+        for member, values, distance in zip(self._averages, self._values[trained:], self._gradients[trained:], strict=True):
             if member.tensor is not None and member.tensor.shape == values.shape:
                 torch.sub(values, member.tensor.to(values), out=distance).div_(AVERAGE_RATE)
             else:
                 distance.zero_()
                 complete = False
+        self._distances[:] = 0  # The worker adds other replicas' gradients to this buffer.
         if records != 1:
             self._gradient *= np.float32(records)
         return complete
 
     def take_writes(self) -> tuple[list[dict[str, int]], int]:
-        """Copy the script's writes to parameters since `read` into the values. Return the ranges and their checksum.
+        """Pass the script's writes to parameters since `read` on to the gang. Return the ranges and their checksum.
 
         Writes through .data do not change a tensor's _version, so the values are compared.
         """
         writes, checksum = [], 0
-        for parameter, (first, values, _) in zip(self._trained, self._views, strict=False):
-            if _is_copy(parameter, values) or _is_equal(parameter, self._as_read.get(first)):
+        for position, (parameter, values) in enumerate(zip(self._trained, self._values, strict=False)):
+            if _is_copy(parameter, values) or _is_equal(parameter, self._as_read.get(position)):
                 continue
             current = parameter.detach().cpu()
             expected = values.to(current.dtype)
             if not torch.equal(current, expected):
                 # Unchanged elements keep their float32 precision.
-                values.copy_(torch.where(current == expected, values, current.float()))
-                writes.append({"first": first, "count": values.numel()})
-                checksum = zlib.crc32(values.numpy().tobytes(), checksum)
+                written = self._writes[position].copy_(torch.where(current == expected, values, current.float()))
+                writes.append({"first": self._firsts[position], "count": values.numel()})
+                checksum = zlib.crc32(written.numpy().tobytes(), checksum)
         return writes, checksum
 
 
@@ -105,5 +119,4 @@ def _is_equal(tensor: torch.Tensor, other: torch.Tensor | None) -> bool:
 
 def _is_copy(tensor: torch.Tensor, values: torch.Tensor) -> bool:
     """Report whether a tensor is a plain parameter in host memory with the same bytes as values."""
-    plain = type(tensor) is torch.nn.Parameter and tensor.is_cpu and tensor.dtype is torch.float32 and tensor.is_contiguous()
-    return plain and tensor.nbytes == values.nbytes and not _memcmp(tensor.data_ptr(), values.data_ptr(), values.nbytes)
+    return is_plain(tensor) and tensor.nbytes == values.nbytes and not _memcmp(tensor.data_ptr(), values.data_ptr(), values.nbytes)

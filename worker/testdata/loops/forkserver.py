@@ -22,7 +22,7 @@ def serve(path: str) -> None:
 
     torch.set_num_threads(1)
     torch.optim.SGD([torch.zeros(1)]).step()  # The first optimizer step triggers more imports.
-    for module in "train", "checks", "devices", "routed":
+    for module in "train", "checks", "devices", "routed", "sharing":
         importlib.import_module(module)
     gc.freeze()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
