@@ -42,6 +42,8 @@ type Description struct {
 	Labels, NumberLabels []string
 	// Positives replaces Label for data in which every record is a positive example; see model.Schema.Positives.
 	Positives bool
+	// Unlabeled is model.Schema.Unlabeled. It requires Positives.
+	Unlabeled bool
 	// Predict is the kind of label: "class" or "number". The default is a class, but then a label with many distinct
 	// numbers is an error.
 	Predict string
@@ -540,7 +542,7 @@ func (s *splitter) schema() model.Schema {
 	case s.Labels != nil:
 		s.addTasks(&schema)
 	case s.Positives:
-		schema.Positives, schema.Target = true, &model.Feature{Scale: 1}
+		schema.Positives, schema.Unlabeled, schema.Target = true, s.Unlabeled, &model.Feature{Scale: 1}
 	case s.Predict == "number":
 		schema.Target = new(s.feature(s.Label, len(s.features)))
 	case s.Classes != nil:

@@ -26,7 +26,7 @@ const (
 func (m *Model) comparisonMetrics() []string {
 	hasGroups := m.classes == 2 && (m.group >= 0 || m.hasGroups)
 	switch {
-	case m.tasks != nil:
+	case m.tasks != nil, m.ownLoss:
 		return []string{TotalLoss}
 	case m.loss.metrics == regressionMetrics && m.regressionLoss.Metric != "":
 		return []string{m.regressionLoss.Metric, RMSE}

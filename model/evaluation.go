@@ -17,7 +17,7 @@ type Evaluation struct {
 	model     *Model
 	workspace *Workspace
 	records   int
-	weight    float64 // of all records
+	weight    float64 // of all records, or their tokens
 	loss      float64
 	correct   float64 // weight of the records whose class is predicted
 	classes   []int32 // predicted for the current batch
@@ -80,9 +80,12 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 	if err != nil {
 		return err
 	}
-	if e.model.tasks != nil {
+	switch {
+	case e.model.ownLoss:
+		e.addOwnLosses(outputs)
+	case e.model.tasks != nil:
 		e.addTasks(b, outputs)
-	} else {
+	default:
 		e.addOutputs(b, outputs)
 	}
 	return nil
@@ -246,12 +249,20 @@ func predictClass(outputs []float32) (class int, margin float32) {
 //	poisson_deviance   for the poisson loss: mean Poisson deviance, unless a label is negative
 //	tweedie_deviance   likewise for the tweedie loss, at the model's variance power
 //
-// Any model with categories also has
+// A module that returns its own loss has only
+//
+//	loss               mean over the tokens
+//	perplexity         exp(loss), unless that overflows
+//
+// Any other model with categories also has
 //
 //	unknown_share      fraction of categorical values that were not seen in training
 func (e *Evaluation) Metrics() map[string]float64 {
 	if e.weight == 0 {
 		return nil
+	}
+	if e.model.ownLoss {
+		return e.ownLossMetrics()
 	}
 	if e.model.tasks != nil {
 		return e.taskMetrics()

@@ -62,6 +62,7 @@ type Model struct {
 	base        Base             // frozen tensors of a program
 	towers      *Towers          // nil unless the model has a catalog
 	isTower     bool             // the outputs are a vector
+	ownLoss     bool             // see Schema.Unlabeled
 	readsGroups bool             // see Layout.Groups
 	rowWidth    int              // largest dimension of the embeddings
 	processing  *Processing      // nil unless the model is a module with the method prepare or finish
@@ -91,13 +92,16 @@ func New(spec Spec, schema Schema) (*Model, error) {
 	if err := schema.checkElapsed(spec); err != nil {
 		return nil, err
 	}
+	if schema.Unlabeled && (spec.Program == nil || spec.Class == "" || spec.Catalog != nil) {
+		return nil, fmt.Errorf("model: %w", ErrUnlabeled)
+	}
 	if spec.Catalog != nil {
 		return newTwoTower(spec, schema)
 	}
-	if schema.Positives {
+	if schema.Positives && !schema.Unlabeled {
 		return nil, errors.New("model: the data has no label; set 'label' in the split step, or 'catalog' in the train step")
 	}
-	if isLoop := spec.Program != nil && schema.Label == ""; !isLoop { // A custom loop loads its own data, so it has no schema.
+	if isLoop := spec.Program != nil && schema.Label == "" && !schema.Unlabeled; !isLoop { // A custom loop loads its own data, so it has no schema.
 		if err := schema.validate(spec.lossFor(schema)); err != nil {
 			return nil, err
 		}
@@ -129,6 +133,9 @@ func New(spec Spec, schema Schema) (*Model, error) {
 		return m, nil
 	}
 	m.setOutputs(spec.Program != nil)
+	if schema.Unlabeled {
+		m.outputs, m.ownLoss = OwnLossOutputs, true
+	}
 	if spec.vector > 0 {
 		m.outputs, m.isTower = spec.vector, true
 	}

@@ -86,6 +86,9 @@ type scratch struct {
 
 // NewPredictor returns a Predictor for a bundle and its model.
 func NewPredictor(bundle *Bundle, m *Model) (*Predictor, error) {
+	if m.ownLoss {
+		return nil, ErrNoPredictions
+	}
 	categories, err := bundle.Schema.ParseCategories(bundle.Schema.Categories)
 	if err != nil {
 		return nil, err

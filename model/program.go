@@ -251,6 +251,18 @@ func (m *Model) TrainedEnds() (ends []int) {
 	return ends
 }
 
+// TrainedMatching reports for each tensor of TrainedEnds whether its name contains one of parts. It returns nil if there
+// are no parts.
+func (m *Model) TrainedMatching(parts ...string) (matches []bool) {
+	if len(parts) == 0 {
+		return nil
+	}
+	for _, t := range m.tensors[:len(m.TrainedEnds())] {
+		matches = append(matches, slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(t.Name, part) }))
+	}
+	return matches
+}
+
 // isProgram reports whether a program computes the model.
 func (m *Model) isProgram() bool { return m.embeddings != nil }
 

@@ -213,6 +213,9 @@ type Schema struct {
 	// Positives means that the data has no label, because every record is a positive example for a model with a catalog.
 	// Target is then set, and all targets are 1.
 	Positives bool `json:"positives,omitempty"`
+	// Unlabeled means that the data is for a module that returns its own loss, such as a language model. Positives is then
+	// set too, so the records are stored in the same way, and releases that lack this field reject the model.
+	Unlabeled bool `json:"unlabeled,omitempty"`
 	// Classes are the values of the label in the order of the model's outputs.
 	Classes []string `json:"classes,omitempty"`
 	// ClassRecords is the number of training records of each class. It is nil in the first edition.

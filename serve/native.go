@@ -28,6 +28,9 @@ const maxOutputValues = 16 << 20
 // newNative returns a loaded model for a bundle that has its parameters, and starts the model's program if Weir cannot
 // run it. dir is the directory of an exported version, or empty for a checkpoint.
 func (c *modelCache) newNative(ctx context.Context, dir string, bundle *model.Bundle, m *model.Model) (*loadedModel, error) {
+	if bundle.Schema.Unlabeled {
+		return nil, model.ErrNoPredictions
+	}
 	if err := reader.Network(ctx, c.store, dir, bundle, m); err != nil {
 		return nil, err
 	}

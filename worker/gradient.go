@@ -59,6 +59,9 @@ type objective struct {
 	local   *localSGD // nil unless the mode is local
 	// external is nil for a model of built-in layers.
 	external gradientSource
+	// microBatch is program.Batch.MicroBatch. If countsTokens is set, a replica's count is its tokens instead of its records.
+	microBatch   int
+	countsTokens bool
 	consistency
 	partitions int
 	// end is the version at which this round of successive halving stops; 0 means the end of the job.
@@ -99,6 +102,9 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 			"use layer_norm instead of batch_norm, or another codec"))
 	}
 	if o.local, err = newLocalSGD(config, o.model); err != nil {
+		return o, Permanent(err)
+	}
+	if err := o.configureModule(config); err != nil {
 		return o, Permanent(err)
 	}
 	o.plan = config.Plan(step.Spec.GetSeed())
@@ -191,14 +197,13 @@ func (o *objective) compute(r *replica, t uint64, parameters []float32) error {
 	if o.external != nil {
 		return o.external.gradient(r, t, parameters)
 	}
-	r.current.batch.Draws = o.randomKey(r, t)
+	r.current.batch.Draws, r.count = o.randomKey(r, t), r.current.batch.Rows
 	if o.sampler != nil {
 		r.loss = o.towerGradient(r, parameters)
 	} else {
 		r.workspace.OnFinal(r.onFinal)
 		r.loss = o.model.Gradient(r.workspace, parameters, r.current.batch, r.gradient)
 	}
-	r.count = r.current.batch.Rows
 	return nil
 }
 
@@ -407,6 +412,7 @@ func (o *objective) loss(t uint64, parameters []float32, pull func(rows ...param
 	s := newReplicaSet(&step, []uint32{0})
 	r := s.replicas[0]
 	var failure error
+	count := 0
 	sum := shard.Fold(shard.Subtree{Lo: 0, Hi: o.plan.Replicas}, func(node shard.Subtree) (float64, bool) {
 		if node.Hi-node.Lo > 1 || failure != nil {
 			return 0, failure != nil
@@ -418,8 +424,18 @@ func (o *objective) loss(t uint64, parameters []float32, pull func(rows ...param
 		if failure == nil {
 			failure = s.computeReplica(r, t, parameters)
 		}
+		count += r.count
 		return r.loss, true
 	}, func(left, right float64) float64 { return left + right })
+	switch {
+	case !o.countsTokens:
+	case count > 0 || failure != nil:
+		return sum / float64(count), failure
+	case t > 0: // The step has no loss.
+		return o.loss(t-1, parameters, pull)
+	default:
+		return 0, Permanent(errNoTokens)
+	}
 	if span := s.objective.span; span != nil {
 		return sum / float64(span.Count(t)), failure
 	}

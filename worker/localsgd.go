@@ -34,6 +34,7 @@ func newLocalSGD(config *workflow.TrainConfig, m *model.Model) (*localSGD, error
 		return nil, fmt.Errorf("mode 'local' keeps all parameters in every worker, so it does not support models with categorical columns; use another mode")
 	}
 	optimizer, err := optim.New(config.Optimizer)
+	optimizer = optimizer.WithoutDecay(m.TrainedMatching(config.NoDecay...))
 	return &localSGD{steps: uint64(config.AverageEvery), optimizer: optimizer, ends: m.TrainedEnds()}, err
 }
 

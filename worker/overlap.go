@@ -65,7 +65,7 @@ func (o *overlap) end() {
 func (o *overlap) finish(r *replica, first, end int, loss float64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.totals[r.index] = shard.Totals{Records: r.current.batch.Rows, Loss: loss}
+	o.totals[r.index] = shard.Totals{Records: r.count, Loss: loss}
 	for p, span := range o.ranges {
 		if n := min(end, span[1]) - max(first, span[0]); n > 0 {
 			if o.unfinished[p] -= n; o.unfinished[p] == 0 {

@@ -319,6 +319,7 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 	b := program.Batch{
 		Arrays: model.Arrays{Rows: input.Rows, Features: input.Features, Raw: input.Raw}, Labels: input.Labels, Targets: input.Targets,
 		Weights: input.Weights, Groups: input.Groups, Draws: pool.objective.randomKey(r, t),
+		MicroBatch: pool.objective.microBatch, Count: &r.count,
 	}
 	if r.onFinal != nil {
 		b.OnFinal = func(tensor int, loss float64) {
@@ -337,6 +338,7 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 	defer func() { pool.idle <- p }()
 	var absent []int
 	if m.Towers() != nil {
+		r.count = input.Rows
 		r.loss, absent, err = pairGradient(p, m, r, b.Draws, parameters)
 	} else {
 		m.BeginEmbedGradient(r.workspace, input)
@@ -357,7 +359,6 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 		return Permanent(fmt.Errorf("%s: the loss of training step %d is not finite; %s", pool.config.Program.Title(), t,
 			cmp.Or(p.Reason(), "the learning rate may be too high, or the data may contain extreme values")))
 	}
-	r.count = input.Rows
 	for i, gradient := range b.EmbeddedGradients {
 		m.EmbedGradient(r.workspace, i, input, gradient)
 	}

@@ -210,6 +210,9 @@ func (j *validatedJob) scoreVersion(ctx context.Context, version uint64) (stop b
 		return false, err
 	}
 	score, ok := metrics[v.metric]
+	if j.countsTokens && len(metrics) == 0 {
+		return false, Permanent(fmt.Errorf("validation: %w", operator.ErrNoTokens))
+	}
 	if !ok {
 		return false, Permanent(fmt.Errorf("%s is undefined on the validation set (available: %s); check that the set contains all classes",
 			v.metric, strings.Join(slices.Sorted(maps.Keys(metrics)), ", ")))

@@ -330,6 +330,8 @@ func (c *compiler) compileSteps(section *syntax.Node) []*weirv1.Step {
 		c.signatures = c.signaturesOf(section)
 	}
 	checkStreams(section, c.Reporter)
+	section = markUnlabeled(section)
+	checkUnlabeled(section, c.Reporter)
 	section = c.markAllRecords(markPositives(keepMissingForTrees(c.expandRefits(c.addImplicitExports(section)))))
 	graph := graph{edges: make(map[string]map[string]syntax.Span)}
 	byName := make(map[string]*weirv1.Step)

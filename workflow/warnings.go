@@ -75,7 +75,7 @@ func checkBest(step syntax.Field, p *syntax.Reporter) {
 	if inner := step.Value.Get("steps").Get(strings.TrimSuffix(output, ".score")); metric == "score" && operator.OfStep(inner).BuiltInLoop() {
 		metric = scoreOf(inner.Get("with"))
 	}
-	isLoss := slices.Contains([]string{"log_loss", "rmse", "mae", "loss", "calibration_error"}, metric)
+	isLoss := slices.Contains([]string{"log_loss", "rmse", "mae", "loss", "perplexity", "calibration_error"}, metric)
 	isScore := slices.Contains([]string{"accuracy", "auc", "group_auc", "precision", "recall", "f1", "average_precision", "ndcg", "r2"}, metric)
 	switch {
 	case order == bestHighest && isLoss:

@@ -10,6 +10,8 @@ const (
 const (
 	// Refits is the setting refit of train, and the output all of split.
 	Refits Edition = 5
+	// LanguageModels is the setting unlabeled of split, and the settings accumulate and no_decay of train.
+	LanguageModels Edition = 5
 	// SparseScoring is the setting zero_as_missing of the operators that run a model file.
 	SparseScoring Edition = 5
 	// ServerPlacement is the settings where and spread of resources.servers.

@@ -25,6 +25,7 @@ def model(kind: Any = None, /, *, loss: Callable[..., Any] | None = None) -> Any
 
     If the constructor has parameters named `inputs` and `outputs`, Weir passes the number of features and the number of
     outputs per record. `forward` receives a batch with one row per record, and returns logits or regression values.
+    If the data has no label, it returns `(loss, tokens)`; see docs/guides/language-models.md.
 
     Args:
         kind: The class, when the decorator is used without arguments.

@@ -28,7 +28,7 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
         folder: The directory that `weir model pull` wrote.
 
     Returns:
-        The module in evaluation mode. It computes the served model's predictions, as logits.
+        The module in evaluation mode. Unless it returns its own loss, it computes the served model's predictions, as logits.
 
     Raises:
         FileNotFoundError: The directory contains no model.
@@ -47,7 +47,7 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
     if catalog := spec.get("catalog"):
         derived["item_inputs"] = len(catalog.get("numbers") or [])
         schema["categories"] += catalog.get("categories") or []
-    else:
+    elif not schema.get("unlabeled"):
         derived["outputs"] = len(schema.get("tasks") or schema.get("classes") or [0])
     module: ModuleT = build(kind, spec.get("arguments") or {}, derived, 0)
     tensors = base.views(bytearray((Path(folder) / "weights.safetensors").read_bytes()))

@@ -475,6 +475,7 @@ def split(
     window: int | None = None,
     format: Literal["csv", "tsv", "jsonl", "libsvm", "tfrecord", "parquet"] | None = None,
     label: str | Sequence[str] | None = None,
+    unlabeled: bool | None = None,
     positives: bool | None = None,
     predict: Literal["class", "number"] | Mapping[str, Literal["class", "number"]] | None = None,
     classes: Sequence[str] | None = None,
@@ -511,7 +512,8 @@ def split(
     follow: Streaming training: the train step keeps reading the files that are added to 'data', which is a directory, a bucket prefix, dataset:NAME or deployment:NAME. The first file fixes the columns, classes and scaling. No records are held out. See docs/guides/streaming.md.
     window: With 'follow': number of consecutive records to shuffle together, rounded up to whole training steps. Training waits until a window is full. Default: no shuffling.
     format: With 'follow': format of the files whose names have no known extension, such as part-00000. Default: they are reported and not read.
-    label: Target column to predict, or a list of them for a multi-task model (see docs/guides/multi-task.md). All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories. Required unless the data trains a model with a 'catalog'.
+    label: Target column to predict, or a list of them for a multi-task model (see docs/guides/multi-task.md). All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories. Required unless the data trains a language model or a model with a 'catalog'.
+    unlabeled: The data has no label, because it trains a PyTorch module that returns its own loss, such as a language model. See docs/guides/language-models.md. Default: true if 'label' is omitted and 'text' is set.
     positives: The data has no label, because every record is a positive example, such as a click. Default: true if 'label' is omitted and a train step with a 'catalog' reads the training set.
     predict: Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. With several labels, use a mapping such as {seconds: number}; each class must then be 0 or 1. Default: class.
     classes: Classes of the label, in the order of the model's predicted probabilities. Matching is case-insensitive unless two classes differ only in case. A record with any other class is invalid and counts toward 'bad_records'. Default: the classes found in the data.
@@ -588,6 +590,7 @@ def train(
     negatives: TrainNegatives | None = None,
     environment: Mapping[str, str] | None = None,
     optimizer: TrainOptimizer | None = None,
+    no_decay: Sequence[str] | None = None,
     table: TrainTable | None = None,
     replicas: int | None = None,
     partitions: int | None = None,
@@ -596,6 +599,7 @@ def train(
     copies: int | None = None,
     rebalance: bool | None = None,
     batch: int | None = None,
+    accumulate: int | None = None,
     epochs: int | None = None,
     order: Literal["shuffled", "file"] | None = None,
     checkpoint_every: int | None = None,
@@ -618,7 +622,7 @@ def train(
     validation: Validation set on which the model is scored during training. The output is then the model with the best score instead of the last one. Requires mode 'sync' or 'local'.
     validate_every: Training steps between validations. Each validation also writes a checkpoint. Default: an interval that yields 20 validations, or fewer if they would read more than a quarter as many records as training does.
     patience: Early stopping: stop after this many consecutive validations without an improvement on the best score. For trees it counts rounds. Default: 50 for trees, otherwise no early stopping.
-    score: Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking, ndcg@10 with a catalog.
+    score: Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking, ndcg@10 with a catalog. A language model is always scored by its loss.
     from_: Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same. A PyTorch module cannot gain classes or lose columns.
     optimizer_state: For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned.
     again: For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected.
@@ -628,6 +632,7 @@ def train(
     negatives: For 'catalog': the items with which the chosen item of a record is compared.
     environment: Environment variables for a PyTorch module or model plugin while it trains, such as {HF_HUB_OFFLINE: 1}. They are not stored with the model.
     optimizer: Optimizer and its hyperparameters. Required unless the model has 'trees'.
+    no_decay: For a PyTorch module: parameters whose names contain one of these strings, such as [bias, norm], are exempt from the optimizer's 'weight_decay' and 'l2'. Each string must match a trained parameter.
     table: Embedding table for categorical features.
     replicas: Number of logical data-parallel replicas. Changing it changes the result. Default: 4.
     partitions: Number of partitions (shards) into which the model's parameters are divided. Changing it can change the result. Default: 6.
@@ -636,6 +641,7 @@ def train(
     copies: Number of copies of each partition, each on a different parameter server. As long as one copy survives, no progress is lost when a server or node fails. It affects server memory and throughput, not the result. Default: 2 if the servers are on several nodes, otherwise 1.
     rebalance: Whether replicas move off a worker that is steadily slow, and the worker moves to a node with idle capacity. It affects throughput, not the result. Default: true.
     batch: Batch size per replica: the number of records that one replica processes in one training step. Default: 32.
+    accumulate: Gradient accumulation for a PyTorch module: number of micro-batches of 'batch' records that a replica computes in one training step. A step then covers batch × accumulate × replicas records, and needs the memory of one micro-batch. Default: 1.
     epochs: Number of passes over the training set. Default: 10.
     order: Order of the records in an epoch: reshuffled for every epoch, or file order. Default: "shuffled".
     checkpoint_every: Training steps between checkpoints. A checkpoint is also written at least once a minute and after the last step. A checkpoint is skipped if the previous one is still being written. With the default of 100, a job that keeps two copies of each partition also limits checkpointing to 1% of its time. Default: 100.
@@ -657,7 +663,7 @@ def train(
 class Evaluate(graph.Outputs):
     """Outputs of evaluate."""
 
-    _kinds = {"accuracy": "number", "log_loss": "number", "auc": "number", "group_auc": "number", "calibration": "number", "calibration_error": "number", "rmse": "number", "precision": "number", "recall": "number", "f1": "number", "average_precision": "number", "ndcg": "number", "mae": "number", "r2": "number", "pinball_loss": "number", "poisson_deviance": "number", "tweedie_deviance": "number", "baseline": "number", "beats_baseline": "boolean", "report": "table", "model_digest": "string", "unknown_share": "number", "records": "integer", "labels": "list", "queries": "integer", "items": "integer", "slices": "list"}
+    _kinds = {"accuracy": "number", "log_loss": "number", "auc": "number", "group_auc": "number", "calibration": "number", "calibration_error": "number", "rmse": "number", "precision": "number", "recall": "number", "f1": "number", "average_precision": "number", "ndcg": "number", "mae": "number", "r2": "number", "pinball_loss": "number", "poisson_deviance": "number", "tweedie_deviance": "number", "loss": "number", "perplexity": "number", "tokens": "integer", "baseline": "number", "beats_baseline": "boolean", "report": "table", "model_digest": "string", "unknown_share": "number", "records": "integer", "labels": "list", "queries": "integer", "items": "integer", "slices": "list"}
     accuracy: float
     """Classification: fraction of the records whose class was predicted correctly."""
     log_loss: float
@@ -692,6 +698,12 @@ class Evaluate(graph.Outputs):
     """For the poisson loss: mean Poisson deviance."""
     tweedie_deviance: float
     """For the tweedie loss: mean Tweedie deviance at the model's variance power."""
+    loss: float
+    """Language model: mean loss per token."""
+    perplexity: float
+    """Language model: e to the power of the loss."""
+    tokens: int
+    """Language model: number of tokens that the loss covers."""
     baseline: float
     """Main metric of the best constant prediction: log_loss, rmse, pinball_loss, poisson_deviance, tweedie_deviance, or auc for ranking. With a catalog, it is the ndcg@10 of the most popular items."""
     beats_baseline: bool

@@ -17,6 +17,7 @@ type Optimizer struct {
 	partsPerStep, partsPerUpdate uint64
 	// priorUpdates counts the updates before version 0, see After.
 	priorUpdates uint64
+	noDecay      []bool // by tensor; see WithoutDecay
 }
 
 // New validates a spec and fills in its defaults.
@@ -63,6 +64,13 @@ func (o Optimizer) StateOf(dimension int) int {
 // parameters about as far as one update with their mean. Schedules still count training steps.
 func (o Optimizer) Async(replicas int) Optimizer {
 	o.partsPerStep = uint64(replicas)
+	return o
+}
+
+// WithoutDecay returns an optimizer with which Tensors.Update applies neither weight decay nor l2 to the tensors that
+// exempt marks. exempt is nil, or as long as Tensors.Ends.
+func (o Optimizer) WithoutDecay(exempt []bool) Optimizer {
+	o.noDecay = exempt
 	return o
 }
 

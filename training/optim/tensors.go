@@ -14,7 +14,7 @@ type Tensors struct {
 // Update applies an optimizer to the values at position first of the flat vector. baseVersion and version are those of
 // Optimizer.Step; the slices are those of Optimizer.Update.
 func (t *Tensors) Update(o Optimizer, c *Control, baseVersion, version uint64, first int, values []float32, state [][]float32, gradient []float32) {
-	if len(t.Ends) == 0 || c == nil && len(t.Missed) == 0 {
+	if len(t.Ends) == 0 || c == nil && len(t.Missed) == 0 && o.noDecay == nil {
 		step := o.Step(baseVersion, version)
 		step.Update(values, state, gradient)
 		return
@@ -26,7 +26,7 @@ func (t *Tensors) Update(o Optimizer, c *Control, baseVersion, version uint64, f
 			for i := range state {
 				part[i] = state[i][from:to]
 			}
-			o.updateTensor(c.group(tensor), baseVersion+t.Missed[tensor], version, values[from:to], part[:len(state)], gradient[from:to])
+			o.forTensor(tensor).updateTensor(c.group(tensor), baseVersion+t.Missed[tensor], version, values[from:to], part[:len(state)], gradient[from:to])
 		}
 		from = to
 	}
@@ -52,6 +52,14 @@ func (t *Tensors) Count(c *Control, first, end int, updates uint64, skipped bool
 
 // tensorAt returns the tensor that contains a position of the flat vector.
 func (t *Tensors) tensorAt(position int) int { return sort.SearchInts(t.Ends, position+1) }
+
+// forTensor returns the optimizer of one tensor.
+func (o Optimizer) forTensor(tensor int) Optimizer {
+	if o.noDecay != nil && o.noDecay[tensor] {
+		o.spec.WeightDecay, o.spec.L2 = 0, 0
+	}
+	return o
+}
 
 // updateTensor updates a part of one tensor. g is nil if the Spec alone applies.
 func (o Optimizer) updateTensor(g *Group, baseVersion, version uint64, values []float32, state [][]float32, gradient []float32) {

@@ -35,7 +35,7 @@ var nonResultPattern = lazyregexp.New(`(?i)^system/|(^|[^a-z])(lr|learning.?rate
 // countWords are the last words of metrics that count something and do not measure quality.
 var countWords = []string{
 	"records", "rows", "examples", "count", "samples", "steps", "step", "epochs", "epoch",
-	"version", "seconds", "duration", "time", "bytes", "size", "parameters", "classes", "seed",
+	"version", "seconds", "duration", "time", "bytes", "size", "parameters", "classes", "seed", "tokens",
 }
 
 // mainMetric returns the name of the metric that best represents a run's quality: one that its workflow uses in a

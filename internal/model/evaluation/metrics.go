@@ -14,7 +14,7 @@ const minProbability = 0x1p-52
 // LowerIsBetter reports whether lower values of a metric are better.
 func LowerIsBetter(metric string) bool {
 	return slices.Contains([]string{
-		"loss", "log_loss", "rmse", "mae", "calibration_error", NormalizedEntropy, PinballLoss, PoissonDeviance, TweedieDeviance,
+		"loss", "perplexity", "log_loss", "rmse", "mae", "calibration_error", NormalizedEntropy, PinballLoss, PoissonDeviance, TweedieDeviance,
 	}, metric)
 }
 

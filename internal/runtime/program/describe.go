@@ -48,6 +48,8 @@ type describeRequest struct {
 	Batches bool    `json:"batches,omitempty"`
 	Labels  []label `json:"labels,omitempty"`
 	Groups  bool    `json:"groups,omitempty"`
+	// Unlabeled makes forward return the loss (PG21).
+	Unlabeled bool `json:"unlabeled,omitempty"`
 }
 
 // label is one of several labels. Classes is 2, or 0 for a number.
@@ -100,6 +102,9 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 		Verb: "describe", Class: p.cfg.Program.Class, Arguments: p.cfg.Program.Arguments,
 		Features: len(schema.Features), Outputs: max(len(schema.Classes), schema.NumTargets()), Label: schema.Label, Classes: len(schema.Classes),
 		Seed: p.cfg.Seed & (1<<53 - 1), Threads: p.cfg.Threads,
+	}
+	if r.Unlabeled = schema.Unlabeled; r.Unlabeled {
+		r.Outputs = model.OwnLossOutputs
 	}
 	for _, f := range schema.Features {
 		r.Columns = append(r.Columns, f.Name)

@@ -21,7 +21,12 @@ type earlyProgram struct {
 
 func startEarly(t *testing.T, class, arguments, device string) earlyProgram {
 	t.Helper()
-	p, d := start(t, program.Config{Program: model.Program{Class: class, Arguments: json.RawMessage(arguments)}, Schema: schema(7, 3), Device: device})
+	return startShared(t, program.Config{Program: model.Program{Class: class, Arguments: json.RawMessage(arguments)}, Schema: schema(7, 3), Device: device})
+}
+
+func startShared(t *testing.T, cfg program.Config) earlyProgram {
+	t.Helper()
+	p, d := start(t, cfg)
 	memory, err := shm.New(4 * len(d.Start))
 	if err != nil {
 		t.Fatal(err)

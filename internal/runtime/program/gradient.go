@@ -24,6 +24,11 @@ type Batch struct {
 	Draws random.Key
 	// Step counts the preceding training steps, including those of base models. It is nil before edition.TensorControl.
 	Step *uint64
+	// MicroBatch, if not 0, is the most records that a PyTorch module computes at once (PG20).
+	MicroBatch int
+	// Count, if not nil, receives the number of terms in the sum of the loss before any call of OnFinal: Rows, or the
+	// tokens of a module that returns its own loss (PG21).
+	Count *int
 	// EmbeddedGradients receives the gradients of the values in Arrays.Embedded.
 	EmbeddedGradients [][]float32
 	// OnFinal, if not nil, may be called once for each trained tensor, when its gradient is final and in place. loss is
@@ -42,6 +47,7 @@ type request struct {
 	Groups     *plugin.Tensor  `json:"groups,omitempty"`
 	// InputGradients locates the gradient of each input except the first. Entries for masks are nil.
 	InputGradients []*plugin.Region `json:"input_gradients,omitempty"`
+	MicroBatch     int              `json:"micro_batch,omitempty"`
 	Early          bool             `json:"early,omitempty"` // requests interim responses, see gradientReply.Final
 	Step           *uint64          `json:"step,omitempty"`
 	Seed           uint64           `json:"seed"` // Step and Seed come last: see python/weir/training/protocol.py
@@ -52,6 +58,8 @@ type gradientReply struct {
 	Loss   plugin.Number `json:"loss"`
 	Reason string        `json:"reason"`
 	Absent []int         `json:"absent"`
+	// Tokens replaces the number of records if the module returns its own loss. Interim responses have it too.
+	Tokens *uint32 `json:"tokens"`
 	// Final makes the response an interim one. It lists more tensors whose gradient has been written.
 	Final []int `json:"final"`
 
@@ -82,6 +90,16 @@ func (p *Program) Gradient(parameters []float32, b Batch, gradient []float32) (l
 func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []float32) (loss float64, absent []int, err error) {
 	p.checkLength("parameters", len(parameters), p.size)
 	p.checkLength("gradient", len(gradient), p.size)
+	var a gradientReply
+	setCount := func() {
+		if b.Count == nil {
+			return
+		}
+		if *b.Count = b.Rows; a.Tokens != nil && p.cfg.Schema.Unlabeled {
+			*b.Count = int(*a.Tokens)
+		}
+	}
+	defer setCount()
 	if b.Rows == 0 {
 		raw.Clear(gradient)
 		for _, g := range b.EmbeddedGradients {
@@ -97,7 +115,7 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 	} else {
 		target.Region = p.inputRegion(raw.Bytes(b.Labels))
 	}
-	r.Target, r.Step = &target, b.Step
+	r.Target, r.Step, r.MicroBatch = &target, b.Step, b.MicroBatch
 	if b.Weights != nil {
 		r.Weights = &plugin.Tensor{Datatype: "FP32", Shape: target.Shape, Region: p.inputRegion(raw.Bytes(b.Weights))}
 	}
@@ -117,9 +135,11 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 		}
 	}
 	r.Raw = p.rawRegion(b.Raw) // last, since its size varies
-	var a gradientReply
 	if r.Early = b.OnFinal != nil && p.cfg.Program.Class != "" && r.Result.Shared; r.Early {
-		a.onFinal = b.OnFinal
+		a.onFinal = func(tensor int, loss float64) {
+			setCount()
+			b.OnFinal(tensor, loss)
+		}
 	}
 	if err := p.call(r, &a); err != nil {
 		return 0, nil, a.blame(err, b.Rows)

@@ -91,6 +91,7 @@ func New(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 	if s.Optimizer, err = optim.New(optimizer); err != nil {
 		return nil, err
 	}
+	s.Optimizer = s.Optimizer.WithoutDecay(s.Model.TrainedMatching(config.NoDecay...))
 	rows, err := config.Table.New(optimizer)
 	if err != nil {
 		return nil, err

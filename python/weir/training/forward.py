@@ -8,13 +8,19 @@ from typing import Any
 import torch
 
 from weir.embedding import embeddings, supply_rows
-from weir.training import device, labels
+from weir.training import device, labels, tokens
 from weir.training.errors import UserError
 from weir.training.processing import Records, call
 
 
 def run_forward(module: torch.nn.Module, features: torch.Tensor | Records, embedded: Sequence[torch.Tensor] = ()) -> torch.Tensor:
-    """Return a module's outputs for a batch, with the shape [records, outputs]."""
+    """Return a module's outputs for a batch, with the shape [records, outputs].
+
+    Without a label, they are the summed loss and the tokens of each record.
+    """
+    if labels.unlabeled:
+        alone = (raw_forward(module, features[i : i + 1], [part[i : i + 1] for part in embedded]) for i in range(len(features)))
+        return torch.tensor([(loss.item(), count) for loss, count in map(tokens.summed, alone)], dtype=torch.float32)
     return as_matrix(raw_forward(module, features, embedded), len(features))
 
 
@@ -40,7 +46,7 @@ def expand_logits(outputs: torch.Tensor, count: int) -> torch.Tensor:
 
 
 def _logits(outputs: Any) -> Any:
-    return getattr(outputs, "logits", outputs)  # Hugging Face Transformers models return an object.
+    return outputs if labels.unlabeled else getattr(outputs, "logits", outputs)  # Hugging Face Transformers models return an object.
 
 
 def as_matrix(outputs: Any, records: int) -> torch.Tensor:

@@ -17,9 +17,12 @@ class Label:
 
 
 current: list[Label] = []
+unlabeled = False  # whether the data has no label, so that forward returns the loss
 
 
 def select(request: Mapping[str, Any]) -> None:
     """Set the labels of this process from a describe request."""
+    global unlabeled
+    unlabeled = request.get("unlabeled", False)
     several = [Label(**label) for label in request.get("labels", [])]
     current[:] = several or [Label(request.get("label", ""), request["classes"])]

@@ -8,7 +8,7 @@ from typing import Any
 
 import torch
 
-from weir.training import labels
+from weir.training import labels, tokens
 from weir.training.batch import Batch, Outputs, default_loss
 from weir.training.errors import UserError
 from weir.training.forward import as_matrix
@@ -40,6 +40,7 @@ class Loss:
         self.returns_sum = False  # whether the custom loss returns a sum
         self.per_record = False  # whether the custom loss last returned one value per record
         self.reads_groups = False
+        self.count = 0  # the number of records, or of tokens, in the last sum
         if len(labels.current) > 1 and self.custom is not None and not self.takes_batch:
             raise UserError("the data has several labels, but the loss function takes one target; define it as loss(outputs, batch)")
 
@@ -47,6 +48,10 @@ class Loss:
         self, outputs: Outputs, target: torch.Tensor, weights: torch.Tensor | None = None, groups: torch.Tensor | None = None
     ) -> torch.Tensor:
         """Return the summed loss for the result of `raw_forward`, with optional record weights."""
+        if labels.unlabeled:
+            loss, self.count = tokens.summed(outputs)
+            return loss
+        self.count = len(target)
         matrix = as_matrix(outputs, len(target))
         if not isinstance(outputs, Mapping):
             outputs = matrix.squeeze(1)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+import math
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -42,6 +43,8 @@ class TrainedModule:
         kind = load(request["class"])
         device.select(request.get("device", ""))
         derived = {"inputs": request["features"], "outputs": request["outputs"]}
+        if labels.unlabeled:
+            del derived["outputs"]
         self.module = build(kind, request.get("arguments") or {}, derived, request["seed"])
         if device.current is not None:
             self.module.to(device.current)
@@ -65,7 +68,9 @@ class TrainedModule:
         self.values = Values(self.module, self.base.tensors)
         if not self.values.trainable:
             raise UserError("; ".join([f"{kind.__name__} has no trainable parameters", *unregistered_layers(self.module)]))
-        custom_loss = declaration(kind).loss or getattr(self.module, "loss", None)
+        if labels.unlabeled and declaration(kind).loss:
+            raise UserError("the data has no label to pass to the loss function; return (loss, tokens) from forward instead")
+        custom_loss = None if labels.unlabeled else declaration(kind).loss or getattr(self.module, "loss", None)
         self.loss = Loss(custom_loss, request["classes"], batches=request.get("batches", False))
         self.explained_nonfinite = False
         self.has_batch_norm = any(isinstance(part, torch.nn.modules.batchnorm._BatchNorm) for part in self.module.modules())
@@ -74,7 +79,8 @@ class TrainedModule:
         norms = [part for part in self.module.modules() if isinstance(part, torch.nn.modules.batchnorm._NormBase)]
         self.counters = [norm.num_batches_tracked for norm in norms if norm.momentum is None and norm.num_batches_tracked is not None]
         self.calls = [1] * len(self.counters)
-        self.early = EarlyGradients(self.values.trainable, respond)
+        self.totals: dict[str, float] = {}  # the loss and the tokens of the current step, which its interim responses report too
+        self.early = EarlyGradients(self.values.trainable, lambda interim: respond(interim | self.totals))
 
     def _find_processing(self) -> dict[str, Any] | None:
         """Enable the module's methods `prepare` and `finish`, and describe them if it has one."""
@@ -131,9 +137,17 @@ class TrainedModule:
         self, inputs: list[Any], target: torch.Tensor, weights: torch.Tensor | None = None, groups: torch.Tensor | None = None
     ) -> torch.Tensor:
         """Return the loss of a batch, and leave the gradients in the parameters' `grad` attributes."""
+        self.values.clear_gradients()
+        loss, _ = self._loss(inputs, target, weights, groups)
+        self.early.backward(loss)
+        return loss
+
+    def _loss(
+        self, inputs: list[Any], target: torch.Tensor, weights: torch.Tensor | None, groups: torch.Tensor | None
+    ) -> tuple[torch.Tensor, int]:
+        """Return the summed loss of a batch, and the number of its records or tokens."""
         if not self.module.training:
             self.module.train()
-        self.values.clear_gradients()
         factor = 1.0
         if self.has_batch_norm and len(target) == 1:  # Batch norm rejects a single record. Duplicating it gives the same gradient.
             inputs, target, factor = [processing.doubled(part) for part in inputs], torch.cat([target, target]), 0.5
@@ -141,8 +155,33 @@ class TrainedModule:
         loss = self.loss.sum(raw_forward(self.module, inputs[0], inputs[1:]), target, weights, groups)
         if factor != 1:
             loss = loss * factor
-        self.early.backward(loss)
-        return loss
+        return loss, int(self.loss.count * factor)
+
+    def _micro_batches(self, step: Step, seed: int) -> Iterator[tuple[list[Any], list[Any]]]:
+        """Yield the inputs of each micro-batch with its target, weights and groups, after seeding the generators for it."""
+        whole = self._inputs(step.inputs, step.raw), [step.target, step.weights, step.groups]
+        for index, rows in enumerate(step.micro_batches):
+            self.seed_generators(seed + index)
+            if len(step.micro_batches) == 1:
+                yield whole
+            else:
+                yield [part[rows] for part in whole[0]], [None if part is None else part[rows] for part in whole[1]]
+
+    def _accumulate(self, step: Step, seed: int) -> tuple[float, int]:
+        """Add the gradients of a step's micro-batches in the parameters' `grad`. Return the summed loss and its records or tokens."""
+        self.values.clear_gradients()
+        self.early.begin(None)
+        total, count = 0.0, 0
+        for number, (inputs, roles) in enumerate(self._micro_batches(step, seed), 1):
+            loss, terms = self._loss(inputs, *roles)
+            total, count = total + loss.item(), count + terms
+            self.totals = {"loss": total} | ({"tokens": count} if labels.unlabeled else {})
+            if number == len(step.micro_batches) and step.early and not self.counters and math.isfinite(total):
+                self.early.begin(self.values.split(step.result))
+            if terms:
+                self.early.backward(loss)
+            del loss  # Without a backward pass, it holds the activations.
+        return total, count
 
     def step(self, request: Request) -> Step:
         """Resolve the tensors that a gradient request refers to."""
@@ -155,25 +194,22 @@ class TrainedModule:
             self.base.reset()
             self.values.load(step.parameters)
             before = [int(counter.add_(number * calls)) for counter, calls in zip(self.counters, self.calls, strict=True)] if number else []
-            self.seed_generators(seed)
             step.begin()
-            self.early.begin(self.values.split(step.result) if step.early and not self.counters else None)
-            loss = self.backward(self._inputs(step.inputs, step.raw), step.target, step.weights, step.groups)
+            loss, count = self._accumulate(step, seed)
             observed = [int(counter) - count for counter, count in zip(self.counters, before, strict=False)]
             if not observed or observed == self.calls:
                 break
             self.calls = observed
-        self.values.write_gradients(step.parameters, step.result, len(step.target), self.early.written)
+        self.values.write_gradients(step.parameters, step.result, count, self.early.written)
         step.end()
-        return float(loss.item())
+        return loss
 
     def explain_nonfinite(self, step: Step, seed: int) -> str:
         """Describe the origin of a non-finite loss. This is slow, so it is done only once."""
         if self.explained_nonfinite:
             return ""
         self.explained_nonfinite = True
-        self.seed_generators(seed)
-        return nonfinite.find_origin(self.module, self.values.all(), self._inputs(step.inputs, step.raw))
+        return nonfinite.find_origin(self.module, self.values.all(), (inputs for inputs, _ in self._micro_batches(step, seed)))
 
     def write_outputs(self, request: Request) -> None:
         """Write the module's outputs for a batch."""
@@ -189,6 +225,8 @@ class TrainedModule:
 
     def network(self) -> dict[str, Any]:
         """Write the module's ONNX graph to the shared memory."""
+        if labels.unlabeled:
+            raise UserError("it returns its own loss")
         if self.sample is None:
             raise UserError("cannot trace the model for ONNX export: no sample input is available")
         graph = export.network(self.module, {**self.values.all(), **self.base.tensors}, self.sample, self.request["outputs"])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import torch
@@ -11,11 +11,16 @@ from weir.training.forward import run_forward
 from weir.training.processing import features_of
 
 
-def find_origin(module: torch.nn.Module, values: Mapping[str, torch.Tensor], inputs: Sequence[torch.Tensor]) -> str:
-    """Describe where the first non-finite value appears in a module's forward pass."""
+def find_origin(module: torch.nn.Module, values: Mapping[str, torch.Tensor], batches: Iterable[Sequence[torch.Tensor]]) -> str:
+    """Describe where the first non-finite value appears in a module's forward passes over the inputs of some batches."""
     for name, tensor in values.items():
         if not _is_finite(tensor):
             return f"parameter {name} has values that are not finite; the learning rate may be too high"
+    origins = (_origin_in_batch(module, inputs) for inputs in batches)
+    return next(filter(None, origins), "the model's outputs are finite, but the loss is not")
+
+
+def _origin_in_batch(module: torch.nn.Module, inputs: Sequence[torch.Tensor]) -> str:
     if not all(_is_finite(features_of(part)) for part in inputs):
         return "the input records have values that are not finite"
     found: list[str] = []
@@ -35,7 +40,7 @@ def find_origin(module: torch.nn.Module, values: Mapping[str, torch.Tensor], inp
     if found:
         return found[0]
     if _is_finite(outputs):
-        return "the model's outputs are finite, but the loss is not"
+        return ""
     return "the outputs of all layers are finite, but the result of forward is not"
 
 

@@ -12,7 +12,7 @@ from typing import Any
 
 import torch
 
-from weir.training import device
+from weir.training import device, labels
 from weir.training.errors import RecordError, UserError, brief
 
 FEATURES = "features"  # the key of the numeric columns among the records
@@ -44,7 +44,7 @@ def enable_finish(module: torch.nn.Module) -> None:
 def call(module: Any, inputs: torch.Tensor | Records) -> Any:
     """Run `prepare` if the inputs are records, then `forward`, then `finish` if it is enabled."""
     outputs = forward(module, device.put(inputs.prepare(module))) if isinstance(inputs, Records) else module(inputs)
-    if module in _finishing and not isinstance(outputs := module.finish(outputs), (torch.Tensor, dict)):
+    if module in _finishing and not isinstance(outputs := module.finish(outputs), (torch.Tensor, dict)) and not labels.unlabeled:
         raise UserError(
             f"finish returned {type(outputs).__name__}; return a tensor of logits, from which Weir derives the loss and the label"
         )

@@ -71,11 +71,11 @@ class Handlers:
             step = self.steps[text] = trained.step(json.loads(text + b"}"))
         seed_value = int(seed.rstrip(b"}\n"))
         loss = trained.gradient(step, seed_value, int(number) if number else None)
-        absent = trained.values.absent()
+        response = getattr(trained, "totals", {}) | {"loss": loss, "absent": trained.values.absent()}
         if math.isfinite(loss):
-            return {"loss": loss, "absent": absent}
+            return response
         # JSON cannot represent NaN or infinity.
-        return {"loss": str(loss), "absent": absent, "reason": trained.explain_nonfinite(step, seed_value)}
+        return response | {"loss": str(loss), "reason": trained.explain_nonfinite(step, seed_value)}
 
     def outputs(self, request: Request) -> Request:
         self._require_module().write_outputs(request)

@@ -19,6 +19,8 @@ class Step:
         self.weights = regions.tensor(request["weights"]) if "weights" in request else None
         self.groups = regions.tensor(request["groups"]) if "groups" in request else None
         self.result = regions.values(request["result"])
+        size = request.get("micro_batch", len(self.target))
+        self.micro_batches = [slice(first, first + size) for first in range(0, len(self.target), size)]
         self.early: bool = request.get("early", False)
         # Pairs of embedding rows and the region for their gradient. Masks have no such region.
         wanted = request.get("input_gradients") or []

@@ -35,6 +35,9 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	} else if config.Seen != nil {
 		return nil, Permanent(errors.New("'seen' applies only to a model with a catalog; remove it"))
 	}
+	if config.Model.Schema.Unlabeled {
+		return evaluateOwnLoss(ctx, step, config, categories)
+	}
 	schema.Group = config.Model.Spec.GroupColumn(config.Model.Schema, schema.Group)
 	s, data, release, err := openLabel(ctx, step, config.Model, config.Data, config.Label)
 	if err != nil {

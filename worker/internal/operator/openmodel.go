@@ -22,6 +22,8 @@ import (
 // openModel loads the value of a model setting for predictions on raw records. The caller must call stop.
 func openModel(ctx context.Context, step Step, t model.Trained) (m scoring.Model, stop func(), err error) {
 	switch {
+	case t.Schema.Unlabeled:
+		return nil, nil, Permanent(model.ErrNoPredictions)
 	case t.File != "":
 		return openModelFile(ctx, step, t.File, t.Decision)
 	case t.Runtime != "":

@@ -30,12 +30,19 @@ func openScorer(
 ) (s *Scorer, data dataloader.Dataset, release func(), err error) {
 	if trained.Spec.Catalog != nil {
 		return nil, data, nil, Permanent(errCatalogModel)
+	} else if trained.Schema.Unlabeled {
+		return nil, data, nil, Permanent(model.ErrNoPredictions)
 	} else if from.Schema.Positives {
 		return nil, data, nil, Permanent(errors.New("the data has no label to evaluate the model with; set 'label' in the split step"))
 	}
 	if trained.IsImported() {
 		return openReplay(ctx, step, trained, from)
 	}
+	return openNative(ctx, step, trained, from)
+}
+
+// openNative is openScorer for a model that Weir has trained. One that returns its own loss gets no Predictor.
+func openNative(ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset) (s *Scorer, data dataloader.Dataset, release func(), err error) {
 	b, m, err := readTrained(ctx, step, trained)
 	if err != nil {
 		return nil, data, nil, err
@@ -58,14 +65,14 @@ func openScorer(
 		release()
 		return nil, data, nil, Permanent(errNoRecords)
 	}
-	predictor, err := model.NewPredictor(b, m)
-	if err != nil {
-		release()
-		return nil, data, nil, Permanent(err)
-	}
-	s = &Scorer{
-		Model: m.ForData(data.Schema), Params: b.Parameters, Network: b.Network,
-		Table: table, Predictor: scoring.Native(predictor), open: step.files().Of(data),
+	s = &Scorer{Model: m.ForData(data.Schema), Params: b.Parameters, Network: b.Network, Table: table, open: step.files().Of(data)}
+	if !trained.Schema.Unlabeled {
+		predictor, err := model.NewPredictor(b, m)
+		if err != nil {
+			release()
+			return nil, data, nil, Permanent(err)
+		}
+		s.Predictor = scoring.Native(predictor)
 	}
 	if b.Rows != nil || b.RowReader != nil {
 		var releaseRows func()

@@ -30,7 +30,7 @@ type CompareConfig struct {
 
 var _ = register(Operator{
 	Name: "compare", position: 7,
-	Traits:   Traits{ReadsTables: true, Scores: true, Compares: true},
+	Traits:   Traits{ReadsTables: true, Scores: true, Compares: true, Predicts: true},
 	Doc:      "Test whether a model is significantly better than a baseline. Both models are scored on the same records.",
 	Since:    edition.Compare,
 	Computes: true,

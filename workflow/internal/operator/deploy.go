@@ -105,7 +105,7 @@ func (c *DeployConfig) Share() float64 {
 
 var _ = register(Operator{
 	Name: "deploy", position: 5,
-	Traits:  Traits{Deploys: true, SideEffects: true},
+	Traits:  Traits{Deploys: true, Predicts: true, SideEffects: true},
 	Summary: []string{"endpoint {endpoint}"},
 	Doc: "Serve a registered model version. A new version either replaces the current version without failing any request, " +
 		"or runs next to it as the candidate of a rollout (canary, A/B test or shadow).",

@@ -32,7 +32,7 @@ type EvaluateConfig struct {
 var _ = register(Operator{
 	Name: "evaluate", position: 3,
 	Traits:   Traits{ReadsTables: true, Scores: true},
-	Summary:  []string{"accuracy {accuracy}", "auc {auc}", "log_loss {log_loss}", "pinball_loss {pinball_loss}", "poisson_deviance {poisson_deviance}", "tweedie_deviance {tweedie_deviance}", "rmse {rmse}", "ndcg@10 {ndcg@10}", "recall@10 {recall@10}"},
+	Summary:  []string{"accuracy {accuracy}", "auc {auc}", "log_loss {log_loss}", "pinball_loss {pinball_loss}", "poisson_deviance {poisson_deviance}", "tweedie_deviance {tweedie_deviance}", "rmse {rmse}", "perplexity {perplexity}", "ndcg@10 {ndcg@10}", "recall@10 {recall@10}"},
 	Computes: true,
 	Doc:      "Compute metrics and an evaluation report for a model on held-out data.",
 	Settings: ObjectOf(
@@ -66,6 +66,9 @@ var _ = register(Operator{
 		{Name: "pinball_loss", Kind: Number, Doc: "For the quantile loss: mean pinball loss at the model's quantile, in the units of the label."},
 		{Name: "poisson_deviance", Kind: Number, Doc: "For the poisson loss: mean Poisson deviance."},
 		{Name: "tweedie_deviance", Kind: Number, Doc: "For the tweedie loss: mean Tweedie deviance at the model's variance power."},
+		{Name: "loss", Kind: Number, Doc: "Language model: mean loss per token."},
+		{Name: "perplexity", Kind: Number, Doc: "Language model: e to the power of the loss."},
+		{Name: "tokens", Kind: Integer, Doc: "Language model: number of tokens that the loss covers."},
 		{Name: "baseline", Kind: Number, Doc: "Main metric of the best constant prediction: log_loss, rmse, pinball_loss, poisson_deviance, tweedie_deviance, or auc for ranking. With a catalog, it is the ndcg@10 of the most popular items."},
 		{Name: "beats_baseline", Kind: Boolean, Doc: "Whether the model is better than the baseline."},
 		{Name: "report", Kind: File, Doc: "Evaluation report, as a JSON file; see docs/guides/evaluation.md."},

@@ -38,6 +38,8 @@ type SplitConfig struct {
 	NumberLabels []string `json:"number_labels,omitempty"`
 	// Positives replaces Label for data in which every record is a positive example.
 	Positives bool `json:"positives,omitempty"`
+	// Unlabeled replaces Label for the data of a module that computes its own loss.
+	Unlabeled bool `json:"unlabeled,omitempty"`
 	// Predict is "class" or "number". Empty means classes, unless the label has many distinct numbers, which is an
 	// error.
 	Predict string `json:"predict,omitempty"`
@@ -104,7 +106,8 @@ var _ = register(Operator{
 		followSetting,
 		windowSetting,
 		formatSetting,
-		Setting{Name: "label", requiredUnless: isPositivesOnly, Type: labelType, Doc: "Target column to predict, or a list of them for a multi-task model (see docs/guides/multi-task.md). All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories. Required unless the data trains a model with a 'catalog'."},
+		Setting{Name: "label", requiredUnless: needsNoLabel, Type: labelType, Doc: "Target column to predict, or a list of them for a multi-task model (see docs/guides/multi-task.md). All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories. Required unless the data trains a language model or a model with a 'catalog'."},
+		Setting{Name: "unlabeled", Since: edition.LanguageModels, Type: Type{Kind: Boolean}, Doc: "The data has no label, because it trains a PyTorch module that returns its own loss, such as a language model. See docs/guides/language-models.md. Default: true if 'label' is omitted and 'text' is set."},
 		Setting{Name: "positives", Since: edition.Catalogs, Type: Type{Kind: Boolean}, Doc: "The data has no label, because every record is a positive example, such as a click. Default: true if 'label' is omitted and a train step with a 'catalog' reads the training set."},
 		Setting{Name: "predict", Type: predictType, Doc: "Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. With several labels, use a mapping such as {seconds: number}; each class must then be 0 or 1. Default: class."},
 		Setting{Name: "classes", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2, AtMost: 10000}, Doc: "Classes of the label, in the order of the model's predicted probabilities. Matching is case-insensitive unless two classes differ only in case. A record with any other class is invalid and counts toward 'bad_records'. Default: the classes found in the data."},
@@ -161,6 +164,9 @@ func categoryRule(name string) func(map[string]any, *syntax.Node) (setting, prob
 // splitRule validates the settings of split, and converts them to the form that every release accepts.
 func splitRule(config map[string]any, with *syntax.Node) (setting, problem string) {
 	if setting, problem = labelsRule(config); problem != "" {
+		return setting, problem
+	}
+	if setting, problem = unlabeledRule(config); problem != "" {
 		return setting, problem
 	}
 	if setting, problem = categoryRule("categories")(config, with); problem != "" {

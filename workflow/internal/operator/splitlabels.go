@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // The types of the settings "label" and "predict" of split.
@@ -59,6 +60,27 @@ func labelsRule(config map[string]any) (setting, problem string) {
 	for _, setting := range []string{"classes", "threshold", "stratify", "downsample"} {
 		if value := config[setting]; value != nil && value != false {
 			return setting, fmt.Sprintf("'%s' applies to one label, but 'label' lists several; remove it", setting)
+		}
+	}
+	return "", ""
+}
+
+// needsNoLabel reports whether the settings of a split declare that the data has no label.
+func needsNoLabel(config map[string]any, _ *syntax.Node) bool {
+	return config["positives"] == true || config["unlabeled"] == true
+}
+
+// unlabeledRule rejects the settings of a split that do not apply to unlabeled data.
+func unlabeledRule(config map[string]any) (setting, problem string) {
+	if config["unlabeled"] != true {
+		return "", ""
+	}
+	if config["label"] != nil || config["positives"] == true {
+		return "unlabeled", "'unlabeled' conflicts with 'label' and 'positives'; keep only one of them"
+	}
+	for _, setting := range []string{"predict", "classes", "threshold", "stratify", "downsample", "weight", "follow"} {
+		if value := config[setting]; value != nil && value != false {
+			return setting, fmt.Sprintf("'%s' is not supported for data without a label; remove it, or set 'label'", setting)
 		}
 	}
 	return "", ""

@@ -23,7 +23,7 @@ type ThresholdConfig struct {
 
 var _ = register(Operator{
 	Name: "decision_threshold", position: 12,
-	Traits:   Traits{ReadsTables: true},
+	Traits:   Traits{ReadsTables: true, Predicts: true},
 	Summary:  []string{"threshold {threshold}", "for {positive}", "precision {precision}", "recall {recall}"},
 	Doc:      "Choose the probability from which a binary classifier predicts its positive class. By default, the threshold maximizes F1.",
 	Since:    edition.Reports,

@@ -22,7 +22,7 @@ var _ = register(Operator{
 		Setting{Name: "validation", Since: edition.ValidationSet, Type: Type{Kind: Dataset}, Doc: "Validation set on which the model is scored during training. The output is then the model with the best score instead of the last one. Requires mode 'sync' or 'local'."},
 		Setting{Name: "validate_every", Since: edition.ValidationSet, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Training steps between validations. Each validation also writes a checkpoint. Default: an interval that yields 20 validations, or fewer if they would read more than a quarter as many records as training does."},
 		Setting{Name: "patience", Since: edition.ValidationSet, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Early stopping: stop after this many consecutive validations without an improvement on the best score. For trees it counts rounds. Default: 50 for trees, otherwise no early stopping."},
-		Setting{Name: "score", Since: edition.ValidationSet, Type: OneOf(slices.Concat(labelScores, rankScores)...), Doc: "Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking, ndcg@10 with a catalog."},
+		Setting{Name: "score", Since: edition.ValidationSet, Type: OneOf(slices.Concat(labelScores, rankScores)...), Doc: "Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking, ndcg@10 with a catalog. A language model is always scored by its loss."},
 		Setting{Name: "from", Since: edition.WarmStart, Type: Type{Kind: Model}, Doc: "Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same. A PyTorch module cannot gain classes or lose columns."},
 		Setting{Name: "optimizer_state", Since: edition.WarmStart, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned."},
 		Setting{Name: "again", Since: edition.WarmStart, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected."},
@@ -32,6 +32,7 @@ var _ = register(Operator{
 		negativesSetting,
 		trainEnvironmentSetting,
 		Setting{Name: "optimizer", requiredUnless: hasTrees, Type: optimizerType, Doc: "Optimizer and its hyperparameters. Required unless the model has 'trees'."},
+		Setting{Name: "no_decay", Since: edition.LanguageModels, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 100}, Doc: "For a PyTorch module: parameters whose names contain one of these strings, such as [bias, norm], are exempt from the optimizer's 'weight_decay' and 'l2'. Each string must match a trained parameter."},
 		Setting{Name: "table", Type: tableType, Doc: "Embedding table for categorical features."},
 		gangSetting("replicas"),
 		gangSetting("partitions"),
@@ -40,6 +41,7 @@ var _ = register(Operator{
 		gangSetting("copies"),
 		gangSetting("rebalance"),
 		Setting{Name: "batch", Default: 32, Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "Batch size per replica: the number of records that one replica processes in one training step."},
+		Setting{Name: "accumulate", Since: edition.LanguageModels, Type: Type{Kind: Integer, Range: Between(1, 1<<10)}, Doc: "Gradient accumulation for a PyTorch module: number of micro-batches of 'batch' records that a replica computes in one training step. A step then covers batch × accumulate × replicas records, and needs the memory of one micro-batch. Default: 1."},
 		Setting{Name: "epochs", Default: 10, Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "Number of passes over the training set."},
 		Setting{Name: "order", Default: "shuffled", Type: OneOf("shuffled", "file"), Doc: "Order of the records in an epoch: reshuffled for every epoch, or file order."},
 		gangSetting("checkpoint_every"),
@@ -83,6 +85,9 @@ func trainRule(config map[string]any, with *syntax.Node) (setting, problem strin
 	if setting, problem := catalogRule(config, with); problem != "" {
 		return setting, problem
 	}
+	if setting, problem := moduleRule(config); problem != "" {
+		return setting, problem
+	}
 	if hasTrees(config, with) {
 		return treesRule(config, with)
 	}
@@ -119,6 +124,18 @@ func trainRule(config map[string]any, with *syntax.Node) (setting, problem strin
 		return "", "" // The optimizer comes from another step.
 	}
 	return optimizerRule(optimizer)
+}
+
+// moduleRule rejects the settings that only a PyTorch module supports for any other model. The task checks a model that
+// comes from another step.
+func moduleRule(config map[string]any) (setting, problem string) {
+	model, isKnown := config["model"].(map[string]any)
+	for _, setting := range []string{"accumulate", "no_decay"} {
+		if config[setting] != nil && (isKnown && model["class"] == nil || config["catalog"] != nil) {
+			return setting, fmt.Sprintf("'%s' applies only to a PyTorch module without a catalog; remove it", setting)
+		}
+	}
+	return "", ""
 }
 
 // scoreRule rejects validation settings without a validation set, and a validation set where it is not supported.

@@ -99,6 +99,3 @@ func trainModelRule(config map[string]any) (setting, problem string) {
 	defer delete(settings, "catalog")
 	return modelRule(settings)
 }
-
-// isPositivesOnly reports whether the settings of a split need no label.
-func isPositivesOnly(config map[string]any, _ *syntax.Node) bool { return config["positives"] == true }

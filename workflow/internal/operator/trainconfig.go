@@ -2,6 +2,7 @@ package operator
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
@@ -31,8 +32,12 @@ type TrainConfig struct {
 	Copies int `json:"copies,omitempty"`
 	// ModelParallel shards the model of every replica.
 	ModelParallel model.Parallel `json:"model_parallel,omitzero"`
-	// Batch is the number of records per replica and training step.
-	Batch int `json:"batch,omitempty"`
+	// Batch is the number of records per micro-batch, and Accumulate the number of micro-batches per replica and training
+	// step; 0 means 1.
+	Batch      int `json:"batch,omitempty"`
+	Accumulate int `json:"accumulate,omitempty"`
+	// NoDecay exempts the tensors whose names contain one of its strings from weight decay.
+	NoDecay []string `json:"no_decay,omitempty"`
 	// Epochs is the number of passes over the data.
 	Epochs int `json:"epochs,omitempty"`
 	// Order is the order of the records in an epoch: "shuffled" or "file".
@@ -103,6 +108,9 @@ func DecodeTrain(settings string) (TrainConfig, error) {
 	if p := c.Model.Program; p != nil && p.Class == "" && c.Data.Selection.Downsamples() {
 		return c, fmt.Errorf("model: downsampled records have weights, which %s cannot receive; remove 'downsample' from the split step", p.Title())
 	}
+	if p := c.Model.Program; (c.Accumulate > 1 || len(c.NoDecay) > 0) && (p == nil || p.Class == "" || c.Catalog != nil) {
+		return c, errors.New("'accumulate' and 'no_decay' apply only to a PyTorch module without a catalog; remove them")
+	}
 	if c.Refit != nil {
 		if err := c.applyRefit(); err != nil {
 			return c, err
@@ -130,11 +138,12 @@ func (c *TrainConfig) SetData(data dataloader.Dataset) {
 
 // Plan returns the assignment of records to replicas and training steps.
 func (c *TrainConfig) Plan(seed uint64) dataloader.Plan {
+	batch := c.Batch * max(c.Accumulate, 1)
 	if c.Data.Stream != nil { // Only the size of a step is known in advance; see stream.Layout.
-		return dataloader.Plan{Records: endlessRecords, Replicas: c.Replicas, Batch: c.Batch, Epochs: 1, Seed: seed, EarlierEpochs: c.EarlierEpochs}
+		return dataloader.Plan{Records: endlessRecords, Replicas: c.Replicas, Batch: batch, Epochs: 1, Seed: seed, EarlierEpochs: c.EarlierEpochs}
 	}
 	return dataloader.Plan{
-		Records: c.Data.Records, Replicas: c.Replicas, Batch: c.Batch, Epochs: c.Epochs,
+		Records: c.Data.Records, Replicas: c.Replicas, Batch: batch, Epochs: c.Epochs,
 		Seed: seed, InOrder: c.Order == "file", Chunk: c.Data.Chunk(), EarlierEpochs: c.EarlierEpochs,
 	}
 }

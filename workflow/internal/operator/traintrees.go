@@ -58,6 +58,8 @@ var notForTrees = []struct{ setting, advice string }{
 // SuitsTrees reports whether a train step can keep its trees if the setting at path gets the given value.
 func SuitsTrees(path []string, value any) bool {
 	switch {
+	case path[0] == "accumulate" || path[0] == "no_decay":
+		return false
 	case path[0] == "mode":
 		return value == ModeSync
 	case path[0] == "model" && len(path) == 1:

@@ -30,6 +30,9 @@ type Traits struct {
 	Scores bool
 	// Compares marks a scoring operator whose outputs are relative to a baseline, and so are not metrics of the run.
 	Compares bool
+	// Predicts marks an operator that needs the predictions of the model in its setting "model", which a language model
+	// lacks.
+	Predicts bool
 	// Exports marks an operator whose output "model" is added to the model registry under its setting "name".
 	Exports bool
 	// Deploys marks an operator that creates or updates a deployment. Its settings are a DeployConfig.

@@ -47,3 +47,13 @@ class WritesData(Tied):
     def scale(self, _):
         if self.top.weight.grad is not None:
             self.top.weight.grad.data.mul_(0.5)
+
+
+class OwnLoss(Tied):
+    """Returns its own loss, which covers three tokens per record."""
+
+    def __init__(self, inputs):
+        super().__init__(inputs, 3)
+
+    def forward(self, x):
+        return torch.nn.functional.dropout(super().forward(x), 0.5, self.training).square().mean(), 3 * len(x)

@@ -195,6 +195,7 @@ func printSlices(w io.Writer, step *weirv1.Step) {
 	}
 	columns := slices.DeleteFunc([]string{
 		"slice", "value", "records", "accuracy", "log_loss", "auc", "group_auc", "calibration", "pinball_loss", "poisson_deviance", "tweedie_deviance", "rmse",
+		"loss", "perplexity",
 	}, func(column string) bool {
 		return !slices.ContainsFunc(dataSlices, func(slice map[string]any) bool { return slice[column] != nil })
 	})

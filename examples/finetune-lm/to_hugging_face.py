@@ -1,0 +1,15 @@
+"""Convert a pulled model to a directory that from_pretrained loads: python3 to_hugging_face.py PULLED TARGET."""
+
+import sys
+
+import weir
+from model import LanguageModel
+from peft import PeftModel
+
+pulled, target = sys.argv[1:]
+trained = weir.load(LanguageModel, pulled)
+network = trained.network
+if isinstance(network, PeftModel):
+    network = network.merge_and_unload()  # The result does not need PEFT.
+network.save_pretrained(target)
+trained.tokenizer.save_pretrained(target)

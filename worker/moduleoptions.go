@@ -1,0 +1,29 @@
+package worker
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/weir-ml/weir/workflow"
+)
+
+var errNoTokens = errors.New("forward returned 0 tokens for every training batch, so the model has not learned; " +
+	"check that truncation and masking leave some labels")
+
+// configureModule applies and validates the settings that only a PyTorch module has, once its tensors are known.
+func (o *objective) configureModule(config *workflow.TrainConfig) error {
+	o.countsTokens = config.Data.Schema.Unlabeled
+	if config.Accumulate > 1 {
+		if o.microBatch = config.Batch; config.Model.Layout.Groups {
+			return errors.New("accumulate: micro-batches would separate the records of a group, which the loss compares; remove it, and raise 'batch'")
+		}
+	}
+	for _, part := range config.NoDecay {
+		if !slices.Contains(o.model.TrainedMatching(part), true) {
+			return fmt.Errorf("no_decay: no trained parameter has %q in its name; use parts of the names from named_parameters(), such as %q",
+				part, o.model.Tensors()[0].Name)
+		}
+	}
+	return nil
+}
