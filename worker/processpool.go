@@ -100,7 +100,7 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, config *workflo
 	for _, note := range desc.Notes {
 		step.Notes.Notef("%s", note)
 	}
-	if reason := d.Layout.WhyNoNetwork(); reason != "" && !d.Layout.Prepares() {
+	if reason := d.Layout.WhyNoNetwork(); reason != "" && !d.Layout.Prepares() && !config.Data.Schema.Unlabeled {
 		step.Notes.Notef("%s has no ONNX graph, so predictions must run its program: %s", config.Model.Title(), reason)
 	}
 	d.ApplyTo(config)

@@ -3,8 +3,8 @@
 # Fine-tunes DistilGPT2 to rewrite orders in a fixed format. In this directory:
 #
 #   weir submit finetune-lm.yaml --watch
-#   weir model pull orders pulled
-#   python3 to_hugging_face.py pulled orders-model
+#   weir model pull orders ../pulled
+#   python3 to_hugging_face.py ../pulled ../orders-model
 apiVersion: weir/v1
 kind: Workflow
 name: finetune-lm

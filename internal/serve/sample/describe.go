@@ -216,6 +216,8 @@ func Summary(spec model.Spec, schema model.Schema) string {
 		size += " besides its embedding table"
 	}
 	switch {
+	case schema.Unlabeled:
+		return fmt.Sprintf("The model is %s with %s. It returns only its loss, so it cannot be served; download it with 'weir model pull'.", p.Title(), size)
 	case p != nil && p.Layout.Network != "" && p.Class != "":
 		return fmt.Sprintf("The model is %s with %s. Weir runs it without Python.", p.Title(), size)
 	case p != nil && p.Layout.Network != "":

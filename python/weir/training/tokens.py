@@ -21,7 +21,9 @@ def summed(result: Any) -> tuple[torch.Tensor, int]:
     loss, tokens = result
     if not isinstance(loss, torch.Tensor) or loss.numel() != 1 or not loss.is_floating_point():
         found = f"a {loss.dtype} tensor of shape {list(loss.shape)}" if isinstance(loss, torch.Tensor) else type(loss).__name__
-        raise UserError(f"forward returned {found} as its loss; return (loss, tokens), where loss is a tensor with the mean over the tokens")
+        raise UserError(
+            f"forward returned {found} as its loss; return (loss, tokens), where loss is a tensor with the mean over the tokens"
+        )
     count = tokens.item() if hasattr(tokens, "item") and tuple(tokens.shape) in ((), (1,)) else tokens
     if not isinstance(count, (int, float)) or not 0 <= count <= _MAX_TOKENS or count != int(count):
         raise UserError(f"forward returned {count!r:.60} as its number of tokens; return one integer from 0 to {_MAX_TOKENS} for the batch")

@@ -17,7 +17,9 @@ with (example / "orders.csv").open() as file:
     orders = list(csv.DictReader(file))
 words = tokenizers.Tokenizer(tokenizers.models.WordLevel())
 words.pre_tokenizer = tokenizers.pre_tokenizers.Whitespace()
-words.train_from_iterator([text for order in orders for text in order.values()], tokenizers.trainers.WordLevelTrainer(special_tokens=["<end>"]))
+words.train_from_iterator(
+    [text for order in orders for text in order.values()], tokenizers.trainers.WordLevelTrainer(special_tokens=["<end>"])
+)
 transformers.PreTrainedTokenizerFast(tokenizer_object=words, eos_token="<end>").save_pretrained("tiny")
 config = transformers.GPT2Config(vocab_size=words.get_vocab_size(), n_embd=16, n_layer=1, n_head=2, bos_token_id=0, eos_token_id=0)
 transformers.GPT2LMHeadModel(config).save_pretrained("tiny")

@@ -33,7 +33,9 @@ REPLICAS, BATCH, ACCUMULATE, EPOCHS, RATE, DECAY, CLIP = 3, 2, 2, 2, 0.02, 0.5, 
 PER_STEP = REPLICAS * BATCH * ACCUMULATE
 
 draw = random.Random(1)
-texts = ["".join(draw.choices("abcde", k=draw.randint(2, 20))) for _ in range(3 * PER_STEP + 2)]  # In the last step, one replica has no record.
+texts = [
+    "".join(draw.choices("abcde", k=draw.randint(2, 20))) for _ in range(3 * PER_STEP + 2)
+]  # In the last step, one replica has no record.
 # A text of one letter has no token to predict. These make up a replica, a first and a last micro-batch, and a whole step.
 for index in [*range(6), 10, 11, *range(PER_STEP, 2 * PER_STEP)]:
     texts[index] = "a"
@@ -95,6 +97,10 @@ scores = [run["evaluate.loss"], run["train.score"], math.log(run["evaluate.perpl
 torch.testing.assert_close(scores, [loss] * len(scores), rtol=1e-5, atol=0)
 
 assert submit({})["train.digest"] == run["train.digest"], "the digest depends on the number of workers"
+
+for command, text in [("model show bigram", "cannot be served"), ("deploy bigram", "not predictions"), ("run report", "has no report")]:
+    result = subprocess.run(["weir", *command.split()], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+    assert text in result.stdout and "weir predict" not in result.stdout, result
 
 for settings, problem in [
     ({"train.no_decay": ["LayerNorm"]}, 'no trained parameter has "LayerNorm" in its name'),

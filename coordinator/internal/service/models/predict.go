@@ -74,6 +74,10 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 		}
 	}
 	response.Model, response.Version, response.Source = found.model, found.version, from
+	if schema != nil && schema.Unlabeled { // It cannot be served.
+		response.Gives = nil
+		return response, nil
+	}
 	if record != nil && schema != nil {
 		response.Truth = record[schema.Label]
 	}

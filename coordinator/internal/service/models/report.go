@@ -56,6 +56,12 @@ func (c *call) reportOfStep(ctx context.Context, runName, stepName string) (*wei
 		return nil, status.Errorf(codes.NotFound, "run %d has no report of a step %q; steps with a report: %s",
 			run.Number, stepName, strings.Join(available, ", "))
 	}
+	for _, step := range run.Steps {
+		if step.Outputs["tokens"] != "" && workflow.TraitsOf(step.Operator).Scores {
+			return nil, status.Errorf(codes.NotFound,
+				"run %[1]d evaluated a language model, which has no report; 'weir run show %[1]d' lists its loss and perplexity", run.Number)
+		}
+	}
 	if children := runview.ChildrenHint(run); children != "" {
 		return nil, status.Errorf(codes.NotFound, "run %d has no evaluation report; %s", run.Number, children)
 	}

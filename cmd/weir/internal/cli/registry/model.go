@@ -185,6 +185,9 @@ func printSignature(w io.Writer, d *weirv1.DescribeModelResponse, name string) e
 	s := signatureOf(d)
 	if d.GetAbout() != "" {
 		fmt.Fprintf(w, "\n%s\n", d.GetAbout())
+		if len(s.Outputs) == 0 { // A language model serves no requests.
+			return nil
+		}
 	}
 	fmt.Fprintf(w, "\nVersion %d expects %s per record, in this order:\n\n", d.GetVersion(), humanize.Amount(len(s.Inputs), "value"))
 	rows := [][]string{{"POSITION", "INPUT", "KIND", "NULLABLE"}}
