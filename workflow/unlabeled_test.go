@@ -22,15 +22,15 @@ func TestUnlabeledData(t *testing.T) {
 		{"label: y", "accumulate: 2", "", "'accumulate' applies only to a PyTorch module"},
 		{"label: y", "no_decay: [bias]", "", "'no_decay' applies only to a PyTorch module"},
 		{"text: [a]", module, `{operator: deploy, with: {name: lm, ` + model + `}}`, "not predictions"},
-		{"text: [a]", module, `{operator: predict, with: {data: /a.csv, ` + model + `}}`, "not predictions"},
+		{"text: [a]", module, `{operator: predict, with: {data: '${inputs.data}', ` + model + `}}`, "not predictions"},
 		{"text: [a]", module, `{operator: compare, with: {data: "${steps.split.test}", ` + model + `}}`, "not predictions"},
 	} {
-		steps := "split: {operator: split, with: {data: /a.csv, " + c.split + "}}, " +
+		steps := "split: {operator: split, with: {data: '${inputs.data}', " + c.split + "}}, " +
 			`train: {operator: train, with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: 1}, ` + c.train + "}}"
 		if c.next != "" {
 			steps += ", next: " + c.next
 		}
-		_, err := compileFields("steps: {" + steps + "}")
+		_, err := compileFields("inputs: {data: {type: file, default: a.csv}}, steps: {" + steps + "}")
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: got %v, want %q", steps, err, c.want)
 		}

@@ -3,8 +3,9 @@
 import sys
 
 import weir
-from model import LanguageModel
 from peft import PeftModel
+
+from model import LanguageModel
 
 pulled, target = sys.argv[1:]
 trained = weir.load(LanguageModel, pulled)
