@@ -17,7 +17,8 @@ type Optimizer struct {
 	partsPerStep, partsPerUpdate uint64
 	// priorUpdates counts the updates before version 0, see After.
 	priorUpdates uint64
-	noDecay      []bool // by tensor; see WithoutDecay
+	// noDecay is by tensor; see WithoutDecay. The pointer keeps Optimizer comparable.
+	noDecay *[]bool
 }
 
 // New validates a spec and fills in its defaults.
@@ -70,7 +71,9 @@ func (o Optimizer) Async(replicas int) Optimizer {
 // WithoutDecay returns an optimizer with which Tensors.Update applies neither weight decay nor l2 to the tensors that
 // exempt marks. exempt is nil, or as long as Tensors.Ends.
 func (o Optimizer) WithoutDecay(exempt []bool) Optimizer {
-	o.noDecay = exempt
+	if o.noDecay = nil; exempt != nil {
+		o.noDecay = &exempt
+	}
 	return o
 }
 

@@ -55,7 +55,7 @@ func (t *Tensors) tensorAt(position int) int { return sort.SearchInts(t.Ends, po
 
 // forTensor returns the optimizer of one tensor.
 func (o Optimizer) forTensor(tensor int) Optimizer {
-	if o.noDecay != nil && o.noDecay[tensor] {
+	if o.noDecay != nil && (*o.noDecay)[tensor] {
 		o.spec.WeightDecay, o.spec.L2 = 0, 0
 	}
 	return o

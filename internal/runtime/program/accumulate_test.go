@@ -28,8 +28,10 @@ func TestPythonAccumulationEqualsOneBatch(t *testing.T) {
 func TestPythonEarlyGradientsReportAllTokens(t *testing.T) {
 	s := schema(7, 3)
 	b := batch(5, s, 1)
+	b.Labels, b.Targets = nil, make([]float32, b.Rows)
+	sample := model.Batch{Rows: b.Rows, Features: b.Features, Targets: b.Targets}
 	s.Label, s.Classes, s.Positives, s.Unlabeled, s.Target = "", nil, true, true, &model.Feature{Scale: 1}
-	p := startShared(t, program.Config{Program: model.Program{Class: "early:OwnLoss"}, Schema: s})
+	p := startShared(t, program.Config{Program: model.Program{Class: "early:OwnLoss"}, Schema: s, Sample: sample})
 	count, want := 0, make([]float32, len(p.gradient))
 	b.MicroBatch, b.Count = 2, &count
 	wantLoss, err := p.Gradient(p.Start, b, want)
@@ -53,7 +55,7 @@ func TestPythonEarlyGradientsReportAllTokens(t *testing.T) {
 	}
 
 	// Equal records have equal losses only if their micro-batches have the same dropout mask.
-	b.OnFinal, b.MicroBatch, b.Labels = nil, 1, nil
+	b.OnFinal, b.MicroBatch = nil, 1
 	var losses []float64
 	for _, rows := range []int{1, 8} {
 		b.Rows, b.Features, b.Targets = rows, slices.Repeat(b.Features[:7], rows), make([]float32, rows)

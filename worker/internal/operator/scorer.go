@@ -42,7 +42,9 @@ func openScorer(
 }
 
 // openNative is openScorer for a model that Weir has trained. One that returns its own loss gets no Predictor.
-func openNative(ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset) (s *Scorer, data dataloader.Dataset, release func(), err error) {
+func openNative(
+	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset,
+) (s *Scorer, data dataloader.Dataset, release func(), err error) {
 	b, m, err := readTrained(ctx, step, trained)
 	if err != nil {
 		return nil, data, nil, err
