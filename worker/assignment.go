@@ -30,7 +30,8 @@ func (t *trainer) run(ctx context.Context) (map[string]any, error) {
 			return nil, err
 		}
 		if next.GetLineage() != t.assignment.GetLineage() {
-			t.requestedCheckpoint, t.timer.last = 0, time.Now()
+			t.requestedCheckpoint = 0
+			t.timer.resume(time.Now())
 			t.abandonedCheckpoint.Store(0) // The new lineage recomputes those versions.
 		}
 		outputs, err := t.runAssignment(ctx, next)

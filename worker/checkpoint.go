@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -10,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/paramserver"
+	"github.com/weir-ml/weir/training/optim"
 )
 
 // A checkpoint has three parts. The lead worker asks the servers to freeze a version (H1), the servers write it, and a
@@ -23,7 +25,37 @@ func (t *trainer) isAtInterval(version uint64) bool {
 // isCheckpointDue reports whether the configured or the adaptive interval asks for a checkpoint, and none is in progress.
 func (t *trainer) isCheckpointDue(atInterval bool) bool {
 	now := time.Now()
-	return (atInterval && t.timer.allowsPeriodic(t.config.CheckpointEvery, now) || t.timer.isDue(now)) && t.mayFreeze()
+	isIdle := t.mayFreeze() // It also updates the cost.
+	switch {
+	case isIdle && atInterval && t.timer.allowsPeriodic(now):
+		t.requests.pending = &t.requests.bySteps
+	case isIdle && t.timer.isDue(now):
+		t.requests.pending = &t.requests.byTime
+	default:
+		t.requests.pending = nil
+	}
+	return t.requests.pending != nil
+}
+
+// checkpointRequests counts a worker's periodic checkpoints by their cause, for the advice of the profile.
+type checkpointRequests struct {
+	bySteps, byTime atomic.Uint64  // since the last report
+	pending         *atomic.Uint64 // the cause of the request that the servers have yet to accept, or nil
+}
+
+// report returns the counts and resets them. It may be called from any goroutine.
+func (r *checkpointRequests) report() *weirv1.CheckpointRequests {
+	return &weirv1.CheckpointRequests{BySteps: r.bySteps.Swap(0), ByTime: r.byTime.Swap(0)}
+}
+
+// configureTimer gives the timer the job's settings and the size of its checkpoints.
+func (t *trainer) configureTimer() {
+	t.timer.every, t.timer.isWritten = t.config.CheckpointEvery, t.config.CheckpointEveryWritten
+	t.timer.fixed = time.Duration(t.config.CheckpointIntervalMS) * time.Millisecond
+	t.timer.stateBytes = 4 * t.model.NumParameters()
+	if optimizer, err := optim.New(t.config.Optimizer); err == nil { // Trees have none.
+		t.timer.stateBytes *= 1 + optimizer.Slots()
+	}
 }
 
 // mayFreeze reports whether no checkpoint is in progress.
@@ -39,6 +71,10 @@ func (t *trainer) mayFreeze() bool {
 func (t *trainer) recordRequest(step *trainingStep) {
 	t.requestedCheckpoint = step.version + 1
 	t.timer.recordRequest(step.end)
+	if cause := t.requests.pending; cause != nil && step.freeze { // The other workers only follow.
+		cause.Add(1)
+	}
+	t.requests.pending = nil
 }
 
 // hasRequested reports whether this loop has started the checkpoint of a version.

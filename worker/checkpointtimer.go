@@ -11,8 +11,13 @@ import (
 )
 
 const (
-	// maxCheckpointInterval bounds the work that a failure can lose.
-	maxCheckpointInterval = time.Minute
+	// cheapInterval bounds the work that a failure can lose if checkpoints are cheap, and costlyInterval otherwise.
+	cheapInterval, costlyInterval = time.Minute, 10 * time.Minute
+	// costlyGapFactor is the interval between costly checkpoints as a multiple of their cost, which is 2.5% of the time. A
+	// checkpoint is costly if that interval exceeds cheapInterval.
+	costlyGapFactor = 40
+	// checkpointBytesPerSecond is about what one core copies, hashes, compresses and writes.
+	checkpointBytesPerSecond = 128 << 20
 	// defaultMTBF is the assumed mean time between failures before the first failure, and defaultCheckpointCost the
 	// assumed cost before the first checkpoint.
 	defaultMTBF           = time.Hour
@@ -23,40 +28,89 @@ const (
 	minGapFactor = 100
 )
 
-// checkpointTimer decides when the next checkpoint is due.
+// checkpointTimer decides when the next checkpoint is due (H7).
 type checkpointTimer struct {
-	startTime  time.Time     // start of the workflow step
-	last       time.Time     // when the newest checkpoint was requested, or training resumed from one
-	cost       time.Duration // time from request to commit; 0 before the first checkpoint
-	failures   int           // task failures since began
-	replicated bool          // every partition has a backup, so a failure loses nothing
+	every      int           // checkpoint_every
+	isWritten  bool          // the workflow sets it, although it has the default value
+	fixed      time.Duration // checkpoint_interval; 0 if it is not set
+	stateBytes int           // size of the dense parameters and their optimizer state
+
+	startTime    time.Time     // start of the workflow step
+	resumed      time.Time     // when this worker joined the current lineage
+	last         time.Time     // when the newest checkpoint was requested, or training resumed from one
+	cost         time.Duration // time from request to commit; 0 before the first checkpoint
+	previousCost time.Duration // the same for the checkpoint before
+	isTimed      bool          // cost is that of the newest checkpoint
+	failures     int           // task failures since startTime
+	rollbacks    int           // lineages before the current one
+	replicated   bool          // every partition has a backup, so a failure loses nothing
 }
 
-// interval returns the checkpoint interval that balances checkpoint cost against work repeated after failures (Young
-// 1974).
+// costlyGap returns the interval that bounds the share of costly checkpoints, or 0 if they are cheap. The size stands for
+// their CPU time, of which parallel servers hide a part. Slow storage shows in the time to commit, but only if it does so
+// twice, because an election also delays a commit.
+func (t *checkpointTimer) costlyGap() time.Duration {
+	bySize := time.Duration(float64(t.stateBytes) / checkpointBytesPerSecond * float64(time.Second))
+	if gap := costlyGapFactor * max(bySize, min(t.cost, t.previousCost)); gap > cheapInterval {
+		return min(gap, costlyInterval)
+	}
+	return 0
+}
+
+// interval returns the time from one checkpoint to the next.
 func (t *checkpointTimer) interval(now time.Time) time.Duration {
-	mtbf, cost := defaultMTBF, defaultCheckpointCost
+	gap := t.costlyGap()
+	switch {
+	case t.fixed > 0:
+		return t.fixed
+	case gap == 0:
+		return t.balancedInterval(now)
+	case t.failures <= 0:
+		return gap
+	}
+	// A job that fails more often than gap would never save its progress, so the interval starts short and doubles. One
+	// rollback is no sign of frequent failures: a server may have restarted with more memory.
+	first := cheapInterval
+	if t.rollbacks > 1 {
+		first = t.balancedInterval(now)
+	}
+	return min(max(first, t.last.Sub(t.resumed)), gap)
+}
+
+// balancedInterval returns the interval that balances checkpoint cost against work repeated after failures (Young 1974).
+func (t *checkpointTimer) balancedInterval(now time.Time) time.Duration {
+	mtbf, cost := defaultMTBF, max(defaultCheckpointCost, t.costlyGap()/costlyGapFactor)
 	if t.failures > 0 && !t.replicated {
 		mtbf = now.Sub(t.startTime) / time.Duration(t.failures)
 	}
 	if t.cost > 0 {
 		cost = t.cost
 	}
-	return min(time.Duration(math.Sqrt(2*float64(cost)*float64(max(mtbf, 0)))), maxCheckpointInterval)
+	return min(time.Duration(math.Sqrt(2*float64(cost)*float64(max(mtbf, 0)))), cheapInterval)
 }
 
 func (t *checkpointTimer) isDue(now time.Time) bool { return now.Sub(t.last) >= t.interval(now) }
 
-// allowsPeriodic reports whether to checkpoint at a multiple of checkpoint_every. An explicit setting is always
-// honored. The default is subject to minGapFactor if all partitions are replicated.
-func (t *checkpointTimer) allowsPeriodic(interval int, now time.Time) bool {
-	return interval != workflow.DefaultCheckpointEvery || !t.replicated || now.Sub(t.last) >= minGapFactor*t.cost
+// allowsPeriodic reports whether to checkpoint at a multiple of checkpoint_every. The default must not undercut a set
+// or a costly interval. Its value, written or not, is subject to minGapFactor if all partitions are replicated.
+func (t *checkpointTimer) allowsPeriodic(now time.Time) bool {
+	if t.every != workflow.DefaultCheckpointEvery {
+		return true
+	}
+	if !t.isWritten && (t.fixed > 0 || t.costlyGap() > 0) {
+		return false
+	}
+	return !t.replicated || now.Sub(t.last) >= minGapFactor*t.cost
 }
+
+// resume records that this worker has joined a lineage.
+func (t *checkpointTimer) resume(now time.Time) { t.resumed, t.last = now, now }
 
 // observeAssignment updates the failure count and replication status. A task ID ends in the task's incarnation, which
 // also counts restarts after preemptions.
 func (t *checkpointTimer) observeAssignment(a *weirv1.Assignment) {
 	t.failures, t.replicated = -int(a.GetPreemptions()), len(a.GetCopies()) > 0
+	t.rollbacks = int(a.GetLineage()) - 1
 	for _, copies := range a.GetCopies() {
 		t.replicated = t.replicated && len(copies.GetListed()) > 1
 	}
@@ -70,11 +124,11 @@ func (t *checkpointTimer) observeAssignment(a *weirv1.Assignment) {
 }
 
 // recordRequest records that a checkpoint has started.
-func (t *checkpointTimer) recordRequest(now time.Time) { t.last = now }
+func (t *checkpointTimer) recordRequest(now time.Time) { t.last, t.isTimed = now, false }
 
 // recordCommit records when the last requested checkpoint was committed.
 func (t *checkpointTimer) recordCommit(at time.Time) {
-	if at.After(t.last) {
-		t.cost = at.Sub(t.last)
+	if at.After(t.last) && !t.isTimed {
+		t.previousCost, t.cost, t.isTimed = t.cost, at.Sub(t.last), true
 	}
 }

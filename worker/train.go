@@ -53,6 +53,7 @@ type trainer struct {
 	requestedCheckpoint uint64              // version of the last checkpoint that this worker requested in this lineage
 	abandonedCheckpoint atomic.Uint64       // version of the last abandoned checkpoint
 	timer               checkpointTimer
+	requests            checkpointRequests
 	digestBuffer        atomic.Pointer[[]float32] // reusable buffer for the parameters of a checkpoint
 
 	// State of the ssp and async modes; see async.go.
@@ -157,6 +158,7 @@ func (t *trainer) checkSchedule() {
 // runJob runs the job, and waits for its background reports.
 func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
 	t.meter = stopwatch.NewMeter(timing.Other)
+	t.configureTimer()
 	t.transfer = training.PlanTransfer(t.shape(), t.step.Spec.GetResources().GetMemoryBytes())
 	goodput := newGoodputRecorder(t)
 	t.progress, t.series = newProgressReporter(t.session, &t.objective, goodput), newMetricWriter(t, goodput)
@@ -204,6 +206,7 @@ func (t *trainer) tellTiming(report *weirv1.TaskReport) {
 	report.GetTiming().Transfer = &weirv1.TransferPlan{
 		Overlap: choice(t.transfer.Overlap), LocalAggregation: choice(t.transfer.Relay), Speculation: choice(t.transfer.Speculate),
 	}
+	report.GetTiming().Checkpoints = t.requests.report()
 	t.session.Tell(report)
 }
 

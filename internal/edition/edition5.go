@@ -14,4 +14,6 @@ const (
 	SparseScoring Edition = 5
 	// ServerPlacement is the settings where and spread of resources.servers.
 	ServerPlacement Edition = 5
+	// CheckpointInterval is the setting checkpoint_interval of train and replicate.
+	CheckpointInterval Edition = 5
 )

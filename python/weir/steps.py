@@ -599,6 +599,7 @@ def train(
     epochs: int | None = None,
     order: Literal["shuffled", "file"] | None = None,
     checkpoint_every: int | None = None,
+    checkpoint_interval: str | None = None,
     checkpoint_keep: int | None = None,
     clip_norm: float | None = None,
     non_finite: Literal["fail", "skip"] | None = None,
@@ -638,7 +639,8 @@ def train(
     batch: Batch size per replica: the number of records that one replica processes in one training step. Default: 32.
     epochs: Number of passes over the training set. Default: 10.
     order: Order of the records in an epoch: reshuffled for every epoch, or file order. Default: "shuffled".
-    checkpoint_every: Training steps between checkpoints. A checkpoint is also written at least once a minute and after the last step. A checkpoint is skipped if the previous one is still being written. With the default of 100, a job that keeps two copies of each partition also limits checkpointing to 1% of its time. Default: 100.
+    checkpoint_every: Training steps between checkpoints. A checkpoint is also written by time (see 'checkpoint_interval') and after the last step. A checkpoint is skipped if the previous one is still being written. The default has no effect if 'checkpoint_interval' is set or a checkpoint costs more than 1.5 seconds. With a value of 100, a job that keeps two copies of each partition also limits these checkpoints to 1% of its time. Default: 100.
+    checkpoint_interval: Time between checkpoints, such as 5m. It bounds the work that a rollback loses, and does not affect the result. Default: at most a minute, or 40 times the cost of a checkpoint if that is longer, up to 10 minutes.
     checkpoint_keep: Number of recent checkpoints to keep. Older ones are deleted. Default: 3.
     clip_norm: Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping.
     non_finite: Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped. Default: "fail".
@@ -1089,6 +1091,7 @@ def replicate(
     copies: int | None = None,
     rebalance: bool | None = None,
     checkpoint_every: int | None = None,
+    checkpoint_interval: str | None = None,
     checkpoint_keep: int | None = None,
     clip_norm: float | None = None,
     non_finite: Literal["fail", "skip"] | None = None,
@@ -1106,7 +1109,8 @@ def replicate(
     servers: Number of parameter servers; it cannot exceed 'partitions'. It affects throughput, not the result. Default: 2.
     copies: Number of copies of each partition, each on a different parameter server. As long as one copy survives, no progress is lost when a server or node fails. It affects server memory and throughput, not the result. Default: 2 if the servers are on several nodes, otherwise 1.
     rebalance: Whether replicas move off a worker that is steadily slow, and the worker moves to a node with idle capacity. It affects throughput, not the result. Default: true.
-    checkpoint_every: Training steps between checkpoints. A checkpoint is also written at least once a minute and after the last step. A checkpoint is skipped if the previous one is still being written. With the default of 100, a job that keeps two copies of each partition also limits checkpointing to 1% of its time. Default: 100.
+    checkpoint_every: Training steps between checkpoints. A checkpoint is also written by time (see 'checkpoint_interval') and after the last step. A checkpoint is skipped if the previous one is still being written. The default has no effect if 'checkpoint_interval' is set or a checkpoint costs more than 1.5 seconds. With a value of 100, a job that keeps two copies of each partition also limits these checkpoints to 1% of its time. Default: 100.
+    checkpoint_interval: Time between checkpoints, such as 5m. It bounds the work that a rollback loses, and does not affect the result. Default: at most a minute, or 40 times the cost of a checkpoint if that is longer, up to 10 minutes.
     checkpoint_keep: Number of recent checkpoints to keep. Older ones are deleted. Default: 3.
     clip_norm: Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping.
     non_finite: Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped. Default: "fail".

@@ -45,6 +45,8 @@ type Job struct {
 	// Copies is 0 if the setting is absent.
 	Replicas, Partitions, Copies, CheckpointEvery                   int
 	IsStream, IsScript, HasTrees, IsAsync, IsLocal, IsModelParallel bool
+	// CheckpointInterval is 0 if the setting is absent.
+	CheckpointInterval time.Duration
 	// Codec is the value of 'codec'. The others are set by 'clip_norm', 'non_finite: skip' and 'speculate_after'.
 	Codec                                 string
 	ClipsNorm, SkipsNonFinite, Speculates bool
@@ -118,6 +120,9 @@ func (p *Profile) Add(slot Slot, node string, report *weirv1.TimingReport, now t
 	}
 	if report.Transfer != nil {
 		p.record.Transfer = report.Transfer
+	}
+	if c, sum := report.Checkpoints, p.record.Checkpoints; c != nil {
+		p.record.Checkpoints = &weirv1.CheckpointRequests{BySteps: sum.GetBySteps() + c.BySteps, ByTime: sum.GetByTime() + c.ByTime}
 	}
 	from.add(t)
 	from.Traced = append(from.Traced, report.Traced...)

@@ -165,6 +165,28 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
+func TestCheckpointAdviceNamesTheSettingThatActed(t *testing.T) {
+	for want, c := range map[string]struct {
+		bySteps, byTime uint64
+		interval        time.Duration
+	}{
+		"raise 'checkpoint_every' from 1":       {5, 1, time.Minute},
+		"raise 'checkpoint_interval' from 30 s": {1, 5, 30 * time.Second},
+		"set a longer 'checkpoint_interval'":    {0, 1, 0},
+		"none of them was periodic":             {},
+	} {
+		g := newGang(1, 1, 1)
+		g.job.CheckpointInterval, g.transfer, g.perStep[0][timing.Checkpoint] = c.interval, 0.06, 0.05
+		for _, requests := range []*weirv1.CheckpointRequests{{BySteps: c.bySteps, ByTime: c.byTime}, {}} {
+			g.Add(Slot{}, "n0", &weirv1.TimingReport{Timing: &weirv1.Timing{}, Checkpoints: requests}, g.now)
+		}
+		g.run(time.Minute)
+		if v := g.Whole(g.job).Verdict(); !strings.Contains(v.Text, want) {
+			t.Errorf("got %q, want %q", v.Text, want)
+		}
+	}
+}
+
 func TestWaitingIsDividedByItsCause(t *testing.T) {
 	g := newGang(4, 4, 2)
 	g.job.KeepsReplicas, g.perReplica[2][timing.Compute], g.transfer = true, 0.07, 0.029

@@ -238,13 +238,26 @@ func (a *Analysis) checkpoints() finding {
 	// A server's other phases hide a write in the background, so compare it with the time that they leave.
 	writing := ratio(mean(a.servers, timing.Checkpoint), mean(a.servers, timing.Checkpoint, timing.WaitWorkers))
 	f := finding{
-		cause: CauseCheckpoints, cost: mean(a.workers, timing.Checkpoint), remedy: fmt.Sprintf("raise 'checkpoint_every' from %d", a.job.CheckpointEvery),
+		cause: CauseCheckpoints, cost: mean(a.workers, timing.Checkpoint), remedy: a.checkpointRemedy(),
 		problem: "servers write checkpoints " + percent(writing) + " of the time",
 	}
 	if writing > busyWriting {
 		f.cost += writing * (1 - mean(a.workers, timing.Compute))
 	}
 	return f
+}
+
+// checkpointRemedy names the setting that has caused most checkpoints. Workers of earlier releases report no causes.
+func (a *Analysis) checkpointRemedy() string {
+	switch requests := a.record.Checkpoints; {
+	case requests == nil || requests.BySteps > requests.ByTime:
+		return fmt.Sprintf("raise 'checkpoint_every' from %d", a.job.CheckpointEvery)
+	case requests.ByTime == 0:
+		return "none of them was periodic, but the last step, a new best validation score and a preemption always write one"
+	case a.job.CheckpointInterval > 0:
+		return fmt.Sprintf("raise 'checkpoint_interval' from %s", humanize.Duration(a.job.CheckpointInterval))
+	}
+	return "they were due by time, so set a longer 'checkpoint_interval', such as 30m"
 }
 
 func (a *Analysis) validation() finding {

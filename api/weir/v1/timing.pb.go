@@ -254,7 +254,9 @@ type TimingReport struct {
 	Spread float64            `protobuf:"fixed64,3,opt,name=spread,proto3" json:"spread,omitempty"`
 	Traced []*TracedStep      `protobuf:"bytes,4,rep,name=traced,proto3" json:"traced,omitempty"`
 	// Set by workers.
-	Transfer      *TransferPlan `protobuf:"bytes,5,opt,name=transfer,proto3" json:"transfer,omitempty"`
+	Transfer *TransferPlan `protobuf:"bytes,5,opt,name=transfer,proto3" json:"transfer,omitempty"`
+	// The requests since the previous report. Set by workers, except those of earlier releases.
+	Checkpoints   *CheckpointRequests `protobuf:"bytes,11,opt,name=checkpoints,proto3" json:"checkpoints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -324,6 +326,68 @@ func (x *TimingReport) GetTransfer() *TransferPlan {
 	return nil
 }
 
+func (x *TimingReport) GetCheckpoints() *CheckpointRequests {
+	if x != nil {
+		return x.Checkpoints
+	}
+	return nil
+}
+
+// CheckpointRequests counts the periodic checkpoints of a training job by their cause.
+type CheckpointRequests struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At a multiple of checkpoint_every.
+	BySteps uint64 `protobuf:"varint,1,opt,name=by_steps,json=bySteps,proto3" json:"by_steps,omitempty"`
+	// After checkpoint_interval, or its default.
+	ByTime        uint64 `protobuf:"varint,2,opt,name=by_time,json=byTime,proto3" json:"by_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckpointRequests) Reset() {
+	*x = CheckpointRequests{}
+	mi := &file_weir_v1_timing_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckpointRequests) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckpointRequests) ProtoMessage() {}
+
+func (x *CheckpointRequests) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_timing_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckpointRequests.ProtoReflect.Descriptor instead.
+func (*CheckpointRequests) Descriptor() ([]byte, []int) {
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *CheckpointRequests) GetBySteps() uint64 {
+	if x != nil {
+		return x.BySteps
+	}
+	return 0
+}
+
+func (x *CheckpointRequests) GetByTime() uint64 {
+	if x != nil {
+		return x.ByTime
+	}
+	return 0
+}
+
 // TransferPlan reports which optimizations the workers of a training job use to transfer gradients. None affects the result.
 type TransferPlan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -339,7 +403,7 @@ type TransferPlan struct {
 
 func (x *TransferPlan) Reset() {
 	*x = TransferPlan{}
-	mi := &file_weir_v1_timing_proto_msgTypes[3]
+	mi := &file_weir_v1_timing_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -351,7 +415,7 @@ func (x *TransferPlan) String() string {
 func (*TransferPlan) ProtoMessage() {}
 
 func (x *TransferPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[3]
+	mi := &file_weir_v1_timing_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -364,7 +428,7 @@ func (x *TransferPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferPlan.ProtoReflect.Descriptor instead.
 func (*TransferPlan) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TransferPlan) GetOverlap() *TransferChoice {
@@ -400,7 +464,7 @@ type TransferChoice struct {
 
 func (x *TransferChoice) Reset() {
 	*x = TransferChoice{}
-	mi := &file_weir_v1_timing_proto_msgTypes[4]
+	mi := &file_weir_v1_timing_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -412,7 +476,7 @@ func (x *TransferChoice) String() string {
 func (*TransferChoice) ProtoMessage() {}
 
 func (x *TransferChoice) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[4]
+	mi := &file_weir_v1_timing_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -425,7 +489,7 @@ func (x *TransferChoice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferChoice.ProtoReflect.Descriptor instead.
 func (*TransferChoice) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TransferChoice) GetOn() bool {
@@ -455,7 +519,7 @@ type TracedStep struct {
 
 func (x *TracedStep) Reset() {
 	*x = TracedStep{}
-	mi := &file_weir_v1_timing_proto_msgTypes[5]
+	mi := &file_weir_v1_timing_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -467,7 +531,7 @@ func (x *TracedStep) String() string {
 func (*TracedStep) ProtoMessage() {}
 
 func (x *TracedStep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[5]
+	mi := &file_weir_v1_timing_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -480,7 +544,7 @@ func (x *TracedStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TracedStep.ProtoReflect.Descriptor instead.
 func (*TracedStep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TracedStep) GetVersion() uint64 {
@@ -510,16 +574,17 @@ type ProfileRecord struct {
 	Format uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
 	Start  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
 	// The length of a period in ProcessRecord.busy and elapsed.
-	PeriodSeconds uint32           `protobuf:"varint,3,opt,name=period_seconds,json=periodSeconds,proto3" json:"period_seconds,omitempty"`
-	Processes     []*ProcessRecord `protobuf:"bytes,4,rep,name=processes,proto3" json:"processes,omitempty"`
-	Transfer      *TransferPlan    `protobuf:"bytes,5,opt,name=transfer,proto3" json:"transfer,omitempty"`
+	PeriodSeconds uint32              `protobuf:"varint,3,opt,name=period_seconds,json=periodSeconds,proto3" json:"period_seconds,omitempty"`
+	Processes     []*ProcessRecord    `protobuf:"bytes,4,rep,name=processes,proto3" json:"processes,omitempty"`
+	Transfer      *TransferPlan       `protobuf:"bytes,5,opt,name=transfer,proto3" json:"transfer,omitempty"`
+	Checkpoints   *CheckpointRequests `protobuf:"bytes,11,opt,name=checkpoints,proto3" json:"checkpoints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProfileRecord) Reset() {
 	*x = ProfileRecord{}
-	mi := &file_weir_v1_timing_proto_msgTypes[6]
+	mi := &file_weir_v1_timing_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -531,7 +596,7 @@ func (x *ProfileRecord) String() string {
 func (*ProfileRecord) ProtoMessage() {}
 
 func (x *ProfileRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[6]
+	mi := &file_weir_v1_timing_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -544,7 +609,7 @@ func (x *ProfileRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileRecord.ProtoReflect.Descriptor instead.
 func (*ProfileRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ProfileRecord) GetFormat() uint32 {
@@ -582,6 +647,13 @@ func (x *ProfileRecord) GetTransfer() *TransferPlan {
 	return nil
 }
 
+func (x *ProfileRecord) GetCheckpoints() *CheckpointRequests {
+	if x != nil {
+		return x.Checkpoints
+	}
+	return nil
+}
+
 // ProcessRecord is the timing of the processes that a slot had on one node.
 type ProcessRecord struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -599,7 +671,7 @@ type ProcessRecord struct {
 
 func (x *ProcessRecord) Reset() {
 	*x = ProcessRecord{}
-	mi := &file_weir_v1_timing_proto_msgTypes[7]
+	mi := &file_weir_v1_timing_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -611,7 +683,7 @@ func (x *ProcessRecord) String() string {
 func (*ProcessRecord) ProtoMessage() {}
 
 func (x *ProcessRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[7]
+	mi := &file_weir_v1_timing_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -624,7 +696,7 @@ func (x *ProcessRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessRecord.ProtoReflect.Descriptor instead.
 func (*ProcessRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ProcessRecord) GetServer() bool {
@@ -689,7 +761,7 @@ type Straggler struct {
 
 func (x *Straggler) Reset() {
 	*x = Straggler{}
-	mi := &file_weir_v1_timing_proto_msgTypes[8]
+	mi := &file_weir_v1_timing_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -701,7 +773,7 @@ func (x *Straggler) String() string {
 func (*Straggler) ProtoMessage() {}
 
 func (x *Straggler) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[8]
+	mi := &file_weir_v1_timing_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -714,7 +786,7 @@ func (x *Straggler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Straggler.ProtoReflect.Descriptor instead.
 func (*Straggler) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Straggler) GetReplicaLimit() uint32 {
@@ -744,7 +816,7 @@ type StragglerChange struct {
 
 func (x *StragglerChange) Reset() {
 	*x = StragglerChange{}
-	mi := &file_weir_v1_timing_proto_msgTypes[9]
+	mi := &file_weir_v1_timing_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +828,7 @@ func (x *StragglerChange) String() string {
 func (*StragglerChange) ProtoMessage() {}
 
 func (x *StragglerChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[9]
+	mi := &file_weir_v1_timing_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +841,7 @@ func (x *StragglerChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StragglerChange.ProtoReflect.Descriptor instead.
 func (*StragglerChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *StragglerChange) GetTaskId() string {
@@ -806,7 +878,7 @@ type GetProfileRequest struct {
 
 func (x *GetProfileRequest) Reset() {
 	*x = GetProfileRequest{}
-	mi := &file_weir_v1_timing_proto_msgTypes[10]
+	mi := &file_weir_v1_timing_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +890,7 @@ func (x *GetProfileRequest) String() string {
 func (*GetProfileRequest) ProtoMessage() {}
 
 func (x *GetProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[10]
+	mi := &file_weir_v1_timing_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +903,7 @@ func (x *GetProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfileRequest.ProtoReflect.Descriptor instead.
 func (*GetProfileRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetProfileRequest) GetRun() string {
@@ -879,7 +951,7 @@ type GetProfileResponse struct {
 
 func (x *GetProfileResponse) Reset() {
 	*x = GetProfileResponse{}
-	mi := &file_weir_v1_timing_proto_msgTypes[11]
+	mi := &file_weir_v1_timing_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -891,7 +963,7 @@ func (x *GetProfileResponse) String() string {
 func (*GetProfileResponse) ProtoMessage() {}
 
 func (x *GetProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[11]
+	mi := &file_weir_v1_timing_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -904,7 +976,7 @@ func (x *GetProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfileResponse.ProtoReflect.Descriptor instead.
 func (*GetProfileResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetProfileResponse) GetStep() string {
@@ -988,7 +1060,7 @@ type LinkProfile struct {
 
 func (x *LinkProfile) Reset() {
 	*x = LinkProfile{}
-	mi := &file_weir_v1_timing_proto_msgTypes[12]
+	mi := &file_weir_v1_timing_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1072,7 @@ func (x *LinkProfile) String() string {
 func (*LinkProfile) ProtoMessage() {}
 
 func (x *LinkProfile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[12]
+	mi := &file_weir_v1_timing_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1085,7 @@ func (x *LinkProfile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkProfile.ProtoReflect.Descriptor instead.
 func (*LinkProfile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LinkProfile) GetNode() string {
@@ -1072,7 +1144,7 @@ type SettingChange struct {
 
 func (x *SettingChange) Reset() {
 	*x = SettingChange{}
-	mi := &file_weir_v1_timing_proto_msgTypes[13]
+	mi := &file_weir_v1_timing_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1156,7 @@ func (x *SettingChange) String() string {
 func (*SettingChange) ProtoMessage() {}
 
 func (x *SettingChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[13]
+	mi := &file_weir_v1_timing_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1169,7 @@ func (x *SettingChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingChange.ProtoReflect.Descriptor instead.
 func (*SettingChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SettingChange) GetSetting() string {
@@ -1145,7 +1217,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_weir_v1_timing_proto_msgTypes[14]
+	mi := &file_weir_v1_timing_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1157,7 +1229,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[14]
+	mi := &file_weir_v1_timing_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1170,7 +1242,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Verdict) GetCause() string {
@@ -1255,7 +1327,7 @@ type ProcessProfile struct {
 
 func (x *ProcessProfile) Reset() {
 	*x = ProcessProfile{}
-	mi := &file_weir_v1_timing_proto_msgTypes[15]
+	mi := &file_weir_v1_timing_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1267,7 +1339,7 @@ func (x *ProcessProfile) String() string {
 func (*ProcessProfile) ProtoMessage() {}
 
 func (x *ProcessProfile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[15]
+	mi := &file_weir_v1_timing_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1280,7 +1352,7 @@ func (x *ProcessProfile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessProfile.ProtoReflect.Descriptor instead.
 func (*ProcessProfile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ProcessProfile) GetName() string {
@@ -1380,16 +1452,20 @@ const file_weir_v1_timing_proto_rawDesc = "" +
 	"\x0fretransmissions\x18\x04 \x01(\x04R\x0fretransmissions\x12\x18\n" +
 	"\asamples\x18\x05 \x01(\x04R\asamples\x12,\n" +
 	"\x12round_trip_seconds\x18\x06 \x01(\x01R\x10roundTripSeconds\x12)\n" +
-	"\x10delivery_seconds\x18\a \x01(\x01R\x0fdeliverySeconds\"\x9d\x02\n" +
+	"\x10delivery_seconds\x18\a \x01(\x01R\x0fdeliverySeconds\"\xdc\x02\n" +
 	"\fTimingReport\x12'\n" +
 	"\x06timing\x18\x01 \x01(\v2\x0f.weir.v1.TimingR\x06timing\x123\n" +
 	"\x04lags\x18\x02 \x03(\v2\x1f.weir.v1.TimingReport.LagsEntryR\x04lags\x12\x16\n" +
 	"\x06spread\x18\x03 \x01(\x01R\x06spread\x12+\n" +
 	"\x06traced\x18\x04 \x03(\v2\x13.weir.v1.TracedStepR\x06traced\x121\n" +
-	"\btransfer\x18\x05 \x01(\v2\x15.weir.v1.TransferPlanR\btransfer\x1a7\n" +
+	"\btransfer\x18\x05 \x01(\v2\x15.weir.v1.TransferPlanR\btransfer\x12=\n" +
+	"\vcheckpoints\x18\v \x01(\v2\x1b.weir.v1.CheckpointRequestsR\vcheckpoints\x1a7\n" +
 	"\tLagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\xc2\x01\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"H\n" +
+	"\x12CheckpointRequests\x12\x19\n" +
+	"\bby_steps\x18\x01 \x01(\x04R\abySteps\x12\x17\n" +
+	"\aby_time\x18\x02 \x01(\x04R\x06byTime\"\xc2\x01\n" +
 	"\fTransferPlan\x121\n" +
 	"\aoverlap\x18\x01 \x01(\v2\x17.weir.v1.TransferChoiceR\aoverlap\x12D\n" +
 	"\x11local_aggregation\x18\x02 \x01(\v2\x17.weir.v1.TransferChoiceR\x10localAggregation\x129\n" +
@@ -1401,13 +1477,14 @@ const file_weir_v1_timing_proto_rawDesc = "" +
 	"TracedStep\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06phases\x18\x02 \x03(\rR\x06phases\x12\x16\n" +
-	"\x06micros\x18\x03 \x03(\x04R\x06micros\"\xe9\x01\n" +
+	"\x06micros\x18\x03 \x03(\x04R\x06micros\"\xa8\x02\n" +
 	"\rProfileRecord\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x120\n" +
 	"\x05start\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05start\x12%\n" +
 	"\x0eperiod_seconds\x18\x03 \x01(\rR\rperiodSeconds\x124\n" +
 	"\tprocesses\x18\x04 \x03(\v2\x16.weir.v1.ProcessRecordR\tprocesses\x121\n" +
-	"\btransfer\x18\x05 \x01(\v2\x15.weir.v1.TransferPlanR\btransfer\"\xd3\x01\n" +
+	"\btransfer\x18\x05 \x01(\v2\x15.weir.v1.TransferPlanR\btransfer\x12=\n" +
+	"\vcheckpoints\x18\v \x01(\v2\x1b.weir.v1.CheckpointRequestsR\vcheckpoints\"\xd3\x01\n" +
 	"\rProcessRecord\x12\x16\n" +
 	"\x06server\x18\x01 \x01(\bR\x06server\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x12\n" +
@@ -1487,55 +1564,58 @@ func file_weir_v1_timing_proto_rawDescGZIP() []byte {
 	return file_weir_v1_timing_proto_rawDescData
 }
 
-var file_weir_v1_timing_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_weir_v1_timing_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_weir_v1_timing_proto_goTypes = []any{
 	(*Timing)(nil),                // 0: weir.v1.Timing
 	(*Traffic)(nil),               // 1: weir.v1.Traffic
 	(*TimingReport)(nil),          // 2: weir.v1.TimingReport
-	(*TransferPlan)(nil),          // 3: weir.v1.TransferPlan
-	(*TransferChoice)(nil),        // 4: weir.v1.TransferChoice
-	(*TracedStep)(nil),            // 5: weir.v1.TracedStep
-	(*ProfileRecord)(nil),         // 6: weir.v1.ProfileRecord
-	(*ProcessRecord)(nil),         // 7: weir.v1.ProcessRecord
-	(*Straggler)(nil),             // 8: weir.v1.Straggler
-	(*StragglerChange)(nil),       // 9: weir.v1.StragglerChange
-	(*GetProfileRequest)(nil),     // 10: weir.v1.GetProfileRequest
-	(*GetProfileResponse)(nil),    // 11: weir.v1.GetProfileResponse
-	(*LinkProfile)(nil),           // 12: weir.v1.LinkProfile
-	(*SettingChange)(nil),         // 13: weir.v1.SettingChange
-	(*Verdict)(nil),               // 14: weir.v1.Verdict
-	(*ProcessProfile)(nil),        // 15: weir.v1.ProcessProfile
-	nil,                           // 16: weir.v1.TimingReport.LagsEntry
-	nil,                           // 17: weir.v1.ProcessProfile.SecondsEntry
-	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
+	(*CheckpointRequests)(nil),    // 3: weir.v1.CheckpointRequests
+	(*TransferPlan)(nil),          // 4: weir.v1.TransferPlan
+	(*TransferChoice)(nil),        // 5: weir.v1.TransferChoice
+	(*TracedStep)(nil),            // 6: weir.v1.TracedStep
+	(*ProfileRecord)(nil),         // 7: weir.v1.ProfileRecord
+	(*ProcessRecord)(nil),         // 8: weir.v1.ProcessRecord
+	(*Straggler)(nil),             // 9: weir.v1.Straggler
+	(*StragglerChange)(nil),       // 10: weir.v1.StragglerChange
+	(*GetProfileRequest)(nil),     // 11: weir.v1.GetProfileRequest
+	(*GetProfileResponse)(nil),    // 12: weir.v1.GetProfileResponse
+	(*LinkProfile)(nil),           // 13: weir.v1.LinkProfile
+	(*SettingChange)(nil),         // 14: weir.v1.SettingChange
+	(*Verdict)(nil),               // 15: weir.v1.Verdict
+	(*ProcessProfile)(nil),        // 16: weir.v1.ProcessProfile
+	nil,                           // 17: weir.v1.TimingReport.LagsEntry
+	nil,                           // 18: weir.v1.ProcessProfile.SecondsEntry
+	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
 }
 var file_weir_v1_timing_proto_depIdxs = []int32{
 	1,  // 0: weir.v1.Timing.traffic:type_name -> weir.v1.Traffic
 	0,  // 1: weir.v1.TimingReport.timing:type_name -> weir.v1.Timing
-	16, // 2: weir.v1.TimingReport.lags:type_name -> weir.v1.TimingReport.LagsEntry
-	5,  // 3: weir.v1.TimingReport.traced:type_name -> weir.v1.TracedStep
-	3,  // 4: weir.v1.TimingReport.transfer:type_name -> weir.v1.TransferPlan
-	4,  // 5: weir.v1.TransferPlan.overlap:type_name -> weir.v1.TransferChoice
-	4,  // 6: weir.v1.TransferPlan.local_aggregation:type_name -> weir.v1.TransferChoice
-	4,  // 7: weir.v1.TransferPlan.speculation:type_name -> weir.v1.TransferChoice
-	18, // 8: weir.v1.ProfileRecord.start:type_name -> google.protobuf.Timestamp
-	7,  // 9: weir.v1.ProfileRecord.processes:type_name -> weir.v1.ProcessRecord
-	3,  // 10: weir.v1.ProfileRecord.transfer:type_name -> weir.v1.TransferPlan
-	0,  // 11: weir.v1.ProcessRecord.total:type_name -> weir.v1.Timing
-	5,  // 12: weir.v1.ProcessRecord.traced:type_name -> weir.v1.TracedStep
-	8,  // 13: weir.v1.StragglerChange.straggler:type_name -> weir.v1.Straggler
-	14, // 14: weir.v1.GetProfileResponse.verdict:type_name -> weir.v1.Verdict
-	15, // 15: weir.v1.GetProfileResponse.processes:type_name -> weir.v1.ProcessProfile
-	18, // 16: weir.v1.GetProfileResponse.start:type_name -> google.protobuf.Timestamp
-	3,  // 17: weir.v1.GetProfileResponse.transfer:type_name -> weir.v1.TransferPlan
-	12, // 18: weir.v1.GetProfileResponse.links:type_name -> weir.v1.LinkProfile
-	13, // 19: weir.v1.Verdict.advice:type_name -> weir.v1.SettingChange
-	17, // 20: weir.v1.ProcessProfile.seconds:type_name -> weir.v1.ProcessProfile.SecondsEntry
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	17, // 2: weir.v1.TimingReport.lags:type_name -> weir.v1.TimingReport.LagsEntry
+	6,  // 3: weir.v1.TimingReport.traced:type_name -> weir.v1.TracedStep
+	4,  // 4: weir.v1.TimingReport.transfer:type_name -> weir.v1.TransferPlan
+	3,  // 5: weir.v1.TimingReport.checkpoints:type_name -> weir.v1.CheckpointRequests
+	5,  // 6: weir.v1.TransferPlan.overlap:type_name -> weir.v1.TransferChoice
+	5,  // 7: weir.v1.TransferPlan.local_aggregation:type_name -> weir.v1.TransferChoice
+	5,  // 8: weir.v1.TransferPlan.speculation:type_name -> weir.v1.TransferChoice
+	19, // 9: weir.v1.ProfileRecord.start:type_name -> google.protobuf.Timestamp
+	8,  // 10: weir.v1.ProfileRecord.processes:type_name -> weir.v1.ProcessRecord
+	4,  // 11: weir.v1.ProfileRecord.transfer:type_name -> weir.v1.TransferPlan
+	3,  // 12: weir.v1.ProfileRecord.checkpoints:type_name -> weir.v1.CheckpointRequests
+	0,  // 13: weir.v1.ProcessRecord.total:type_name -> weir.v1.Timing
+	6,  // 14: weir.v1.ProcessRecord.traced:type_name -> weir.v1.TracedStep
+	9,  // 15: weir.v1.StragglerChange.straggler:type_name -> weir.v1.Straggler
+	15, // 16: weir.v1.GetProfileResponse.verdict:type_name -> weir.v1.Verdict
+	16, // 17: weir.v1.GetProfileResponse.processes:type_name -> weir.v1.ProcessProfile
+	19, // 18: weir.v1.GetProfileResponse.start:type_name -> google.protobuf.Timestamp
+	4,  // 19: weir.v1.GetProfileResponse.transfer:type_name -> weir.v1.TransferPlan
+	13, // 20: weir.v1.GetProfileResponse.links:type_name -> weir.v1.LinkProfile
+	14, // 21: weir.v1.Verdict.advice:type_name -> weir.v1.SettingChange
+	18, // 22: weir.v1.ProcessProfile.seconds:type_name -> weir.v1.ProcessProfile.SecondsEntry
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_timing_proto_init() }
@@ -1543,14 +1623,14 @@ func file_weir_v1_timing_proto_init() {
 	if File_weir_v1_timing_proto != nil {
 		return
 	}
-	file_weir_v1_timing_proto_msgTypes[8].OneofWrappers = []any{}
+	file_weir_v1_timing_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_timing_proto_rawDesc), len(file_weir_v1_timing_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -196,7 +196,8 @@ func DescribeProcess(p linkfail.Process) string {
 func ProfileJob(step *weirv1.Step) profile.Job {
 	var config struct {
 		topology.Config
-		CheckpointEvery int `json:"checkpoint_every"`
+		CheckpointEvery int   `json:"checkpoint_every"`
+		IntervalMS      int64 `json:"checkpoint_interval"`
 		Rebalance       *bool
 		Command         []string
 		Model           struct{ Trees json.RawMessage }
@@ -209,7 +210,8 @@ func ProfileJob(step *weirv1.Step) profile.Job {
 	return profile.Job{
 		Replicas: int(config.Replicas), Partitions: int(config.Partitions), Copies: int(config.Copies),
 		CheckpointEvery: config.CheckpointEvery, KeepsReplicas: config.Rebalance != nil && !*config.Rebalance,
-		IsStream: step.Stream != nil, IsScript: config.Command != nil, HasTrees: config.Model.Trees != nil,
+		CheckpointInterval: time.Duration(config.IntervalMS) * time.Millisecond,
+		IsStream:           step.Stream != nil, IsScript: config.Command != nil, HasTrees: config.Model.Trees != nil,
 		IsAsync: config.IsAsync(), IsModelParallel: config.Parallel.Shards > 1, IsLocal: config.Mode == workflow.ModeLocal,
 		Codec: config.Codec, ClipsNorm: config.ClipNorm > 0, SkipsNonFinite: config.NonFinite == "skip", Speculates: config.SpeculateAfter != nil,
 	}

@@ -3,6 +3,7 @@ package operator
 import (
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -21,7 +22,8 @@ var gangSettings = []Setting{
 	{Name: "servers", Default: 2, Early: true, Type: Type{Kind: Integer, Range: Between(1, MaxGang)}, Doc: "Number of parameter servers; it cannot exceed 'partitions'. It affects throughput, not the result."},
 	{Name: "copies", Type: Type{Kind: Integer, Range: Between(1, 16)}, Doc: "Number of copies of each partition, each on a different parameter server. As long as one copy survives, no progress is lost when a server or node fails. It affects server memory and throughput, not the result. Default: 2 if the servers are on several nodes, otherwise 1."},
 	{Name: "rebalance", Since: edition.Rebalancing, Type: Type{Kind: Boolean}, Doc: "Whether replicas move off a worker that is steadily slow, and the worker moves to a node with idle capacity. It affects throughput, not the result. Default: true."},
-	{Name: "checkpoint_every", Default: DefaultCheckpointEvery, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Training steps between checkpoints. A checkpoint is also written at least once a minute and after the last step. A checkpoint is skipped if the previous one is still being written. With the default of 100, a job that keeps two copies of each partition also limits checkpointing to 1% of its time."},
+	{Name: "checkpoint_every", Default: DefaultCheckpointEvery, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Training steps between checkpoints. A checkpoint is also written by time (see 'checkpoint_interval') and after the last step. A checkpoint is skipped if the previous one is still being written. The default has no effect if 'checkpoint_interval' is set or a checkpoint costs more than 1.5 seconds. With a value of 100, a job that keeps two copies of each partition also limits these checkpoints to 1% of its time."},
+	{Name: "checkpoint_interval", Since: edition.CheckpointInterval, Type: Type{Kind: Duration, Range: Between(1000, 30*24*3_600_000)}, Doc: "Time between checkpoints, such as 5m. It bounds the work that a rollback loses, and does not affect the result. Default: at most a minute, or 40 times the cost of a checkpoint if that is longer, up to 10 minutes."},
 	// One to roll back to, and two in case it is damaged, because storage failures are correlated.
 	{Name: "checkpoint_keep", Default: 3, Type: Type{Kind: Integer, Range: Between(1, 1000)}, Doc: "Number of recent checkpoints to keep. Older ones are deleted."},
 	{Name: "clip_norm", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping."},
@@ -34,8 +36,13 @@ func gangSetting(name string) Setting {
 
 // gangRule limits the workers to maxWorkers, the number of replicas or replica shards, and the servers to the number of
 // partitions. It lowers a default that is too large, and rejects an explicit value. limitName names the limit in
-// messages.
+// messages. It also sets TrainConfig.CheckpointEveryWritten.
 func gangRule(config map[string]any, with *syntax.Node, maxWorkers uint64, limitName string) (setting, problem string) {
+	// A reference to another step is not a number yet.
+	every, err := strconv.Atoi(fmt.Sprint(config["checkpoint_every"]))
+	if with.Get("checkpoint_every") != nil && (err != nil || every == DefaultCheckpointEvery) {
+		config["checkpoint_every_written"] = true
+	}
 	for _, gang := range []struct {
 		role, limitName string
 		parts           uint64

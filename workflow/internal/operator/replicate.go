@@ -31,6 +31,9 @@ type ReplicateConfig struct {
 	CheckpointKeep  int     `json:"checkpoint_keep,omitempty"`
 	ClipNorm        float64 `json:"clip_norm,omitempty"`
 	NonFinite       string  `json:"non_finite,omitempty"`
+
+	CheckpointEveryWritten bool  `json:"checkpoint_every_written,omitempty"`
+	CheckpointIntervalMS   int64 `json:"checkpoint_interval,omitempty"`
 }
 
 // Loop is the part of a training job's settings that the script declares.
@@ -61,6 +64,7 @@ func (c *ReplicateConfig) Training(l Loop, layout *model.Layout, by edition.Edit
 		Optimizer: l.Optimizer, Mode: ModeSync, Batch: 1, Epochs: 1, Order: "file",
 		Replicas: c.Replicas, Partitions: c.Partitions, Workers: c.Workers, Servers: c.Servers, Copies: c.Copies,
 		CheckpointEvery: c.CheckpointEvery, CheckpointKeep: c.CheckpointKeep, ClipNorm: c.ClipNorm, NonFinite: c.NonFinite,
+		CheckpointEveryWritten: c.CheckpointEveryWritten, CheckpointIntervalMS: c.CheckpointIntervalMS,
 	}
 	config.Optimizer.Schedule = config.Optimizer.Schedule.Over(uint64(l.Steps))
 	return config, nil
@@ -80,7 +84,8 @@ var _ = register(Operator{
 		Setting{Name: "files", Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Files and directories that the script outputs, such as {network: net.onnx}. They are taken from replica 0. An export step can register such a file as a model."},
 		Setting{Name: "code", Type: Type{Kind: Text}, Doc: "Directory to copy into the script's work directory, relative to the workflow file. It works like the 'code' setting of the command operator. Default: the workflow's directory."},
 		gangSetting("replicas"), gangSetting("partitions"), gangSetting("workers"), gangSetting("servers"), gangSetting("copies"), gangSetting("rebalance"),
-		gangSetting("checkpoint_every"), gangSetting("checkpoint_keep"), gangSetting("clip_norm"), gangSetting("non_finite"),
+		gangSetting("checkpoint_every"), gangSetting("checkpoint_interval"), gangSetting("checkpoint_keep"),
+		gangSetting("clip_norm"), gangSetting("non_finite"),
 	),
 	Outputs: []Output{
 		{Name: "model", Kind: Trained, Doc: "Trained parameters."},

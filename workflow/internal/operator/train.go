@@ -43,6 +43,7 @@ var _ = register(Operator{
 		Setting{Name: "epochs", Default: 10, Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "Number of passes over the training set."},
 		Setting{Name: "order", Default: "shuffled", Type: OneOf("shuffled", "file"), Doc: "Order of the records in an epoch: reshuffled for every epoch, or file order."},
 		gangSetting("checkpoint_every"),
+		gangSetting("checkpoint_interval"),
 		gangSetting("checkpoint_keep"),
 		gangSetting("clip_norm"),
 		gangSetting("non_finite"),

@@ -40,6 +40,11 @@ type TrainConfig struct {
 	// CheckpointEvery is the number of training steps between checkpoints. Checkpoints are also written on a timer and
 	// after the last step.
 	CheckpointEvery int `json:"checkpoint_every,omitempty"`
+	// CheckpointEveryWritten tells a DefaultCheckpointEvery that the workflow asks for from the default. Earlier releases
+	// ignore it, and honor both.
+	CheckpointEveryWritten bool `json:"checkpoint_every_written,omitempty"`
+	// CheckpointIntervalMS is the time between checkpoints; 0 derives it from their cost.
+	CheckpointIntervalMS int64 `json:"checkpoint_interval,omitempty"`
 	// CheckpointKeep is the number of recent checkpoints to keep.
 	CheckpointKeep int `json:"checkpoint_keep,omitempty"`
 	// ClipNorm is the maximum norm of the mean gradient; a larger gradient is scaled down to it. 0 disables clipping.
