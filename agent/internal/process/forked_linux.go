@@ -40,6 +40,16 @@ func (f forkedPrograms) sample(parent, group int) (bytesUsed uint64) {
 	return bytesUsed
 }
 
+// sharedShare returns the share of shared memory of the programs that are still in the process group.
+func (f forkedPrograms) sharedShare(group int) (bytesUsed uint64) {
+	for pid := range f {
+		if pgid, err := unix.Getpgid(pid); err == nil && pgid == group {
+			bytesUsed += sharedShare(pid)
+		}
+	}
+	return bytesUsed
+}
+
 // cpuSeconds returns the total CPU time of all programs that were ever sampled.
 func (f forkedPrograms) cpuSeconds() float64 {
 	var sum uint64

@@ -96,7 +96,11 @@ func privateMemory(fields [][]byte) uint64 {
 	return (resident - min(shared, resident)) * uint64(os.Getpagesize())
 }
 
-const memoryInterval = 500 * time.Millisecond
+const (
+	memoryInterval = 500 * time.Millisecond
+	// samplesPerShare spaces out the calls of sharedShare, which walks page tables.
+	samplesPerShare = 4
+)
 
 // watchMemory samples a task's memory until stop is closed, and kills the task if it runs out of memory.
 func (c *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
@@ -111,7 +115,8 @@ func (c *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 		_, cpu := treeUsage(c.PID())
 		c.usage.total = float64(cpu) / ticksPerSecond
 	}
-	for {
+	var shared uint64 // used only without a cgroup
+	for samples := 0; ; samples++ {
 		use.limit = c.memory.Load()
 		select {
 		case <-stop:
@@ -133,8 +138,12 @@ func (c *child) watchMemory(stop <-chan struct{}) (use memoryUse) {
 		if c.group != nil && !c.sharesGroup {
 			used += c.group.SharedBytes()
 		}
-		c.usage.sample(c.PID(), float64(cpu)/ticksPerSecond+programs.cpuSeconds(), used, time.Now())
-		use.peak = max(use.peak, used)
+		if c.group == nil && samples%samplesPerShare == 0 {
+			shared = sharedShare(c.PID()) + programs.sharedShare(c.PID())
+		}
+		// The share depends on what other tasks have mapped, so it is reported but not enforced.
+		c.usage.sample(c.PID(), float64(cpu)/ticksPerSecond+programs.cpuSeconds(), used+shared, time.Now())
+		use.peak = max(use.peak, used+shared)
 		if c.group != nil {
 			if killed, _ := c.group.OutOfMemory(); killed {
 				// The kernel may have killed only one process, and the others could mistake that for the end of their
@@ -165,6 +174,25 @@ func treeUsage(pid int) (bytesUsed, ticks uint64) {
 		bytesUsed, ticks = bytesUsed+childBytes, ticks+childTicks
 	}
 	return bytesUsed, ticks
+}
+
+// sharedShare returns the shared memory of a process and its descendants, with each page divided among the processes
+// that map it. The shares of a job's tasks therefore add up to their shared memory.
+func sharedShare(pid int) (bytesUsed uint64) {
+	kibibytes := func(file, field string) uint64 {
+		content, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/" + file) // empty after the exit
+		_, rest, _ := bytes.Cut(content, []byte("\n"+field+":"))
+		number, _, _ := bytes.Cut(rest, []byte("kB"))
+		size, _ := strconv.ParseUint(string(bytes.TrimSpace(number)), 10, 64) // 0 if the kernel lacks the field
+		return size
+	}
+	if kibibytes("status", "RssShmem") > 0 {
+		bytesUsed = kibibytes("smaps_rollup", "Pss_Shmem") << 10
+	}
+	for _, child := range procfs.Children(pid) {
+		bytesUsed += sharedShare(child)
+	}
+	return bytesUsed
 }
 
 // oomKills returns the number of OOM kills since boot, or 0 if the kernel does not report it.

@@ -14,7 +14,7 @@ type Usage struct {
 	// CPUSeconds is the CPU time used since the previous report, Elapsed ago.
 	CPUSeconds float64
 	Elapsed    time.Duration
-	// MemoryBytes is the current private memory.
+	// MemoryBytes is the current private memory, and its part of shared memory.
 	MemoryBytes uint64
 	// IsFinal marks the last report, which has the rest of the CPU time and no memory.
 	IsFinal bool

@@ -92,7 +92,9 @@ type GetRunUsageResponse struct {
 	// By step, newest attempt first, then by role and index.
 	Processes []*ProcessUsage `protobuf:"bytes,1,rep,name=processes,proto3" json:"processes,omitempty"`
 	// Number of processes, regardless of the limit.
-	Total         uint32 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
+	Total uint32 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
+	// The steps whose processes are all listed, if their memory was measured.
+	Steps         []*StepUsage `protobuf:"bytes,8,rep,name=steps,proto3" json:"steps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -141,6 +143,67 @@ func (x *GetRunUsageResponse) GetTotal() uint32 {
 	return 0
 }
 
+func (x *GetRunUsageResponse) GetSteps() []*StepUsage {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+// StepUsage is the usage of all processes of a step, including those that were killed or replaced.
+type StepUsage struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Step  string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`
+	// The most memory that they used at the same time.
+	PeakMemoryBytes uint64 `protobuf:"varint,2,opt,name=peak_memory_bytes,json=peakMemoryBytes,proto3" json:"peak_memory_bytes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *StepUsage) Reset() {
+	*x = StepUsage{}
+	mi := &file_weir_v1_usage_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepUsage) ProtoMessage() {}
+
+func (x *StepUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_usage_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepUsage.ProtoReflect.Descriptor instead.
+func (*StepUsage) Descriptor() ([]byte, []int) {
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *StepUsage) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *StepUsage) GetPeakMemoryBytes() uint64 {
+	if x != nil {
+		return x.PeakMemoryBytes
+	}
+	return 0
+}
+
 // ProcessUsage is the CPU and memory usage of one process of a step, including its descendants.
 type ProcessUsage struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -170,7 +233,7 @@ type ProcessUsage struct {
 
 func (x *ProcessUsage) Reset() {
 	*x = ProcessUsage{}
-	mi := &file_weir_v1_usage_proto_msgTypes[2]
+	mi := &file_weir_v1_usage_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -182,7 +245,7 @@ func (x *ProcessUsage) String() string {
 func (*ProcessUsage) ProtoMessage() {}
 
 func (x *ProcessUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[2]
+	mi := &file_weir_v1_usage_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -195,7 +258,7 @@ func (x *ProcessUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessUsage.ProtoReflect.Descriptor instead.
 func (*ProcessUsage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ProcessUsage) GetTaskId() string {
@@ -301,7 +364,7 @@ type GetNodeUsageRequest struct {
 
 func (x *GetNodeUsageRequest) Reset() {
 	*x = GetNodeUsageRequest{}
-	mi := &file_weir_v1_usage_proto_msgTypes[3]
+	mi := &file_weir_v1_usage_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -313,7 +376,7 @@ func (x *GetNodeUsageRequest) String() string {
 func (*GetNodeUsageRequest) ProtoMessage() {}
 
 func (x *GetNodeUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[3]
+	mi := &file_weir_v1_usage_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -326,7 +389,7 @@ func (x *GetNodeUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetNodeUsageRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *GetNodeUsageRequest) GetNode() string {
@@ -364,7 +427,7 @@ type GetNodeUsageResponse struct {
 
 func (x *GetNodeUsageResponse) Reset() {
 	*x = GetNodeUsageResponse{}
-	mi := &file_weir_v1_usage_proto_msgTypes[4]
+	mi := &file_weir_v1_usage_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -376,7 +439,7 @@ func (x *GetNodeUsageResponse) String() string {
 func (*GetNodeUsageResponse) ProtoMessage() {}
 
 func (x *GetNodeUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[4]
+	mi := &file_weir_v1_usage_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -389,7 +452,7 @@ func (x *GetNodeUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetNodeUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetNodeUsageResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetNodeUsageResponse) GetTimes() []uint64 {
@@ -451,7 +514,7 @@ type GetQueueUsageRequest struct {
 
 func (x *GetQueueUsageRequest) Reset() {
 	*x = GetQueueUsageRequest{}
-	mi := &file_weir_v1_usage_proto_msgTypes[5]
+	mi := &file_weir_v1_usage_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -463,7 +526,7 @@ func (x *GetQueueUsageRequest) String() string {
 func (*GetQueueUsageRequest) ProtoMessage() {}
 
 func (x *GetQueueUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[5]
+	mi := &file_weir_v1_usage_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -476,7 +539,7 @@ func (x *GetQueueUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueUsageRequest.ProtoReflect.Descriptor instead.
 func (*GetQueueUsageRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetQueueUsageRequest) GetSeconds() uint32 {
@@ -513,7 +576,7 @@ type GetQueueUsageResponse struct {
 
 func (x *GetQueueUsageResponse) Reset() {
 	*x = GetQueueUsageResponse{}
-	mi := &file_weir_v1_usage_proto_msgTypes[6]
+	mi := &file_weir_v1_usage_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -525,7 +588,7 @@ func (x *GetQueueUsageResponse) String() string {
 func (*GetQueueUsageResponse) ProtoMessage() {}
 
 func (x *GetQueueUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[6]
+	mi := &file_weir_v1_usage_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -538,7 +601,7 @@ func (x *GetQueueUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetQueueUsageResponse.ProtoReflect.Descriptor instead.
 func (*GetQueueUsageResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetQueueUsageResponse) GetTimes() []uint64 {
@@ -623,7 +686,7 @@ type ResourceCurves struct {
 
 func (x *ResourceCurves) Reset() {
 	*x = ResourceCurves{}
-	mi := &file_weir_v1_usage_proto_msgTypes[7]
+	mi := &file_weir_v1_usage_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -635,7 +698,7 @@ func (x *ResourceCurves) String() string {
 func (*ResourceCurves) ProtoMessage() {}
 
 func (x *ResourceCurves) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[7]
+	mi := &file_weir_v1_usage_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -648,7 +711,7 @@ func (x *ResourceCurves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceCurves.ProtoReflect.Descriptor instead.
 func (*ResourceCurves) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ResourceCurves) GetCpuCores() []float64 {
@@ -685,7 +748,7 @@ type GaugeSeries struct {
 
 func (x *GaugeSeries) Reset() {
 	*x = GaugeSeries{}
-	mi := &file_weir_v1_usage_proto_msgTypes[8]
+	mi := &file_weir_v1_usage_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +760,7 @@ func (x *GaugeSeries) String() string {
 func (*GaugeSeries) ProtoMessage() {}
 
 func (x *GaugeSeries) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[8]
+	mi := &file_weir_v1_usage_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +773,7 @@ func (x *GaugeSeries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GaugeSeries.ProtoReflect.Descriptor instead.
 func (*GaugeSeries) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GaugeSeries) GetInterval() uint32 {
@@ -740,7 +803,7 @@ type GaugeBucket struct {
 
 func (x *GaugeBucket) Reset() {
 	*x = GaugeBucket{}
-	mi := &file_weir_v1_usage_proto_msgTypes[9]
+	mi := &file_weir_v1_usage_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -752,7 +815,7 @@ func (x *GaugeBucket) String() string {
 func (*GaugeBucket) ProtoMessage() {}
 
 func (x *GaugeBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[9]
+	mi := &file_weir_v1_usage_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -765,7 +828,7 @@ func (x *GaugeBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GaugeBucket.ProtoReflect.Descriptor instead.
 func (*GaugeBucket) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GaugeBucket) GetStart() uint64 {
@@ -799,7 +862,7 @@ type GaugeHistory struct {
 
 func (x *GaugeHistory) Reset() {
 	*x = GaugeHistory{}
-	mi := &file_weir_v1_usage_proto_msgTypes[10]
+	mi := &file_weir_v1_usage_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +874,7 @@ func (x *GaugeHistory) String() string {
 func (*GaugeHistory) ProtoMessage() {}
 
 func (x *GaugeHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[10]
+	mi := &file_weir_v1_usage_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +887,7 @@ func (x *GaugeHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GaugeHistory.ProtoReflect.Descriptor instead.
 func (*GaugeHistory) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GaugeHistory) GetTiers() []*GaugeSeries {
@@ -850,7 +913,7 @@ type TaskUsageRecord struct {
 
 func (x *TaskUsageRecord) Reset() {
 	*x = TaskUsageRecord{}
-	mi := &file_weir_v1_usage_proto_msgTypes[11]
+	mi := &file_weir_v1_usage_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -862,7 +925,7 @@ func (x *TaskUsageRecord) String() string {
 func (*TaskUsageRecord) ProtoMessage() {}
 
 func (x *TaskUsageRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[11]
+	mi := &file_weir_v1_usage_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -875,7 +938,7 @@ func (x *TaskUsageRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskUsageRecord.ProtoReflect.Descriptor instead.
 func (*TaskUsageRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TaskUsageRecord) GetNode() string {
@@ -932,7 +995,7 @@ type QueueHistory struct {
 
 func (x *QueueHistory) Reset() {
 	*x = QueueHistory{}
-	mi := &file_weir_v1_usage_proto_msgTypes[12]
+	mi := &file_weir_v1_usage_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1007,7 @@ func (x *QueueHistory) String() string {
 func (*QueueHistory) ProtoMessage() {}
 
 func (x *QueueHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[12]
+	mi := &file_weir_v1_usage_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1020,7 @@ func (x *QueueHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueHistory.ProtoReflect.Descriptor instead.
 func (*QueueHistory) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *QueueHistory) GetCluster() *GaugeHistory {
@@ -982,7 +1045,7 @@ type ListDeploymentAlertsRequest struct {
 
 func (x *ListDeploymentAlertsRequest) Reset() {
 	*x = ListDeploymentAlertsRequest{}
-	mi := &file_weir_v1_usage_proto_msgTypes[13]
+	mi := &file_weir_v1_usage_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -994,7 +1057,7 @@ func (x *ListDeploymentAlertsRequest) String() string {
 func (*ListDeploymentAlertsRequest) ProtoMessage() {}
 
 func (x *ListDeploymentAlertsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[13]
+	mi := &file_weir_v1_usage_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1007,7 +1070,7 @@ func (x *ListDeploymentAlertsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeploymentAlertsRequest.ProtoReflect.Descriptor instead.
 func (*ListDeploymentAlertsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{14}
 }
 
 type ListDeploymentAlertsResponse struct {
@@ -1022,7 +1085,7 @@ type ListDeploymentAlertsResponse struct {
 
 func (x *ListDeploymentAlertsResponse) Reset() {
 	*x = ListDeploymentAlertsResponse{}
-	mi := &file_weir_v1_usage_proto_msgTypes[14]
+	mi := &file_weir_v1_usage_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1034,7 +1097,7 @@ func (x *ListDeploymentAlertsResponse) String() string {
 func (*ListDeploymentAlertsResponse) ProtoMessage() {}
 
 func (x *ListDeploymentAlertsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[14]
+	mi := &file_weir_v1_usage_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1047,7 +1110,7 @@ func (x *ListDeploymentAlertsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeploymentAlertsResponse.ProtoReflect.Descriptor instead.
 func (*ListDeploymentAlertsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListDeploymentAlertsResponse) GetAlerts() []*DeploymentAlert {
@@ -1083,7 +1146,7 @@ type DeploymentAlert struct {
 
 func (x *DeploymentAlert) Reset() {
 	*x = DeploymentAlert{}
-	mi := &file_weir_v1_usage_proto_msgTypes[15]
+	mi := &file_weir_v1_usage_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1158,7 @@ func (x *DeploymentAlert) String() string {
 func (*DeploymentAlert) ProtoMessage() {}
 
 func (x *DeploymentAlert) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[15]
+	mi := &file_weir_v1_usage_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1171,7 @@ func (x *DeploymentAlert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentAlert.ProtoReflect.Descriptor instead.
 func (*DeploymentAlert) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeploymentAlert) GetId() string {
@@ -1168,7 +1231,7 @@ type DismissAlertsRequest struct {
 
 func (x *DismissAlertsRequest) Reset() {
 	*x = DismissAlertsRequest{}
-	mi := &file_weir_v1_usage_proto_msgTypes[16]
+	mi := &file_weir_v1_usage_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1243,7 @@ func (x *DismissAlertsRequest) String() string {
 func (*DismissAlertsRequest) ProtoMessage() {}
 
 func (x *DismissAlertsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[16]
+	mi := &file_weir_v1_usage_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1256,7 @@ func (x *DismissAlertsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DismissAlertsRequest.ProtoReflect.Descriptor instead.
 func (*DismissAlertsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DismissAlertsRequest) GetRuns() []string {
@@ -1225,7 +1288,7 @@ type DismissAlertsResponse struct {
 
 func (x *DismissAlertsResponse) Reset() {
 	*x = DismissAlertsResponse{}
-	mi := &file_weir_v1_usage_proto_msgTypes[17]
+	mi := &file_weir_v1_usage_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1237,7 +1300,7 @@ func (x *DismissAlertsResponse) String() string {
 func (*DismissAlertsResponse) ProtoMessage() {}
 
 func (x *DismissAlertsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[17]
+	mi := &file_weir_v1_usage_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1250,7 +1313,7 @@ func (x *DismissAlertsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DismissAlertsResponse.ProtoReflect.Descriptor instead.
 func (*DismissAlertsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{18}
 }
 
 // Dismissals is the object that the leader stores for a user, under "dismissals/".
@@ -1264,7 +1327,7 @@ type Dismissals struct {
 
 func (x *Dismissals) Reset() {
 	*x = Dismissals{}
-	mi := &file_weir_v1_usage_proto_msgTypes[18]
+	mi := &file_weir_v1_usage_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1276,7 +1339,7 @@ func (x *Dismissals) String() string {
 func (*Dismissals) ProtoMessage() {}
 
 func (x *Dismissals) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_usage_proto_msgTypes[18]
+	mi := &file_weir_v1_usage_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1289,7 +1352,7 @@ func (x *Dismissals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dismissals.ProtoReflect.Descriptor instead.
 func (*Dismissals) Descriptor() ([]byte, []int) {
-	return file_weir_v1_usage_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_usage_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Dismissals) GetItems() map[string]int64 {
@@ -1307,10 +1370,14 @@ const file_weir_v1_usage_proto_rawDesc = "" +
 	"\x12GetRunUsageRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"`\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\"\x8a\x01\n" +
 	"\x13GetRunUsageResponse\x123\n" +
 	"\tprocesses\x18\x01 \x03(\v2\x15.weir.v1.ProcessUsageR\tprocesses\x12\x14\n" +
-	"\x05total\x18\x02 \x01(\rR\x05total\"\xb6\x03\n" +
+	"\x05total\x18\x02 \x01(\rR\x05total\x12(\n" +
+	"\x05steps\x18\b \x03(\v2\x12.weir.v1.StepUsageR\x05steps\"K\n" +
+	"\tStepUsage\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\tR\x04step\x12*\n" +
+	"\x11peak_memory_bytes\x18\x02 \x01(\x04R\x0fpeakMemoryBytes\"\xb6\x03\n" +
 	"\fProcessUsage\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x18\n" +
@@ -1420,54 +1487,56 @@ func file_weir_v1_usage_proto_rawDescGZIP() []byte {
 	return file_weir_v1_usage_proto_rawDescData
 }
 
-var file_weir_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_weir_v1_usage_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_weir_v1_usage_proto_goTypes = []any{
 	(*GetRunUsageRequest)(nil),           // 0: weir.v1.GetRunUsageRequest
 	(*GetRunUsageResponse)(nil),          // 1: weir.v1.GetRunUsageResponse
-	(*ProcessUsage)(nil),                 // 2: weir.v1.ProcessUsage
-	(*GetNodeUsageRequest)(nil),          // 3: weir.v1.GetNodeUsageRequest
-	(*GetNodeUsageResponse)(nil),         // 4: weir.v1.GetNodeUsageResponse
-	(*GetQueueUsageRequest)(nil),         // 5: weir.v1.GetQueueUsageRequest
-	(*GetQueueUsageResponse)(nil),        // 6: weir.v1.GetQueueUsageResponse
-	(*ResourceCurves)(nil),               // 7: weir.v1.ResourceCurves
-	(*GaugeSeries)(nil),                  // 8: weir.v1.GaugeSeries
-	(*GaugeBucket)(nil),                  // 9: weir.v1.GaugeBucket
-	(*GaugeHistory)(nil),                 // 10: weir.v1.GaugeHistory
-	(*TaskUsageRecord)(nil),              // 11: weir.v1.TaskUsageRecord
-	(*QueueHistory)(nil),                 // 12: weir.v1.QueueHistory
-	(*ListDeploymentAlertsRequest)(nil),  // 13: weir.v1.ListDeploymentAlertsRequest
-	(*ListDeploymentAlertsResponse)(nil), // 14: weir.v1.ListDeploymentAlertsResponse
-	(*DeploymentAlert)(nil),              // 15: weir.v1.DeploymentAlert
-	(*DismissAlertsRequest)(nil),         // 16: weir.v1.DismissAlertsRequest
-	(*DismissAlertsResponse)(nil),        // 17: weir.v1.DismissAlertsResponse
-	(*Dismissals)(nil),                   // 18: weir.v1.Dismissals
-	nil,                                  // 19: weir.v1.QueueHistory.TeamsEntry
-	nil,                                  // 20: weir.v1.Dismissals.ItemsEntry
-	(*Resources)(nil),                    // 21: weir.v1.Resources
-	(*timestamppb.Timestamp)(nil),        // 22: google.protobuf.Timestamp
+	(*StepUsage)(nil),                    // 2: weir.v1.StepUsage
+	(*ProcessUsage)(nil),                 // 3: weir.v1.ProcessUsage
+	(*GetNodeUsageRequest)(nil),          // 4: weir.v1.GetNodeUsageRequest
+	(*GetNodeUsageResponse)(nil),         // 5: weir.v1.GetNodeUsageResponse
+	(*GetQueueUsageRequest)(nil),         // 6: weir.v1.GetQueueUsageRequest
+	(*GetQueueUsageResponse)(nil),        // 7: weir.v1.GetQueueUsageResponse
+	(*ResourceCurves)(nil),               // 8: weir.v1.ResourceCurves
+	(*GaugeSeries)(nil),                  // 9: weir.v1.GaugeSeries
+	(*GaugeBucket)(nil),                  // 10: weir.v1.GaugeBucket
+	(*GaugeHistory)(nil),                 // 11: weir.v1.GaugeHistory
+	(*TaskUsageRecord)(nil),              // 12: weir.v1.TaskUsageRecord
+	(*QueueHistory)(nil),                 // 13: weir.v1.QueueHistory
+	(*ListDeploymentAlertsRequest)(nil),  // 14: weir.v1.ListDeploymentAlertsRequest
+	(*ListDeploymentAlertsResponse)(nil), // 15: weir.v1.ListDeploymentAlertsResponse
+	(*DeploymentAlert)(nil),              // 16: weir.v1.DeploymentAlert
+	(*DismissAlertsRequest)(nil),         // 17: weir.v1.DismissAlertsRequest
+	(*DismissAlertsResponse)(nil),        // 18: weir.v1.DismissAlertsResponse
+	(*Dismissals)(nil),                   // 19: weir.v1.Dismissals
+	nil,                                  // 20: weir.v1.QueueHistory.TeamsEntry
+	nil,                                  // 21: weir.v1.Dismissals.ItemsEntry
+	(*Resources)(nil),                    // 22: weir.v1.Resources
+	(*timestamppb.Timestamp)(nil),        // 23: google.protobuf.Timestamp
 }
 var file_weir_v1_usage_proto_depIdxs = []int32{
-	2,  // 0: weir.v1.GetRunUsageResponse.processes:type_name -> weir.v1.ProcessUsage
-	21, // 1: weir.v1.ProcessUsage.reserved:type_name -> weir.v1.Resources
-	21, // 2: weir.v1.GetNodeUsageResponse.capacity:type_name -> weir.v1.Resources
-	7,  // 3: weir.v1.GetQueueUsageResponse.requested:type_name -> weir.v1.ResourceCurves
-	7,  // 4: weir.v1.GetQueueUsageResponse.reserved:type_name -> weir.v1.ResourceCurves
-	7,  // 5: weir.v1.GetQueueUsageResponse.free:type_name -> weir.v1.ResourceCurves
-	9,  // 6: weir.v1.GaugeSeries.buckets:type_name -> weir.v1.GaugeBucket
-	8,  // 7: weir.v1.GaugeHistory.tiers:type_name -> weir.v1.GaugeSeries
-	21, // 8: weir.v1.TaskUsageRecord.reserved:type_name -> weir.v1.Resources
-	8,  // 9: weir.v1.TaskUsageRecord.series:type_name -> weir.v1.GaugeSeries
-	10, // 10: weir.v1.QueueHistory.cluster:type_name -> weir.v1.GaugeHistory
-	19, // 11: weir.v1.QueueHistory.teams:type_name -> weir.v1.QueueHistory.TeamsEntry
-	15, // 12: weir.v1.ListDeploymentAlertsResponse.alerts:type_name -> weir.v1.DeploymentAlert
-	22, // 13: weir.v1.DeploymentAlert.time:type_name -> google.protobuf.Timestamp
-	20, // 14: weir.v1.Dismissals.items:type_name -> weir.v1.Dismissals.ItemsEntry
-	10, // 15: weir.v1.QueueHistory.TeamsEntry.value:type_name -> weir.v1.GaugeHistory
-	16, // [16:16] is the sub-list for method output_type
-	16, // [16:16] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	3,  // 0: weir.v1.GetRunUsageResponse.processes:type_name -> weir.v1.ProcessUsage
+	2,  // 1: weir.v1.GetRunUsageResponse.steps:type_name -> weir.v1.StepUsage
+	22, // 2: weir.v1.ProcessUsage.reserved:type_name -> weir.v1.Resources
+	22, // 3: weir.v1.GetNodeUsageResponse.capacity:type_name -> weir.v1.Resources
+	8,  // 4: weir.v1.GetQueueUsageResponse.requested:type_name -> weir.v1.ResourceCurves
+	8,  // 5: weir.v1.GetQueueUsageResponse.reserved:type_name -> weir.v1.ResourceCurves
+	8,  // 6: weir.v1.GetQueueUsageResponse.free:type_name -> weir.v1.ResourceCurves
+	10, // 7: weir.v1.GaugeSeries.buckets:type_name -> weir.v1.GaugeBucket
+	9,  // 8: weir.v1.GaugeHistory.tiers:type_name -> weir.v1.GaugeSeries
+	22, // 9: weir.v1.TaskUsageRecord.reserved:type_name -> weir.v1.Resources
+	9,  // 10: weir.v1.TaskUsageRecord.series:type_name -> weir.v1.GaugeSeries
+	11, // 11: weir.v1.QueueHistory.cluster:type_name -> weir.v1.GaugeHistory
+	20, // 12: weir.v1.QueueHistory.teams:type_name -> weir.v1.QueueHistory.TeamsEntry
+	16, // 13: weir.v1.ListDeploymentAlertsResponse.alerts:type_name -> weir.v1.DeploymentAlert
+	23, // 14: weir.v1.DeploymentAlert.time:type_name -> google.protobuf.Timestamp
+	21, // 15: weir.v1.Dismissals.items:type_name -> weir.v1.Dismissals.ItemsEntry
+	11, // 16: weir.v1.QueueHistory.TeamsEntry.value:type_name -> weir.v1.GaugeHistory
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_usage_proto_init() }
@@ -1476,14 +1545,14 @@ func file_weir_v1_usage_proto_init() {
 		return
 	}
 	file_weir_v1_run_proto_init()
-	file_weir_v1_usage_proto_msgTypes[2].OneofWrappers = []any{}
+	file_weir_v1_usage_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_usage_proto_rawDesc), len(file_weir_v1_usage_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

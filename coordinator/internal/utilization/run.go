@@ -53,7 +53,40 @@ func OfRun(ctx context.Context, store blob.Store, run *weirv1.Run, step string, 
 			return nil
 		})
 	}
-	return response, group.Wait()
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	for _, s := range run.Steps {
+		isOfStep := func(p *runProcess) bool { return p.id.Step == s.Name }
+		if slices.ContainsFunc(processes[len(response.Processes):], isOfStep) {
+			continue
+		}
+		var holdings []usage.Holding
+		for i, u := range response.Processes {
+			if isOfStep(processes[i]) {
+				holdings = append(holdings, processes[i].holdings(u)...)
+			}
+		}
+		if peak := usage.PeakOfSum(holdings); peak > 0 {
+			response.Steps = append(response.Steps, &weirv1.StepUsage{Step: s.Name, PeakMemoryBytes: peak})
+		}
+	}
+	return response, nil
+}
+
+// holdings returns the memory of the process over time. Without a curve, its peak stands for its whole life.
+func (p *runProcess) holdings(u *weirv1.ProcessUsage) (holdings []usage.Holding) {
+	slot := fmt.Sprint(p.id.Role, p.id.Index)
+	for i, start := range u.Times {
+		if size := u.MemoryBytes[i]; size > 0 { // not NaN
+			holdings = append(holdings, usage.Holding{Slot: slot, Start: start, End: start + uint64(u.Interval), Bytes: uint64(size)})
+		}
+	}
+	if holdings == nil && p.task.GetEndedAt() != nil {
+		start, end := uint64(p.task.StartedAt.GetSeconds()), uint64(p.task.EndedAt.Seconds)+1
+		return []usage.Holding{{Slot: slot, Start: start, End: end, Bytes: u.GetPeakMemoryBytes()}}
+	}
+	return holdings
 }
 
 // listProcesses returns the processes that have started, in the order of the response.

@@ -95,6 +95,35 @@ func TestRunUsageIncludesReplacedProcesses(t *testing.T) {
 	}
 }
 
+func TestStepTotalIsThePeakOfTheSum(t *testing.T) {
+	store, start := newRecorder(t).store, time.Unix(1_800_000_000, 0)
+	for key, curve := range map[string][]uint64{ // 0 means that the process does not run
+		"worker/0/1": {100, 900},          // killed, so the run no longer lists it
+		"worker/0/2": {0, 50, 200, 200},   // shares a second with its predecessor
+		"ps/0/1":     {10, 20, 300, 1000}, // has its peak later
+		"worker/1/1": {0, 500},
+	} {
+		record := new(weirv1.TaskUsageRecord)
+		for i, bytes := range curve {
+			if bytes > 0 {
+				usage.RecordTask(record, start.Add(time.Duration(i)*time.Second), 1, bytes)
+			}
+		}
+		content, _ := proto.Marshal(record)
+		put(t, store, usage.TaskPrefix+"R/train/1/"+key, content)
+	}
+	brief := &weirv1.Task{
+		Id: "R/train/1/ps/1/1", StartedAt: timestamppb.New(start), EndedAt: timestamppb.New(start.Add(time.Second)), Exit: &weirv1.Exit{PeakMemoryBytes: 3},
+	}
+	run := &weirv1.Run{Id: "R", Steps: []*weirv1.Step{{Name: "train", Tasks: []*weirv1.Task{brief}}}}
+	if response, err := OfRun(t.Context(), store, run, "", 5); err != nil || len(response.Steps) != 1 || response.Steps[0].PeakMemoryBytes != 1423 {
+		t.Errorf("got %v, %v; want 900+20+500+3 bytes", response.GetSteps(), err)
+	}
+	if response, err := OfRun(t.Context(), store, run, "", 4); err != nil || len(response.Steps) > 0 {
+		t.Errorf("got %v, %v; want no total of only some processes", response.GetSteps(), err)
+	}
+}
+
 // BenchmarkNodeReports measures one round of reports from 10,000 nodes, which arrives every ten seconds (US2).
 func BenchmarkNodeReports(b *testing.B) {
 	const nodes = 10_000

@@ -1,6 +1,8 @@
 package usage
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -54,4 +56,33 @@ func AddTaskCurves(p *weirv1.ProcessUsage, s *weirv1.GaugeSeries) {
 		p.Times = append(p.Times, s.Buckets[0].Start+i*uint64(s.Interval))
 	}
 	p.Interval, p.CpuCores, p.MemoryBytes = s.GetInterval(), curve(s, p.Times, mean, cpuCores), curve(s, p.Times, value, memoryBytes)
+}
+
+// Holding is the memory that a process in a slot of a gang held from Start until End, in Unix seconds.
+type Holding struct {
+	Slot       string
+	Start, End uint64
+	Bytes      uint64
+}
+
+// PeakOfSum returns the most memory that all slots held at the same time. A process and its replacement may share an
+// interval of their curves, so only the larger of them counts.
+func PeakOfSum(holdings []Holding) (peak uint64) {
+	slices.SortFunc(holdings, func(a, b Holding) int { return cmp.Compare(a.Start, b.Start) })
+	var open []Holding
+	for i, h := range holdings {
+		if open = append(open, h); i+1 < len(holdings) && holdings[i+1].Start == h.Start {
+			continue
+		}
+		open = slices.DeleteFunc(open, func(other Holding) bool { return other.End <= h.Start })
+		bySlot := make(map[string]uint64, len(open))
+		var total uint64
+		for _, other := range open {
+			if held := bySlot[other.Slot]; other.Bytes > held {
+				bySlot[other.Slot], total = other.Bytes, total+other.Bytes-held
+			}
+		}
+		peak = max(peak, total)
+	}
+	return peak
 }

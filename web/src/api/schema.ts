@@ -3188,6 +3188,8 @@ export interface components {
         GetRunUsageResponse: {
             /** @description By step, newest attempt first, then by role and index. */
             processes?: components["schemas"]["ProcessUsage"][];
+            /** @description The steps whose processes are all listed, if their memory was measured. */
+            steps?: components["schemas"]["StepUsage"][];
             /** @description Number of processes, regardless of the limit. */
             total?: number;
         };
@@ -5790,6 +5792,12 @@ export interface components {
         StepTimes: {
             marks?: components["schemas"]["Mark"][];
             spans?: components["schemas"]["Span"][];
+            step?: string;
+        };
+        /** @description StepUsage is the usage of all processes of a step, including those that were killed or replaced. */
+        StepUsage: {
+            /** @description The most memory that they used at the same time. */
+            peak_memory_bytes?: number;
             step?: string;
         };
         StoredObject: {

@@ -77,7 +77,7 @@ export default function Resources({ run, step, active }: { run: Run; step: strin
   const hasChildren = run.steps?.some((item) => item.children && (!step || item.name === step))
   return (
     <QueryView query={query}>
-      {({ processes = [], total = 0 }) =>
+      {({ processes = [], total = 0, steps: totals = [] }) =>
         processes.length === 0 ? (
           <Empty>{hasChildren ? 'Open a child run to see its CPU and memory usage.' : 'No process has started.'}</Empty>
         ) : (
@@ -88,6 +88,13 @@ export default function Resources({ run, step, active }: { run: Run; step: strin
                 <UsageCharts group={name} charts={charts} />
               </section>
             ))}
+            {totals
+              .filter((sum) => processes.filter((p) => p.step === sum.step).length > 1)
+              .map((sum) => (
+                <p key={sum.step}>
+                  Peak memory of all processes of {sum.step}: {formatBytes(sum.peak_memory_bytes ?? 0)}
+                </p>
+              ))}
             <DataTable name="Processes" rows={processes} columns={columns} />
             <p className="faint usage-note">
               {total > processes.length &&

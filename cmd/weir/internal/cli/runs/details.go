@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/software"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -148,9 +149,13 @@ func softwareWarning(step *weirv1.Step) string {
 	return ""
 }
 
+// maxUsageProcesses is the most processes that GetRunUsage returns.
+const maxUsageProcesses = 1000
+
 // printUsage prints the CPU usage and peak memory of each step, to help users size their resource requests. Roles whose
-// processes exited before their memory was sampled are omitted.
-func printUsage(w io.Writer, run *weirv1.Run) {
+// processes exited before their memory was sampled are omitted. measured adds the replaced processes and the totals, and may
+// be nil.
+func printUsage(w io.Writer, run *weirv1.Run, measured *weirv1.GetRunUsageResponse) {
 	type usage struct {
 		cpu                  float64 // seconds, of all processes
 		cores, reservedCores float64 // the mean usage and the request of the processes that have exited
@@ -170,14 +175,39 @@ func printUsage(w io.Writer, run *weirv1.Run) {
 			u.requested = max(u.requested, task.GetResources().GetMemoryBytes())
 			byRole[task.GetRole()] = u
 		}
+		var processes, replaced int
+		for _, p := range measured.GetProcesses() {
+			id, err := taskid.Parse(p.GetTaskId())
+			if err != nil || p.GetStep() != step.GetName() {
+				continue
+			}
+			processes++
+			if !slices.ContainsFunc(step.GetTasks(), func(t *weirv1.Task) bool { return t.GetId() == p.GetTaskId() }) {
+				u := byRole[id.Role]
+				u.cpu, u.peak = u.cpu+p.GetCpuSeconds(), max(u.peak, p.GetPeakMemoryBytes())
+				u.requested = max(u.requested, p.GetReserved().GetMemoryBytes())
+				byRole[id.Role] = u
+				replaced++
+			}
+		}
 		for _, role := range []weirv1.Role{weirv1.Role_ROLE_WORKER, weirv1.Role_ROLE_PS, weirv1.Role_ROLE_COMMAND} {
-			if u := byRole[role]; u.peak > 0 {
+			if u := byRole[role]; u.peak > 0 && u.reservedCores > 0 { // A process of the role has exited.
 				rows = append(rows, []string{
 					"  " + step.GetName(), output.Enum(role), output.Duration(time.Duration(u.cpu*float64(time.Second))) + " CPU time",
 					fmt.Sprintf("peak memory %s of %s", humanize.Bytes(u.peak), humanize.Bytes(u.requested)),
 					fmt.Sprintf("mean %.2f of %.3g cores", u.cores, u.reservedCores),
 				})
 			}
+		}
+		for _, total := range measured.GetSteps() {
+			if total.GetStep() != step.GetName() || processes < 2 {
+				continue
+			}
+			count := fmt.Sprint(processes, " processes")
+			if replaced > 0 {
+				count += fmt.Sprintf(", %d replaced", replaced)
+			}
+			rows = append(rows, []string{"  " + step.GetName(), "total", count, "peak memory " + humanize.Bytes(total.GetPeakMemoryBytes()), ""})
 		}
 	}
 	if len(rows) > 0 {

@@ -79,7 +79,9 @@ func (opts *showOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 			return err
 		}
 		printGoodput(w, run)
-		printUsage(w, run)
+		// The rest is useful without the records in the store, which an earlier release does not add up.
+		measured, _ := client.GetRunUsage(ctx, &weirv1.GetRunUsageRequest{Run: run.GetId(), Limit: maxUsageProcesses})
+		printUsage(w, run, measured)
 		printProvenance(w, run, cmdline.IsVerbose(cmd))
 		printSoftware(w, run, opts.packages)
 		return explainErr
