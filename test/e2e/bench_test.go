@@ -78,6 +78,24 @@ func TestPythonBenchmarkTrainsTheSameModelAsItsPeer(t *testing.T) {
 	}
 }
 
+// The command fails unless the losses of replicate and train agree with those of DDP.
+func TestPythonTransformerBenchmarkAgreesWithDDP(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("SKIPPED: needs /proc")
+	}
+	environment := append(os.Environ(), "WEIR_PYTHON="+python.With(t, "torch"))
+	r := run(t, weirBinary(t), environment, "bench", "transformer", "--size", "tiny", "--steps", "4", "--only", "/memory", "-o", "json")
+	var rows []struct{ Value, Reference float64 }
+	if err := json.Unmarshal([]byte(r.stdout), &rows); r.code != 0 || err != nil || len(rows) != 2 {
+		t.Fatalf("exit code %d, %v: %s%s", r.code, err, r.stdout, r.stderr)
+	}
+	for _, row := range rows {
+		if min(row.Value, row.Reference) < 100 {
+			t.Errorf("%+v: less than the 100 MiB that PyTorch alone needs", row)
+		}
+	}
+}
+
 // startBenchmark starts 'weir bench' and returns once it has printed a row. The cluster identifies its processes.
 func startBenchmark(t *testing.T, arguments ...string) (c *cluster, bench *exec.Cmd, stderr *strings.Builder) {
 	t.Helper()

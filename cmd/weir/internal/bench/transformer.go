@@ -26,6 +26,7 @@ import (
 	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/plugin"
+	"github.com/weir-ml/weir/workflow"
 )
 
 //go:embed transformer.py
@@ -38,6 +39,9 @@ const (
 	// lossTolerance is the relative difference from DDP's losses that other orders of summation may cause.
 	lossTolerance = 1e-3
 )
+
+// transformerArms are the operators that are compared with DDP.
+var transformerArms = strings.Fields("replicate train")
 
 type transformerShape struct{ vocabulary, positions, width, heads, layers int }
 
@@ -60,6 +64,8 @@ type TransformerJob struct {
 	Replicas, Steps int
 	// DefaultResources leaves it to Weir to find the memory that the job needs.
 	DefaultResources bool
+	// Duration, if not 0, replaces the comparison with a training of this length that measures the default checkpoints.
+	Duration time.Duration
 }
 
 // Transformer trains a transformer with PyTorch's DistributedDataParallel, and with the operators replicate and train
@@ -73,6 +79,8 @@ func Transformer(ctx context.Context, o Options, job TransformerJob) ([]Row, err
 		return nil, exitcode.Usagef("--replicas must be at least 1, got %d", job.Replicas)
 	case job.Steps < 4:
 		return nil, exitcode.Usagef("--steps must be at least 4, got %d", job.Steps)
+	case job.Duration < 0:
+		return nil, exitcode.Usagef("--duration must not be negative, got %v", job.Duration)
 	case runtime.GOOS != "linux":
 		return nil, errors.New("benchmark: it reads memory usage from /proc; run it on Linux")
 	}
@@ -85,12 +93,16 @@ func Transformer(ctx context.Context, o Options, job TransformerJob) ([]Row, err
 	if err := t.prepare(); err != nil {
 		return nil, err
 	}
-	for _, operator := range []string{"replicate", "train"} {
-		if err := t.measure(ctx, operator); err != nil {
+	measure := t.measure
+	if job.Duration > 0 {
+		measure = t.measureCheckpoints
+	}
+	for _, operator := range transformerArms {
+		if err := measure(ctx, operator); err != nil {
 			return nil, fmt.Errorf("transformer/%s: %w", operator, err)
 		}
 	}
-	if t.isSelected("transformer/ddp/footprint") {
+	if job.Duration == 0 && t.isSelected("transformer/ddp/footprint") {
 		err = t.runDDP(ctx)
 	}
 	return t.rows, err
@@ -110,6 +122,7 @@ type transformerResult struct {
 	firstStep, step float64   // seconds
 	losses          []float64 // by step, then by replica
 	restarts        int       // for memory, of the process that needed most
+	reported        uint64    // the peak memory that 'weir run show' prints
 }
 
 func (t *transformerBench) code() string { return filepath.Join(t.dir, "code") }
@@ -117,13 +130,21 @@ func (t *transformerBench) code() string { return filepath.Join(t.dir, "code") }
 // checkpointEvery selects a step after which the training goes on.
 func (t *transformerBench) checkpointEvery() int { return t.job.Steps/2 + 1 }
 
+// epochs returns how often a job repeats its steps. A job with a duration is stopped long before its end.
+func (t *transformerBench) epochs() int {
+	if t.job.Duration > 0 {
+		return 100_000
+	}
+	return 1
+}
+
 // prepare writes the script, its settings, and the records of the train operator.
 func (t *transformerBench) prepare() error {
 	s := t.shape
 	settings, err := json.Marshal(map[string]any{
 		"vocabulary": s.vocabulary, "positions": s.positions, "width": s.width, "heads": s.heads, "layers": s.layers,
 		"batch": transformerBatch, "tokens": transformerTokens, "rate": transformerRate, "decay": transformerDecay,
-		"replicas": t.job.Replicas, "steps": t.job.Steps, "checkpoint_every": t.checkpointEvery(),
+		"replicas": t.job.Replicas, "steps": t.epochs() * t.job.Steps, "checkpoint_every": t.checkpointEvery(),
 	})
 	records := []byte("record,unused\n")
 	for i := range t.job.Steps * t.job.Replicas * transformerBatch {
@@ -140,7 +161,7 @@ func (t *transformerBench) measure(ctx context.Context, operator string) error {
 		return slices.ContainsFunc(names, func(name string) bool { return t.isSelected(prefix + name) })
 	}
 	compares := selects("memory", "first-step", "step")
-	if !compares && !selects("restarts", "footprint") {
+	if !compares && !selects("restarts", "footprint", "reported") {
 		return nil
 	}
 	if compares {
@@ -154,6 +175,7 @@ func (t *transformerBench) measure(ctx context.Context, operator string) error {
 	}
 	t.addFootprint(prefix, result.peak)
 	t.addIfSelected(prefix+"restarts", "restarts", "none", float64(result.restarts), 0)
+	t.addIfSelected(prefix+"reported", "MiB", "the summed PSS", mebibytes(int64(result.reported)), mebibytes(result.peak.total()))
 	if !compares {
 		return nil
 	}
@@ -240,12 +262,12 @@ func (t *transformerBench) workflow(operator, settings string) string {
 	}
 	head := "steps:"
 	with := "command: [python3, transformer.py, replicate], code: code"
-	if operator == "train" {
+	if workflow.TraitsOf(operator).BuiltInLoop() {
 		head = `inputs: {data: {type: file, default: records.csv}}
 steps:
   split: {operator: split, with: {data: "${inputs.data}", label: unused, predict: number, text: [record], holdout: 0}}`
-		with = fmt.Sprintf(`data: "${steps.split.train}", model: {class: "transformer:Net", code: code}, batch: %d, epochs: 1, order: file,
-      optimizer: {name: adam, learning_rate: %f, weight_decay: %f}`, transformerBatch, transformerRate, transformerDecay)
+		with = fmt.Sprintf(`data: "${steps.split.train}", model: {class: "transformer:Net", code: code}, batch: %d, epochs: %d, order: file,
+      optimizer: {name: adam, learning_rate: %f, weight_decay: %f}`, transformerBatch, t.epochs(), transformerRate, transformerDecay)
 	}
 	return fmt.Sprintf(`apiVersion: weir/v1
 kind: Workflow
@@ -308,7 +330,11 @@ func (t *transformerBench) runWeir(ctx context.Context, operator string) (result
 			return err
 		}
 		result.peak, result.restarts = peak, restartsForMemory(run)
-		return nil
+		usage, err := api.GetRunUsage(ctx, &weirv1.GetRunUsageRequest{Run: run.GetId(), Step: step.GetName(), Limit: 1000})
+		for _, total := range usage.GetSteps() {
+			result.reported = total.GetPeakMemoryBytes()
+		}
+		return err
 	})
 	return result, err
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime/pprof"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -166,6 +167,7 @@ copy of each partition. The command fails if their losses differ. The rows of ea
 
   transformer/OPERATOR/footprint   peak memory against the model's size, and its parts
   transformer/OPERATOR/restarts    the most restarts of one process for lack of memory
+  transformer/OPERATOR/reported    the total that 'weir run show' prints, against that peak
   transformer/OPERATOR/memory      peak memory against DDP's
   transformer/OPERATOR/first-step  the time until the first training step has ended
   transformer/OPERATOR/step        the median time of the later steps
@@ -173,15 +175,31 @@ copy of each partition. The command fails if their losses differ. The rows of ea
 Memory is the summed proportional set size (PSS) of the job's processes, without the cluster's
 own. Each file of shared memory counts once, with the pages that no process has mapped.
 
+With --duration, each operator instead trains that long with the default checkpoint settings:
+
+  transformer/OPERATOR/checkpoints/count   periodic checkpoints, against the minutes
+  transformer/OPERATOR/checkpoints/cpu     their CPU time; the ratio is in percent of the job's
+  transformer/OPERATOR/checkpoints/commit  their median time to commit, against a step
+
+Their CPU time is what the steps during a checkpoint need beyond the mean of the others.
+
 The command needs Linux, and PyTorch for python3 or for the interpreter in WEIR_PYTHON. The size
 gpt2 needs about 12 GB of memory. --seconds affects only the timeout.`,
 		Example: `  weir bench transformer --size 40m --replicas 4
-  weir bench transformer --size gpt2 --default-resources --only replicate/`,
+  weir bench transformer --size gpt2 --default-resources --only replicate/
+  weir bench transformer --duration 8m --only train/`,
+		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			if job.Duration <= 0 || cmd.Flags().Changed("timeout") {
+				return nil
+			}
+			return cmd.Flags().Set("timeout", (job.Duration + 5*time.Minute).String())
+		},
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&job.Size, "size", "40m", "the model: gpt2 (124 million parameters), 40m or tiny")
 	flags.IntVar(&job.Replicas, "replicas", 2, "number of replicas, each with its own process")
 	flags.IntVar(&job.Steps, "steps", 12, "number of training steps")
+	flags.DurationVar(&job.Duration, "duration", 0, "train this long, and measure the default checkpoints instead")
 	flags.BoolVar(&job.DefaultResources, "default-resources", false, "set no 'resources', so that Weir has to find the memory that the job needs")
 	return asBenchmark(cmd, func(ctx context.Context, o bench.Options, _ []string) ([]bench.Row, error) {
 		return bench.Transformer(ctx, o, job)
