@@ -96,7 +96,7 @@ def ddp(rendezvous: str, rank: int) -> None:
         parallel(batch(step, rank)).mean().backward()
         optimizer.step()
         if rank == 0 and (step + 1) % JOB["checkpoint_every"] == 0:
-            with open(rendezvous + ".checkpoint", "wb") as file:
+            with Path(rendezvous + ".checkpoint").open("wb") as file:
                 torch.save([net.state_dict(), optimizer.state_dict()], file)
                 os.fsync(file.fileno())
     torch.distributed.barrier()
