@@ -70,8 +70,8 @@ func (t *trainer) reportStartup(took time.Duration) {
 // memory estimates the memory of a worker as a base and an amount per replica. It is exact for one replica more than
 // the worker's usual share, and errs on the high side beyond that.
 func (pool *processPool) memory(replicas, workers int) (base, perReplica uint64) {
-	needed := func(n int) int64 { return program.TrainingBytes(pool.layout, min(n, pool.maxProcs), n) }
-	share := (replicas + workers - 1) / max(workers, 1)
+	needed := func(n int) int64 { return program.TrainingBytes(pool.load(program.SizeOf(pool.layout), n)) }
+	share := shareOf(replicas, workers)
 	each := needed(share+1) - needed(share)
 	return uint64(needed(share) - int64(share)*each), uint64(each)
 }
@@ -88,10 +88,10 @@ func (s *scriptPool) reportFootprint(p *script, startup time.Duration) {
 
 // scriptFootprint returns the sizes of a job whose scripts each have the given private memory.
 func scriptFootprint(layout *model.Layout, private uint64) *weirv1.Footprint {
-	vector := 4 * uint64(sizeOf(layout))
-	// A replica has values and a gradient in shared memory, and a gradient in the worker. Its script needs the
-	// parameters and their gradient too, even if it has not computed one yet.
-	return &weirv1.Footprint{ModelBytes: vector, BaseBytes: 2 * vector, ReplicaBytes: 3*vector + max(private, 2*vector), RestartsReplicas: true}
+	size := program.SizeOf(layout)
+	base := program.TrainingBytes(program.Load{Size: size})
+	each := program.TrainingBytes(program.Load{Size: size, Replicas: 1, ScriptBytes: int64(private)}) - base
+	return &weirv1.Footprint{ModelBytes: uint64(size.Trained), BaseBytes: uint64(base), ReplicaBytes: uint64(each), RestartsReplicas: true}
 }
 
 // peakPrivateBytes returns the most memory that a process has used, without mapped files and shared memory. It returns

@@ -3,11 +3,11 @@ package worker
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"strconv"
 
 	"golang.org/x/sync/errgroup"
@@ -37,8 +37,9 @@ type processPool struct {
 	config        program.Config
 	layout        *model.Layout // that every process must match
 	store         blob.Store
-	base          model.Base // the stored frozen tensors that processes load; zero until known
-	gpus          int        // if not 0, process i computes on GPU i
+	base          model.Base      // the stored frozen tensors that processes load; zero until known
+	findings      json.RawMessage // of the job's check; see program.Join
+	gpus          int             // if not 0, process i computes on GPU i
 	maxProcs      int
 	objective     *objective
 	updates       uint64 // optimizer updates before the warm start
@@ -56,7 +57,9 @@ type processPool struct {
 
 // openProcessPool starts the program named in config, and completes config with the program's model description. If
 // another worker has already stored a description, that one is used. It returns nil for a model of built-in layers.
-func openProcessPool(ctx context.Context, cfg Config, step Step, config *workflow.TrainConfig, from *warmstart.Model) (pool *processPool, err error) {
+func openProcessPool(
+	ctx context.Context, cfg Config, step Step, o *orderState, config *workflow.TrainConfig, from *warmstart.Model,
+) (pool *processPool, err error) {
 	if config.Model.Program == nil {
 		return nil, nil
 	}
@@ -90,12 +93,18 @@ func openProcessPool(ctx context.Context, cfg Config, step Step, config *workflo
 	if pool.config.Sample, err = dataloader.Head(ctx, open, data, program.SampleRecords); err != nil {
 		return pool, operator.DataError(err)
 	}
-	d, desc, err := pool.startFirst(ctx, step, config, key)
+	if edition.Edition(step.Spec.GetEdition()).Has(edition.SmallChecks) {
+		pool.config.MaxRecords = config.Batch
+	}
+	d, desc, err := pool.startFirst(ctx, step, o, config, key)
 	if err != nil {
 		return pool, pool.locate(nil, err)
 	}
 	if pool.layout = &d.Layout; pool.checkLayout(&desc.Layout) != nil {
 		return pool, pool.checkLayout(&desc.Layout)
+	}
+	if d.Findings != nil {
+		desc.Notes = d.Notes
 	}
 	for _, note := range desc.Notes {
 		step.Notes.Notef("%s", note)
@@ -142,50 +151,6 @@ func unpackCode(ctx context.Context, cfg Config, step Step) (dir string, cleanup
 	return dir, cleanup, nil
 }
 
-// startFirst adds the first process to the pool. It returns the job's description, which it stores unless another
-// worker has, and that of the process.
-func (pool *processPool) startFirst(
-	ctx context.Context, step Step, config *workflow.TrainConfig, key string,
-) (d modelspec.Description, desc *program.Description, err error) {
-	d, err = modelspec.Read(ctx, pool.store, key)
-	described := err == nil
-	if described {
-		pool.base, pool.config.SeparateBase = d.Layout.Base, false
-		err = pool.requireMemory(step, config, &d.Layout)
-	}
-	if err != nil && !errors.Is(err, blob.ErrNotFound) {
-		return d, nil, err
-	}
-	first, desc, err := pool.start(ctx, 0)
-	if err != nil {
-		return d, nil, err
-	}
-	if !described {
-		err = desc.Layout.Processing.Seal(pool.config.Program, step.Spec.GetFolder().GetCode().GetDigest())
-	}
-	if !described && err == nil {
-		if err = pool.requireMemory(step, config, &desc.Layout); err == nil {
-			d, err = storeDescription(ctx, pool.store, key, first, desc)
-		}
-	}
-	if err == nil && d.Layout.Base != desc.Layout.Base { // Another worker stored other frozen values first.
-		_ = first.Close() // It has computed nothing.
-		return pool.startFirst(ctx, step, config, key)
-	}
-	pool.add(first)
-	pool.base, pool.config.SeparateBase = d.Layout.Base, false
-	return d, desc, err
-}
-
-// requireMemory asks for a larger reservation if the default is too small for a module.
-func (pool *processPool) requireMemory(step Step, config *workflow.TrainConfig, layout *model.Layout) error {
-	if config.Model.Class == "" {
-		return nil
-	}
-	replicas := (config.Replicas + config.Workers - 1) / max(config.Workers, 1)
-	return operator.RequireMemory(step.Spec, program.TrainingBytes(layout, min(replicas, pool.maxProcs), replicas))
-}
-
 // moduleGPUs returns the number of GPUs on which a worker computes a PyTorch module.
 func moduleGPUs(spec *weirv1.TaskSpec, config *workflow.TrainConfig) int {
 	if p := config.Model.Program; p == nil || p.Class == "" || !edition.Edition(spec.GetEdition()).Has(edition.GPUTraining) {
@@ -197,71 +162,9 @@ func moduleGPUs(spec *weirv1.TaskSpec, config *workflow.TrainConfig) int {
 // gpuName returns PyTorch's name for one of the GPUs that the agent has made visible to the task.
 func gpuName(index int) string { return "cuda:" + strconv.Itoa(index) }
 
-// start starts the process with the given index and checks its layout. The caller adds it to the pool.
-func (pool *processPool) start(ctx context.Context, index int) (p *program.Program, desc *program.Description, err error) {
-	config := pool.config
-	if pool.gpus > 0 {
-		config.Device = gpuName(index)
-	}
-	if p, err = program.Start(ctx, config); err != nil {
-		return nil, nil, operator.ProgramError(err)
-	}
-	if err = pool.loadBase(ctx, p); err == nil {
-		desc, err = p.Describe(ctx)
-	}
-	if err == nil && pool.layout != nil {
-		err = pool.checkLayout(&desc.Layout)
-	}
-	if err != nil {
-		_ = p.Close() // err is more informative.
-		return nil, nil, operator.ProgramError(err)
-	}
-	return p, desc, nil
-}
-
-func (pool *processPool) loadBase(ctx context.Context, p *program.Program) error {
-	if pool.base.Bytes == 0 {
-		return nil
-	}
-	content, err := cas.New(pool.store).Open(ctx, pool.base.Digest)
-	if err != nil {
-		return operator.CheckpointError(fmt.Errorf("read the model's frozen weights: %w", err))
-	}
-	return p.LoadBase(pool.base, content)
-}
-
 func (pool *processPool) add(p *program.Program) {
 	pool.procs = append(pool.procs, p)
 	pool.idle <- p
-}
-
-// storeDescription stores a program's model description, base and ONNX graph for all tasks of the job.
-func storeDescription(ctx context.Context, store blob.Store, key string, p *program.Program, desc *program.Description) (d modelspec.Description, err error) {
-	d.Layout = desc.Layout
-	if base := p.Base(); len(base) > 0 {
-		defer debug.FreeOSMemory() // The programs need the memory of the graph's weights, which the Go heap would retain.
-		if _, err := cas.New(store).Put(ctx, base); err != nil {
-			return d, fmt.Errorf("store the model's frozen weights: %w", err)
-		}
-	}
-	if d.Layout.Vector > 0 {
-		if err := storeTowers(ctx, store, p, desc, &d.Layout); err != nil {
-			return d, err
-		}
-		return modelspec.Write(ctx, store, key, d, desc.Start)
-	}
-	graph, reason, err := p.Graph(ctx, desc)
-	if err != nil {
-		return d, operator.ProgramError(err)
-	}
-	if d.Layout.NoNetwork = reason; reason == "" {
-		ref, err := cas.New(store).Put(ctx, graph)
-		if err != nil {
-			return d, fmt.Errorf("store the model's graph: %w", err)
-		}
-		d.Layout.Network = ref.Digest
-	}
-	return modelspec.Write(ctx, store, key, d, desc.Start)
 }
 
 // checkLayout returns an error if a process's model or numerics differ from those that the job started with.
@@ -288,7 +191,7 @@ func (pool *processPool) attach(ctx context.Context, client *paramserver.Client,
 	started := make([]*program.Program, max(want-len(pool.procs), 0))
 	for i := range started {
 		group.Go(func() (err error) {
-			started[i], _, err = pool.start(ctx, len(pool.procs)+i)
+			started[i], err = pool.start(ctx, len(pool.procs)+i)
 			return err
 		})
 	}

@@ -76,7 +76,7 @@ func replicate(ctx context.Context, cfg Config, step Step, session Session, o *o
 	}
 	defer s.close()
 	s.footprint = &t.footprint
-	if t.config, err = s.describe(ctx, cfg, step, int(t.assignedIndices(a)[0])); err != nil {
+	if t.config, err = s.describe(ctx, cfg, step, o, int(t.assignedIndices(a)[0])); err != nil {
 		return nil, err
 	}
 	if t.warmStart, err = warmstart.Open(ctx, cfg.Store, &t.config); err != nil {
@@ -138,20 +138,28 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 	return s, nil
 }
 
-// describe returns the job's settings. They derive from the stored description, which the first script to join on any
-// worker provides.
-func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, replica int) (config workflow.TrainConfig, err error) {
+// describe returns the job's settings. They derive from the stored description, which a script of the first worker
+// provides.
+func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, o *orderState, replica int) (config workflow.TrainConfig, err error) {
 	key, err := modelspec.KeyOfLoop(step.Spec)
 	if err != nil {
 		return config, Permanent(err)
 	}
 	s.key = key
 	d, err := modelspec.Read(ctx, cfg.Store, key)
-	if errors.Is(err, blob.ErrNotFound) {
-		var p *script
+	var p *script
+	if err == nil {
+		err = s.requireMemory(step.Spec, &d.Layout, 0)
+	} else if errors.Is(err, blob.ErrNotFound) {
 		if p, err = s.scriptFor(replica); err != nil {
 			return config, err
 		}
+		if err := s.requireMemory(step.Spec, new(p.layout()), peakPrivateBytes(p.process.PID())); err != nil {
+			return config, err
+		}
+		d, err = awaitDescription(ctx, cfg.Store, o, step.Spec.GetTaskId(), key)
+	}
+	if errors.Is(err, blob.ErrNotFound) {
 		if d.Loop, err = json.Marshal(workflow.Loop{Optimizer: p.request.Optimizer, Steps: p.request.Steps}); err != nil {
 			return config, err
 		}

@@ -4,6 +4,8 @@ package edition
 const (
 	// SeenRecords makes an export store fingerprints of a model's training records, and compare leave those records out.
 	SeenRecords Edition = 5
+	// SmallChecks makes one process check a module for the whole job, with no more records in a call than a batch has.
+	SmallChecks Edition = 5
 )
 
 // Features of edition 5.

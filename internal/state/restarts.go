@@ -246,9 +246,15 @@ func (c change) growMemory(o proc.Ref, event *weirv1.Event) bool {
 	if !c.Has(rules.Memory) || o.Task.Requeues >= maxRequeues || group.GetResources() == nil {
 		return false
 	}
+	current := group.Resources.MemoryBytes
+	isRaised := c.Has(rules.OneRaise) && current > had // by another task
 	switch needed := min(exit.GetNeededMemoryBytes(), 1<<60); {
 	case needed > had:
-		needed = (needed + memoryUnit - 1) / memoryUnit * memoryUnit
+		if isRaised && needed <= current+current/16 { // A request has a margin, and may depend on a measurement.
+			needed = current
+		} else {
+			needed = (needed + memoryUnit - 1) / memoryUnit * memoryUnit
+		}
 		event.Kind, event.TaskId, event.Pid, event.Exit = weirv1.EventKind_EVENT_KIND_STEP, "", 0, nil // Nothing has failed.
 		if c.raiseMemory(o.Step, group, needed) {
 			event.Message = c.phrase(wording.MemoryRaised, o.Step.Name, group.Resources.MemoryBytes>>20, taskid.RoleName(o.ID.Role))
@@ -256,13 +262,28 @@ func (c change) growMemory(o proc.Ref, event *weirv1.Event) bool {
 		}
 		group.MemoryGrows = false // The estimate may be too high, so the task runs with what it has.
 		event.Message = c.phrase(wording.MemoryShort, o.Step.Name, needed>>20, taskid.RoleName(o.ID.Role))
-	case exit.GetOutOfMemory() && had > 0 && had < maxDoubledMemory && c.raiseMemory(o.Step, group, min(2*had, maxDoubledMemory)):
+	case exit.GetOutOfMemory() && had > 0 && (isRaised || c.raiseAfterKill(o, group, event.Version)):
 		event.Message = c.processPhrase(o) + c.phrase(wording.MemoryDoubled, had>>20, group.Resources.MemoryBytes>>20)
 	default:
 		return false
 	}
 	o.Task.Requeues++
 	return true
+}
+
+// raiseAfterKill raises the memory of a group whose task has run out of it at the given version, and reports whether it
+// could.
+func (c change) raiseAfterKill(o proc.Ref, group *weirv1.TaskGroup, version uint64) bool {
+	had := o.Task.Resources.GetMemoryBytes()
+	if had >= maxDoubledMemory {
+		return false
+	}
+	// A script that dies before the first step has at most loaded its model, and training takes several copies.
+	isLoading := version == 0 && o.ID.Role == weirv1.Role_ROLE_WORKER && workflow.TraitsOf(o.Step.Operator).CustomLoop && o.Task.Requeues == 0
+	if c.Has(rules.OneRaise) && isLoading && c.raiseMemory(o.Step, group, min(4*had, maxDoubledMemory)) {
+		return true
+	}
+	return c.raiseMemory(o.Step, group, min(2*had, maxDoubledMemory))
 }
 
 // raiseMemory makes a group reserve at least this much memory per task. It returns false if the group's memory is

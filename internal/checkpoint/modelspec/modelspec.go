@@ -9,7 +9,9 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"hash/crc32"
 	"path"
+	"slices"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -25,6 +27,9 @@ type Description struct {
 	Layout model.Layout `json:"layout"`
 	// Loop holds the training settings reported by a custom training loop.
 	Loop json.RawMessage `json:"loop,omitempty"`
+	// Findings and Notes are the results of a module's check. Without findings, each process runs the check itself.
+	Findings json.RawMessage `json:"findings,omitempty"`
+	Notes    []string        `json:"notes,omitempty"`
 }
 
 const (
@@ -67,12 +72,30 @@ func KeyOf(spec *weirv1.TaskSpec, config *workflow.TrainConfig) (string, error) 
 // Write stores a description and the initial parameters, unless key already has a description. It returns the stored
 // description.
 func Write(ctx context.Context, store blob.Store, key string, d Description, start []float32) (Description, error) {
-	content := raw.Bytes(start)
-	sum := sha256.Sum256(content)
-	d.Layout.Start = key + "/" + hex.EncodeToString(sum[:16])
-	if _, err := store.Create(ctx, d.Layout.Start, content); err != nil {
-		return d, fmt.Errorf("store the model's initial parameters: %w", err)
+	if err := WriteStart(ctx, store, key, &d.Layout, start); err != nil {
+		return d, err
 	}
+	return Publish(ctx, store, key, d)
+}
+
+// WriteStart is the first half of Write. It stores the initial parameters and sets l.Start.
+func WriteStart(ctx context.Context, store blob.Store, key string, l *model.Layout, start []float32) error {
+	// The name only tells apart the values of workers that race, so a fast checksum suffices. It is computed in pieces,
+	// because the assembly cannot be preempted.
+	content, table := raw.Bytes(start), crc32.MakeTable(crc32.Castagnoli)
+	var ieee, castagnoli uint32
+	for piece := range slices.Chunk(content, 256<<10) {
+		ieee, castagnoli = crc32.Update(ieee, crc32.IEEETable, piece), crc32.Update(castagnoli, table, piece)
+	}
+	l.Start = fmt.Sprintf("%s/%016x%08x%08x", key, len(content), ieee, castagnoli)
+	if _, err := store.Create(ctx, l.Start, content); err != nil {
+		return fmt.Errorf("store the model's initial parameters: %w", err)
+	}
+	return nil
+}
+
+// Publish is the second half of Write.
+func Publish(ctx context.Context, store blob.Store, key string, d Description) (Description, error) {
 	encoded, err := json.Marshal(d)
 	if err != nil {
 		return d, err

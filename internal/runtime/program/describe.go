@@ -17,8 +17,12 @@ import (
 type Description struct {
 	// Layout is complete except for Start, Network and NoNetwork, which the caller sets.
 	Layout model.Layout
-	// Start holds the initial parameters.
+	// Start holds the initial parameters. It may be part of the program's memory, and is valid until Release or Close.
 	Start []float32
+	// IsStored is set by a caller that no longer needs Start, so that Graph can free it.
+	IsStored bool
+	// Findings are the results of a module's check, for Join. They are nil if every process must run the check.
+	Findings json.RawMessage
 	// Notes are warnings for the user.
 	Notes []string
 }
@@ -48,6 +52,10 @@ type describeRequest struct {
 	Batches bool    `json:"batches,omitempty"`
 	Labels  []label `json:"labels,omitempty"`
 	Groups  bool    `json:"groups,omitempty"`
+	// Limit is the argument of Build. Start is the offset for the initial parameters, or 0 to omit them.
+	Limit    int64           `json:"limit,omitempty"`
+	Start    int64           `json:"start,omitempty"`
+	Findings json.RawMessage `json:"findings,omitempty"`
 }
 
 // label is one of several labels. Classes is 2, or 0 for a number.
@@ -72,6 +80,7 @@ func labelsOf(schema *model.Schema, weights map[string]float32) (labels []label)
 // sample is the wire form of Config.Sample.
 type sample struct {
 	Records  int       `json:"records"`
+	Limit    int       `json:"limit,omitempty"`
 	Features []float32 `json:"features,omitempty"`
 	Labels   []int32   `json:"labels,omitempty"`
 	Targets  []float32 `json:"targets,omitempty"`
@@ -82,13 +91,13 @@ type sample struct {
 type description struct {
 	recordReply
 	model.Layout
-	Notes          []string `json:"notes"`
-	ItemEmbeddings []string `json:"item_embeddings"`
+	Notes          []string         `json:"notes"`
+	ItemEmbeddings []string         `json:"item_embeddings"`
+	Findings       *json.RawMessage `json:"findings"`
 }
 
-// Describe has the program build its model and returns the description. It must be called once, before any other
-// request.
-func (p *Program) Describe(ctx context.Context) (*Description, error) {
+// newDescribeRequest returns what a program needs to build its model.
+func (p *Program) newDescribeRequest() (*describeRequest, error) {
 	schema := &p.cfg.Schema
 	if schema.Weight != "" && p.cfg.Program.Class == "" {
 		return nil, p.faultf("the data has weights, which only built-in models and PyTorch modules support; remove 'weight' from the split step")
@@ -96,7 +105,7 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 	if schema.Tasks != nil && p.cfg.Program.Class == "" {
 		return nil, p.faultf("the data has several labels, which only built-in models and PyTorch modules support; list one in the split step")
 	}
-	r := describeRequest{
+	r := &describeRequest{
 		Verb: "describe", Class: p.cfg.Program.Class, Arguments: p.cfg.Program.Arguments,
 		Features: len(schema.Features), Outputs: max(len(schema.Classes), schema.NumTargets()), Label: schema.Label, Classes: len(schema.Classes),
 		Seed: p.cfg.Seed & (1<<53 - 1), Threads: p.cfg.Threads,
@@ -109,7 +118,7 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 		r.LazyFromData = schema.Edition.Has(edition.LazyLayersFromData)
 		r.Scaled = slices.ContainsFunc(schema.Features, func(f model.Feature) bool { return f.Offset != 0 || f.Scale != 1 })
 		if s := p.cfg.Sample; s.Rows > 0 {
-			r.Sample = &sample{Records: s.Rows, Features: s.Features, Labels: s.Labels, Targets: slices.Clone(s.Targets)}
+			r.Sample = &sample{Records: s.Rows, Limit: p.cfg.MaxRecords, Features: s.Features, Labels: s.Labels, Targets: slices.Clone(s.Targets)}
 			for i, target := range s.Targets {
 				if target != target { // JSON has no NaN.
 					r.Sample.Targets[i], r.Sample.Missing = 0, append(r.Sample.Missing, i)
@@ -121,6 +130,58 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 		}
 		r.Batches, r.Labels, r.Groups = schema.Edition.Has(edition.SeveralLabels), labelsOf(schema, p.cfg.LabelWeights), schema.Group != ""
 		r.Processing, r.Raw = schema.Edition.Has(edition.RawRecords), schema.Raw
+	}
+	return r, nil
+}
+
+// startOffset is the position of a module's initial parameters in its memory, between the regions of requests and the
+// base.
+const startOffset = memoryBytes / 4
+
+// isPlainModule reports whether the program is a PyTorch module without a catalog.
+func (p *Program) isPlainModule() bool { return p.cfg.Program.Class != "" && p.cfg.Catalog == nil }
+
+// Build has a module built, but not run, and returns its size. If its parameters take more than limit bytes, it is only
+// measured: isBuilt is false, and the program must be closed. 0 means no limit. Other programs are built by Describe,
+// and have the size 0.
+func (p *Program) Build(ctx context.Context, limit int64) (size Size, isBuilt bool, err error) {
+	r, err := p.newDescribeRequest()
+	if err != nil || !p.isPlainModule() {
+		return size, true, err
+	}
+	r.Verb, r.Limit = "build", limit
+	defer context.AfterFunc(ctx, p.process.Kill)()
+	var reply struct {
+		recordReply
+		Size     Size `json:"size"`
+		TooLarge bool `json:"too_large"`
+	}
+	if err := p.call(r, &reply); err != nil {
+		return size, false, reply.blame(err, p.cfg.Sample.Rows)
+	}
+	return reply.Size, !reply.TooLarge, nil
+}
+
+// Describe has the program build and check its model, and returns the description. It must be called once, before any
+// request other than Build.
+func (p *Program) Describe(ctx context.Context) (*Description, error) {
+	return p.describe(ctx, true, nil)
+}
+
+// Join is Describe for a model that another process has described, so it omits Start. Given that process's findings, a
+// module is not checked again.
+func (p *Program) Join(ctx context.Context, findings json.RawMessage) (*Description, error) {
+	return p.describe(ctx, false, findings)
+}
+
+func (p *Program) describe(ctx context.Context, withStart bool, findings json.RawMessage) (*Description, error) {
+	schema := &p.cfg.Schema
+	r, err := p.newDescribeRequest()
+	if err != nil {
+		return nil, err
+	}
+	if r.Findings = findings; withStart && p.isPlainModule() {
+		r.Start = startOffset
 	}
 	defer context.AfterFunc(ctx, p.process.Kill)()
 	var desc description
@@ -149,7 +210,30 @@ func (p *Program) Describe(ctx context.Context) (*Description, error) {
 			"the model does not use %s: forward() receives only numeric columns; read a categorical column with weir.Embedding(%q, 8)",
 			strings.Join(unused, ", "), unused[0]))
 	}
-	return &Description{Layout: desc.Layout, Start: raw.Clone(raw.Floats(p.memory.Bytes()[:4*p.size])), Notes: desc.Notes}, nil
+	d := &Description{Layout: desc.Layout, Notes: desc.Notes}
+	if desc.Findings != nil && p.isPlainModule() {
+		d.Findings = *desc.Findings
+	}
+	if withStart {
+		if d.Start = raw.Floats(p.memory.Bytes()[r.Start:][:4*p.size]); r.Start == 0 { // The next request overwrites them.
+			d.Start = raw.Clone(d.Start)
+		}
+	}
+	return d, nil
+}
+
+// Release frees the memory that only the start-up needs, including Description.Start. Graph must not follow it.
+func (p *Program) Release() error {
+	discard(p.memory.Bytes()[:baseOffset])
+	return p.releaseParameters()
+}
+
+// releaseParameters makes a module free the parameters that its constructor has created.
+func (p *Program) releaseParameters() error {
+	if p.cfg.Program.Class == "" {
+		return nil
+	}
+	return p.call(map[string]string{"verb": "release"}, new(plugin.Reply))
 }
 
 // unusedCategories returns the categories that no embedding reads.

@@ -1,12 +1,14 @@
 package program
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
 
 	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/onnx"
 )
@@ -35,7 +37,14 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	if err != nil {
 		return nil, "", err
 	}
-	parameters := perturb(d.Start)
+	if err := p.releaseParameters(); err != nil {
+		return nil, "", err
+	}
+	// Requests place the parameters at the start of the memory, so this is their only copy.
+	parameters := perturb(raw.Floats(p.memory.Bytes()[:4*p.size]), d.Start)
+	if d.IsStored {
+		discard(p.memory.Bytes()[startOffset:baseOffset])
+	}
 	network, err := onnx.OpenNetworkWithBase(content, m, parameters, p.Base())
 	if err != nil {
 		return nil, err.Error(), nil
@@ -46,10 +55,9 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	return content, "", nil
 }
 
-// perturb returns other parameters, to detect values that were baked into a graph. They only increase, so variances stay
-// positive.
-func perturb(start []float32) []float32 {
-	parameters := make([]float32, len(start))
+// perturb fills parameters with other values than start, to detect values that were baked into a graph, and returns it.
+// They only increase, so variances stay positive.
+func perturb(parameters, start []float32) []float32 {
 	random.Uniform(parameters, random.Key{Stream: 1}, 0)
 	for i, v := range parameters {
 		parameters[i] = start[i] + max(v, -v)/8
@@ -59,29 +67,59 @@ func perturb(start []float32) []float32 {
 
 // compare describes how the network's outputs differ from the program's, or returns "" if they match.
 func (p *Program) compare(m *model.Model, parameters []float32, network model.Network) (reason string, err error) {
-	in := p.sampleInputs(m, SampleRecords)
-	width := m.NumOutputs()
-	want, got, unbatched := make([]float32, SampleRecords*width), make([]float32, SampleRecords*width), make([]float32, width)
-	if err := p.Outputs(parameters, in, want); err != nil {
-		return "", err
-	}
-	if err := p.Outputs(parameters, p.sampleInputs(m, 1), unbatched); err != nil {
-		return "", err
-	}
-	if differ(unbatched, want[:width]) {
-		return "what it says of a record depends on the records beside it", nil
-	}
-	if err := network.Outputs(in, got); err != nil {
-		return err.Error(), nil
-	}
-	if differ(got, want) {
-		return fmt.Sprintf("its graph says %v of a record, and the program %v", got[:min(width, 3)], want[:min(width, 3)]), nil
+	all, width := p.sampleInputs(m, SampleRecords), m.NumOutputs()
+	size := min(max(cmp.Or(p.cfg.MaxRecords, SampleRecords), 2), SampleRecords) // It takes two to see if records affect each other.
+	for first := 0; first+size <= SampleRecords; first += size {
+		in, single := recordsOf(all, first, size), recordsOf(all, first, 1)
+		want, unbatched := make([]float32, size*width), make([]float32, width)
+		if err := p.Outputs(parameters, in, want); err != nil {
+			return "", err
+		}
+		if err := p.Outputs(parameters, single, unbatched); err != nil {
+			return "", err
+		}
+		if differ(unbatched, want[:width]) {
+			return "what it says of a record depends on the records beside it", nil
+		}
+		if reason = mismatch(network, in, want, width); reason == "" && size <= maxTracedRecords { // The graph may fit only its traced size.
+			reason = mismatch(network, single, unbatched, width)
+		}
+		if reason != "" {
+			return reason, nil
+		}
 	}
 	return "", nil
 }
 
-// sampleInputs returns the sample's features, repeated as needed, with random embedding rows. The leading records do
-// not depend on the number requested.
+// maxTracedRecords is the largest batch with which the Python package traces a module.
+const maxTracedRecords = 3
+
+// mismatch describes how a network's outputs differ from want, or returns "".
+func mismatch(network model.Network, in model.Arrays, want []float32, width int) string {
+	got := make([]float32, len(want))
+	if err := network.Outputs(in, got); err != nil {
+		return err.Error()
+	}
+	if differ(got, want) {
+		return fmt.Sprintf("its graph says %v of a record, and the program %v", got[:min(width, 3)], want[:min(width, 3)])
+	}
+	return ""
+}
+
+// recordsOf returns count records of the result of sampleInputs.
+func recordsOf(all model.Arrays, first, count int) model.Arrays {
+	part := func(values []float32) []float32 {
+		each := len(values) / all.Rows
+		return values[first*each:][:count*each]
+	}
+	in := model.Arrays{Rows: count, Features: part(all.Features)}
+	for _, e := range all.Embedded {
+		in.Embedded = append(in.Embedded, model.Embedded{Values: part(e.Values), Mask: part(e.Mask)})
+	}
+	return in
+}
+
+// sampleInputs returns the sample's features, repeated as needed, with random embedding rows.
 func (p *Program) sampleInputs(m *model.Model, records int) model.Arrays {
 	randomValues := func(size int, stream uint64) []float32 {
 		values := make([]float32, size)

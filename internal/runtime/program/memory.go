@@ -2,7 +2,6 @@ package program
 
 import "github.com/weir-ml/weir/model"
 
-// The estimates in this file omit activations, which depend on the batch and not on the model's size.
 const (
 	// FrameworkBytes is the memory that PyTorch uses before it computes anything.
 	FrameworkBytes = 500 << 20
@@ -12,7 +11,7 @@ const (
 	workerBytes = 128 << 20
 )
 
-// InferenceBytes estimates the memory that predictions need besides the flat vector. It is 0 if p is nil.
+// InferenceBytes estimates the memory that predictions need besides the flat vector and activations. It is 0 if p is nil.
 func InferenceBytes(p *model.Program) int64 {
 	if p == nil {
 		return 0
@@ -20,23 +19,53 @@ func InferenceBytes(p *model.Program) int64 {
 	// A graph transposes and repacks the base. A process has the values of its constructor until it has loaded its copy.
 	bytes := 3 * p.Base().Bytes
 	if p.Layout.Network == "" {
-		bytes += FrameworkBytes + 3*vectorBytes(p.Layout)
+		bytes += FrameworkBytes + 3*SizeOf(p.Layout).Trained
 	}
 	return bytes
 }
 
-// TrainingBytes estimates the memory of a worker that computes the given number of replicas in that many processes.
-func TrainingBytes(l *model.Layout, processes, replicas int) int64 {
-	base, vector := l.Base.Bytes, vectorBytes(l)
-	process := forkedBytes + 2*base + 3*vector
-	// The worker verifies the graph, and holds two versions and a gradient for each replica. It receives the next
-	// version in the memory that the verification has freed.
-	return workerBytes + 2*base + int64(4+replicas)*vector + int64(processes)*process
+// Size is the size of a model in bytes.
+type Size struct {
+	Trained int64 `json:"trained"` // the flat vector
+	Largest int64 `json:"largest"` // its largest tensor
+	Frozen  int64 `json:"frozen"`
 }
 
-func vectorBytes(l *model.Layout) (bytes int64) {
+// SizeOf returns the size of a described model.
+func SizeOf(l *model.Layout) Size {
+	size := Size{Frozen: l.Base.Bytes}
 	for _, t := range l.Tensors {
-		bytes += 4 * int64(t.Size())
+		bytes := 4 * int64(t.Size())
+		size.Trained, size.Largest = size.Trained+bytes, max(size.Largest, bytes)
 	}
-	return bytes
+	return size
 }
+
+// Load is the work of a training worker.
+type Load struct {
+	Size
+	Replicas int
+	// Processes is the number of a module's processes, or 0 if each replica is a script.
+	Processes int
+	// ScriptBytes is the private memory that a script was seen to use, if known. It includes the frozen weights.
+	ScriptBytes int64
+}
+
+// TrainingBytes estimates the memory of a worker and its processes. Every reservation and footprint derives from it.
+func TrainingBytes(l Load) int64 {
+	m, replicas := l.Trained, int64(l.Replicas)
+	// A large model comes with large libraries, which no fork server has imported.
+	interpreter := min(forkedBytes+m+l.Frozen, FrameworkBytes)
+	activations := m / 2 // a guess, since they depend on the batch
+	if l.Processes == 0 {
+		return workerBytes + 2*m + replicas*(max(interpreter+m+activations, l.ScriptBytes)+3*m/2)
+	}
+	// A tied tensor has two gradients before they are added. The frozen weights exist twice while a process loads them,
+	// and twice more while the worker verifies the graph.
+	process := interpreter + 2*l.Largest + 2*l.Frozen + activations
+	return workerBytes + 2*l.Frozen + (1+replicas)*m + int64(l.Processes)*process
+}
+
+// BuildLimit returns the bytes of parameters that a module can safely create in a worker with the given memory. It
+// allows for a second copy, such as the file from which they are loaded.
+func BuildLimit(memory int64) int64 { return max((memory-workerBytes-FrameworkBytes)/2, 1) }

@@ -2,7 +2,7 @@
 // the methods of model.Model that training needs. Parameters and gradients are exchanged in shared memory; if the
 // parameter server client uses the same memory, the path from PyTorch to the servers is zero-copy.
 //
-// A Program is not safe for concurrent use, except for Close. Call Start, then Describe.
+// A Program is not safe for concurrent use, except for Close. Call Start, optionally Build, and then Describe or Join.
 package program
 
 import (
@@ -33,6 +33,8 @@ type Config struct {
 	// Sample has the features and labels of a few training records. A module is checked and exported with them, because
 	// it may reject synthetic ones, such as negative token ids. Without a sample the program can only predict.
 	Sample model.Batch
+	// MaxRecords limits the records with which the check and the export call a module. 0 means no limit.
+	MaxRecords int
 	// Catalog makes the program a module with the methods query and item.
 	Catalog *model.CatalogSpec
 	// Dir is the working directory, which contains the code.

@@ -64,7 +64,7 @@ func (r *Runner) start(ctx context.Context) (*Program, error) {
 	}
 	var d *Description
 	if err == nil {
-		d, err = p.Describe(ctx)
+		d, err = p.Join(ctx, nil)
 	}
 	if err == nil {
 		if difference := r.bundle.Spec.Program.Layout.Difference(&d.Layout); difference != "" {

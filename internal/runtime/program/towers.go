@@ -45,8 +45,9 @@ func (p *Program) checkTowers(m *model.Model, used []string) error {
 // TowerGraphs is Graph for a module with a catalog. Such a module is never run for predictions, so it is a *Fault if a
 // tower has no graph.
 func (p *Program) TowerGraphs(ctx context.Context, d *Description) (query, item []byte, err error) {
-	if query, err = p.towerGraph(ctx, "query", &p.towers.Query, perturb(d.Start)); err == nil {
-		item, err = p.towerGraph(ctx, "item", &p.towers.Item, perturb(d.Start))
+	parameters := perturb(make([]float32, len(d.Start)), d.Start)
+	if query, err = p.towerGraph(ctx, "query", &p.towers.Query, parameters); err == nil {
+		item, err = p.towerGraph(ctx, "item", &p.towers.Item, parameters)
 	}
 	return query, item, err
 }

@@ -269,4 +269,7 @@ const (
 	// Footprints: replicas move only to workers in whose memory they fit, and scripts that start slowly wait for a
 	// replacement first. It added Entry.footprint, Step.footprint and Step.awaits_replacement_until.
 	Footprints Rule = 8
+	// OneRaise: the tasks of a role share one raise of their default memory, and a script that runs out of it before the
+	// first training step gets four times as much. Without the rule, each task doubles its own.
+	OneRaise Rule = 8
 )

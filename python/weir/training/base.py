@@ -94,6 +94,10 @@ class Base:
                 tensor.data.copy_(working[name])
             self._versions[name] = tensor._version
 
+    def is_modified(self) -> bool:
+        """Report whether the module has written to a tensor since the last reset."""
+        return any(not torch.equal(_bits(tensor), _bits(self._stored[name])) for name, tensor in self.tensors.items())
+
     def reset(self) -> None:
         """Undo the module's writes, on which a gradient must not depend."""
         if self._comparisons:

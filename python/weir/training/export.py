@@ -21,7 +21,7 @@ from weir.training.sample import Sample
 _OPSET = 18
 # The batch size for tracing. Size 1 is special in broadcasting, so it is avoided. The graph is verified with a
 # different size.
-_RECORDS = 3
+_MIN_RECORDS, _RECORDS = 2, 3
 
 
 class _Function(torch.nn.Module):
@@ -46,7 +46,7 @@ def network(module: torch.nn.Module, values: Mapping[str, torch.Tensor], sample:
     The graph's inputs are `features`, the rows and mask of each `weir.Embedding`, and `values` by name. Unused inputs
     may be omitted.
     """
-    names, inputs = ["features"], sample.inputs(embeddings(module), _RECORDS)
+    names, inputs = ["features"], sample.inputs(embeddings(module), min(max(sample.limit, _MIN_RECORDS), _RECORDS))
     for name, embedding in embeddings(module).items():
         names.append(name)
         if embedding.length:

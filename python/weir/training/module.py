@@ -10,7 +10,7 @@ import torch
 
 from weir.declare import declaration
 from weir.embedding import embeddings
-from weir.training import device, export, labels, nonfinite, numerics, processing
+from weir.training import device, export, labels, nonfinite, numerics, processing, sizing
 from weir.training.base import Base, frozen_tensors
 from weir.training.early import EarlyGradients
 from weir.training.errors import UserError, brief
@@ -20,7 +20,7 @@ from weir.training.loss import Loss
 from weir.training.memory import Regions
 from weir.training.provenance import Provenance
 from weir.training.sample import Sample, lazy_inputs
-from weir.training.sanity import SanityCheck, allow_nondeterminism
+from weir.training.sanity import Findings, SanityCheck, allow_nondeterminism
 from weir.training.scaling import integer_note
 from weir.training.seeds import seed_all, seed_torch
 from weir.training.step import Step
@@ -31,7 +31,7 @@ Request = Mapping[str, Any]
 
 
 class TrainedModule:
-    """A module that a worker trains."""
+    """A module that a worker trains. The constructor builds it, and `describe` completes it."""
 
     def __init__(self, request: Request, descriptor: int, respond: Callable[[dict[str, Any]], None]) -> None:
         self.regions = Regions(descriptor)
@@ -42,7 +42,9 @@ class TrainedModule:
         kind = load(request["class"])
         device.select(request.get("device", ""))
         derived = {"inputs": request["features"], "outputs": request["outputs"]}
-        self.module = build(kind, request.get("arguments") or {}, derived, request["seed"])
+        self.kind, arguments = kind, request.get("arguments") or {}
+        self.module = sizing.build_within(request.get("limit", 0), lambda: build(kind, arguments, derived, request["seed"]))
+        self.respond = respond
         if device.current is not None:
             self.module.to(device.current)
         self.embeddings = embeddings(self.module)
@@ -61,6 +63,10 @@ class TrainedModule:
                     if request.get("lazy_from_data") and (note := integer_note(self.module, request, [features, *embedded])):
                         raise UserError(f"{brief(error)}; {note}") from error
                     raise
+
+    def _complete(self, request: Request) -> None:
+        """Load the frozen tensors, which another worker may have stored since the module was built, and prepare for training."""
+        kind, descriptor, respond = self.kind, self.regions.local.descriptor, self.respond
         self.base = Base(frozen_tensors(self.module) if "base" in request else {}, descriptor, request.get("base", {}))
         self.values = Values(self.module, self.base.tensors)
         if not self.values.trainable:
@@ -101,18 +107,32 @@ class TrainedModule:
         values = processing.split_values(self.regions.content(raw)) if raw else []
         return [processing.Records.of(tensors[0], self.request.get("raw", []), values), *tensors[1:]]
 
-    def describe(self) -> dict[str, Any]:
-        """Describe the module to the worker, and write its initial values to the shared memory."""
+    def _check(self, request: Request) -> tuple[Findings, list[str]]:
+        """Check the module, unless the request has the findings of another process. Return the findings and the warnings."""
+        if "findings" in request:
+            return Findings(**request["findings"]), []
+        if self.sample is None:
+            return Findings(), []
+        check = SanityCheck(self.module, self.values, self.loss, self.backward, self.request, self.sample)
+        check.findings.changes_module |= self.base.is_modified()
+        return check.findings, check.notes
+
+    def describe(self, request: Request) -> dict[str, Any]:
+        """Describe the module to the worker, and write its initial values to the shared memory if the request has a place for them."""
+        self._complete(request)
         tensors = self.values.all()
-        start = [tensor.detach().to("cpu", torch.float32, copy=True) for tensor in tensors.values()]
-        check = SanityCheck(self.module, self.values, self.loss, self.backward, self.request, self.sample) if self.sample else None
-        if check is None:
+        if offset := request.get("start"):  # The check may change them.
+            for tensor in tensors.values():
+                self.regions.values({"offset": offset, "bytes": 4 * tensor.numel()}).view(tensor.shape).copy_(tensor.detach())
+                offset += 4 * tensor.numel()
+        findings, notes = self._check(request)
+        if not findings.deterministic:
             allow_nondeterminism()
-        self.seed_generators = seed_torch if check and not check.uses_other_generators else seed_all
+        self.loss.returns_sum, self.loss.reads_groups = findings.returns_sum, findings.reads_groups
+        self.seed_generators = seed_all if findings.uses_other_generators else seed_torch
         if self.processing:
             self.provenance.check_sealed()
         self.provenance.stop()
-        self.regions.local.write(start)
         return {
             "tensors": [{"name": name, "shape": list(tensor.shape)} for name, tensor in tensors.items()],
             "averages": sum(tensor.numel() for tensor in self.values.averages.values()),
@@ -123,8 +143,9 @@ class TrainedModule:
             "processing": self.processing,
             "groups": self.loss.reads_groups,
             "numerics": numerics.name(),
-            "repeatable": check is not None and check.reproducible,
-            "notes": check.notes if check else [],
+            "repeatable": findings.reproducible,
+            "notes": notes,
+            "findings": None if findings.changes_module else vars(findings),
         }
 
     def backward(

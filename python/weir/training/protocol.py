@@ -39,11 +39,31 @@ class Handlers:
         self.module: TrainedModule | TowerModule | None = None
         self.steps: dict[bytes, Any] = {}  # cached by the request's text without the step and seed
 
+    def build(self, request: Request) -> Request:
+        """Build the module ahead of `describe`, and return its size."""
+        from weir.training import module, sizing
+
+        try:
+            self.module = module.TrainedModule(request, MEMORY, self.respond)
+        except sizing.TooLargeError as error:
+            return {"size": error.size, "too_large": True}
+        return {"size": sizing.size_of(self.module.module.parameters())}
+
     def describe(self, request: Request) -> Request:
         from weir.training import module, towers
 
-        self.module = towers.TowerModule(request, MEMORY) if "towers" in request else module.TrainedModule(request, MEMORY, self.respond)
-        return self.module.describe()
+        if "towers" in request:
+            self.module = towers.TowerModule(request, MEMORY)
+            return self.module.describe()
+        if not isinstance(self.module, module.TrainedModule):
+            self.module = module.TrainedModule(request, MEMORY, self.respond)
+        return self.module.describe(request)
+
+    def release(self, _request: Request) -> Request:
+        from weir.training import sizing
+
+        sizing.release(self._require_module().values)
+        return {}
 
     def tower(self, request: Request) -> Request:
         """Select the tower to which the verbs network and outputs refer."""
@@ -112,7 +132,7 @@ def serve(requests: IO[bytes], responses: IO[bytes]) -> None:
     handlers = Handlers(respond)
     verbs: dict[str, Callable[[Request], Request]] = {
         "outputs": handlers.outputs, "describe": handlers.describe, "network": handlers.network, "share": handlers.share,
-        "tower": handlers.tower,
+        "tower": handlers.tower, "build": handlers.build, "release": handlers.release,
     }  # fmt: skip
     for line in requests:
         try:

@@ -17,11 +17,15 @@ _MIN_RECORDS = 3  # Batch norm needs several, and a size of 1 hides shape errors
 
 
 class Sample:
-    """The first records of the training data, repeated if there are too few."""
+    """The first records of the training data, repeated if there are too few.
+
+    A module may not have the memory for more than `limit` of them at a time.
+    """
 
     def __init__(self, request: Mapping[str, Any], *, prepares: bool = False) -> None:
         sample = request["sample"]
         records = torch.arange(max(sample["records"], _MIN_RECORDS)) % sample["records"]
+        self.limit: int = sample.get("limit") or 2 * len(records)
         features = torch.tensor(sample.get("features", []), dtype=torch.float32)
         features = features.reshape(sample["records"], request["features"])
         raw = [base64.b64decode(value) for value in sample.get("raw", [])]
@@ -34,8 +38,8 @@ class Sample:
             self.target = targets.reshape(sample["records"], -1).squeeze(1)[records]
 
     def inputs(self, embeddings: Mapping[str, Any], records: int | None = None) -> list[Any]:
-        """Return a module's inputs for the first records, or for all."""
-        return _with_embeddings(self.features[:records].clone(), embeddings, torch.Generator().manual_seed(1))
+        """Return a module's inputs for the given number of records, by default as many as the limit allows."""
+        return _with_embeddings(self.features[: records or self.limit].clone(), embeddings, torch.Generator().manual_seed(1))
 
 
 def lazy_inputs(request: Mapping[str, Any], sample: Sample | None, embeddings: Mapping[str, Any]) -> list[Any]:

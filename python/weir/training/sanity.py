@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import math
 import warnings
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import Any
 
 import torch
@@ -32,18 +34,62 @@ def _close(a: torch.Tensor, b: torch.Tensor, tolerance: float) -> bool:
     return bool((a - b).abs().max() <= tolerance * a.abs().max())
 
 
+@dataclass
+class Findings:
+    """What the other processes of a job need from the check. The defaults suit a module that has not been checked."""
+
+    reproducible: bool = False
+    deterministic: bool = False  # PyTorch has deterministic implementations of all operations.
+    uses_other_generators: bool = True
+    returns_sum: bool = False
+    reads_groups: bool = False
+    # The first calls leave state in the module, such as a matrix that is drawn when it is first used. Each process must then
+    # run the check, or that state would depend on the batch that the process happens to get first.
+    changes_module: bool = False
+
+
+def _fingerprint(value: Any, depth: int = 3) -> Any:
+    """Return a summary of an attribute that changes if it is assigned, filled or written to."""
+    if isinstance(value, torch.Tensor):
+        return id(value), value.is_inference() or value._version
+    if isinstance(value, bool | int | float | str | None):
+        return repr(value)
+    if depth and isinstance(value, dict | list | tuple | set):
+        return [_fingerprint(item, depth - 1) for item in (value.values() if isinstance(value, dict) else value)]
+    if depth and not isinstance(value, torch.nn.Module):
+        return id(value), _fingerprint(getattr(value, "__dict__", None), depth - 1)
+    return id(value)
+
+
+def _state_of(module: torch.nn.Module) -> list[Any]:
+    """Summarize what a module keeps besides the contents of its parameters and buffers, which each request resets."""
+    return [
+        [id(tensor) for tensor in value.values()] if name in ("_parameters", "_buffers") else _fingerprint(value)
+        for part in module.modules()
+        for name, value in vars(part).items()
+        if name != "training"
+    ]
+
+
 class SanityCheck:
-    """Runs one forward and backward pass on the sample and collects warnings."""
+    """Runs one forward and backward pass on as much of the sample as a training step has, and collects warnings."""
 
     def __init__(
         self, module: torch.nn.Module, values: Values, loss: Loss, backward: Callable[..., Any], request: Mapping[str, Any], sample: Sample
     ) -> None:
         self.module, self.loss, self.backward, self.request = module, loss, backward, request
         self.notes = unregistered_layers(self.module)
-        self.reproducible = True
-        self.inputs, self.target = sample.inputs(embeddings(module)), sample.target
+        self.findings = Findings(reproducible=True, deterministic=True)
+        has_batch_norm = any(isinstance(part, torch.nn.modules.batchnorm._BatchNorm) for part in module.modules())
+        self.min_records = 2 if has_batch_norm else 1
+        self.limit = max(sample.limit, self.min_records)
+        self.all_inputs, self.all_target = sample.inputs(embeddings(module), len(sample.target)), sample.target
+        self.inputs, self.target = [part[: self.limit] for part in self.all_inputs], sample.target[: self.limit]
+        self.trainable = values.trainable
+        self.with_gradient: set[int] = set()
+        state = _state_of(module)
         versions = {name: parameter._version for name, parameter in values.trainable.items()}
-        if scaling := integer_note(self.module, self.request, self.inputs):
+        if scaling := integer_note(self.module, self.request, self.all_inputs):
             self.notes.append(scaling)
         seed_all(0)
         before = other_generator_states()
@@ -53,8 +99,9 @@ class SanityCheck:
             raise
         except Exception as error:
             raise errors.UserError(f"{errors.brief(error)}{self._shapes(error)}" + f"; {scaling}" * bool(scaling)) from error
-        # Augmentation may use a generator only now and then.
-        self.uses_other_generators = isinstance(self.inputs[0], Records) or other_generator_states() != before
+        # Augmentation may use a generator only now and then, or only for records that were left out.
+        is_partial = isinstance(self.inputs[0], Records) or len(self.target) < len(self.all_target)
+        self.findings.uses_other_generators = is_partial or other_generator_states() != before
         if isinstance(self.inputs[0], Records):
             self._check_prepare(self.inputs[0])
         for name, parameter in values.trainable.items():
@@ -62,11 +109,13 @@ class SanityCheck:
                 raise errors.UserError(
                     f"the model modifies parameter {name} in place, but only the parameter servers may update it; modify a copy"
                 )
-            if parameter.grad is None:
+            if id(parameter) not in self.with_gradient:
                 self.notes.append(
                     f"parameter {name} receives no gradient from a test batch; if no batch uses it, it keeps its initial values"
                 )
         values.clear_gradients()
+        self.findings.returns_sum, self.findings.reads_groups = loss.returns_sum, loss.reads_groups
+        self.findings.changes_module |= _state_of(module) != state
 
     def _check_prepare(self, records: Records) -> None:
         """Detect augmentation with a generator that Weir does not seed."""
@@ -75,7 +124,7 @@ class SanityCheck:
             seed_all(0)
             prepared.append(records.prepare(self.module))
         if not is_equal(*prepared):
-            self.reproducible = False
+            self.findings.reproducible = False
             self.notes.append(
                 "this training job is not bit-for-bit reproducible: prepare returns different tensors for the same records and seed; "
                 "use the global generators of torch, random or numpy.random, or seed your own from them in each call"
@@ -85,22 +134,41 @@ class SanityCheck:
         """Compute outputs and a gradient, and detect operations that PyTorch reports as nondeterministic."""
         try:
             self._outputs()
-            self.backward(self.inputs, self.target, None, self._groups(len(self.target)))
+            self._gradient()
         except RuntimeError as error:
             if "deterministic" not in str(error):
                 raise
-            self.reproducible = False
+            self.findings.reproducible = self.findings.deterministic = False
             self.notes.append(f"this training job is not bit-for-bit reproducible: {str(error).partition(', but')[0]}")
             allow_nondeterminism()
             self._outputs()
+            self._gradient()
+
+    def _gradient(self) -> None:
+        """Find the parameters that receive a gradient. Each gradient is dropped at once, since together they are as large as the model."""
+
+        def drop(parameter: torch.Tensor) -> None:
+            if parameter.grad is not None:
+                self.with_gradient.add(id(parameter))
+            parameter.grad = None
+
+        with contextlib.ExitStack() as hooks:
+            for parameter in self.trainable.values():
+                if parameter.requires_grad:
+                    hooks.enter_context(parameter.register_post_accumulate_grad_hook(drop))
             self.backward(self.inputs, self.target, None, self._groups(len(self.target)))
+        for parameter in self.trainable.values():  # The module may assign a gradient itself.
+            drop(parameter)
 
     def _outputs(self) -> None:
         """Check that the number of outputs per record matches the label."""
         request = self.request
         self.module.eval()
+        before = torch.get_rng_state(), other_generator_states()
         with torch.no_grad():
             outputs = run_forward(self.module, self.inputs[0], self.inputs[1:])
+        # Without dropout, random numbers probably initialize something, which may be kept outside the module.
+        self.findings.changes_module |= not torch.equal(torch.get_rng_state(), before[0]) or other_generator_states() != before[1]
         count = outputs.shape[1]
         classes = request["classes"]
         if len(labels.current) > 1 and count != len(labels.current):
@@ -115,7 +183,8 @@ class SanityCheck:
                 f"the model returns {count} values per record, but the label {request['label']} {wanted}; set the size of the last "
                 f"layer from the constructor's 'outputs' parameter, which is {request['outputs']}"
             )
-        if self.loss.custom is not None:
+        # For one record, the sum is the mean. A group is never split, so its batch may be larger.
+        if self.loss.custom is not None and (self.limit > 1 or request.get("groups")):
             self._find_reduction()
 
     def _find_reduction(self) -> None:
@@ -143,7 +212,7 @@ class SanityCheck:
         """Report whether the loss or its gradient changes when the sample is divided, as it is among replicas."""
         index = torch.arange(len(self.target))
         try:
-            for target in self._targets():
+            for target in self._small_targets():
                 whole, repeated = (self._in_parts(target, [index]) for _ in range(2))
                 first_label = target.reshape(len(target), -1)[:, 0].nan_to_num(0)
                 # Also split by class, since halves may have equal class ratios.
@@ -167,31 +236,45 @@ class SanityCheck:
             gradients.append(torch.cat([g.reshape(len(part), -1) for g in torch.autograd.grad(losses[-1], heads)], 1))
         return torch.stack(losses).sum().detach(), torch.cat(gradients).cpu()[torch.cat(parts).argsort()]
 
-    def _groups(self, records: int) -> torch.Tensor | None:
-        """Return synthetic groups if the data has any: one for each copy of the sample."""
-        return torch.arange(records) // len(self.target) if self.request.get("groups") else None
+    def _groups(self, records: int, copies: int = 1) -> torch.Tensor | None:
+        """Return synthetic groups if the data has any: one for each copy of the records."""
+        return torch.arange(records) // (records // copies) if self.request.get("groups") else None
 
     def _targets(self) -> list[torch.Tensor]:
-        """Return the labels of the sample and, since it may have only one class, labels with several."""
-        classes = self.request["classes"]
-        return [self.target, torch.arange(len(self.target), dtype=self.target.dtype) % classes] if classes else [self.target]
+        """Return the labels of the whole sample and, since it may have only one class, labels with several."""
+        classes, target = self.request["classes"], self.all_target
+        return [target, torch.arange(len(target), dtype=target.dtype) % classes] if classes else [target]
+
+    def _small_targets(self) -> list[torch.Tensor]:
+        """Return labels for the records of `inputs`: their own, and others that together cover the classes of `_targets`."""
+        classes, records = self.request["classes"], len(self.target)
+        firsts = range(0, min(classes, len(self.all_target)), records)
+        return [self.target, *((first + torch.arange(records, dtype=self.target.dtype)) % classes for first in firsts)]
 
     def _growth(self) -> float:
         """Return the factor by which the loss grows with a doubled batch, or NaN if it is 0 or not finite."""
-        for target in self._targets():
-            once = self._loss(self.inputs, target)
-            if self.loss.per_record:
-                return 1
-            if once != 0 and math.isfinite(once):
-                return self._loss([doubled(part) for part in self.inputs], torch.cat([target, target])) / once
+        size = min(max(self.limit // 2, self.min_records), len(self.all_target))
+        for targets in self._targets():
+            once = twice = 0.0
+            for first in range(0, len(targets) - size + 1, size):
+                inputs, target = [part[first : first + size] for part in self.all_inputs], targets[first : first + size]
+                loss = self._loss(inputs, target)
+                if self.loss.per_record:
+                    return 1
+                if loss != 0 and math.isfinite(loss):
+                    once, twice = once + loss, twice + self._loss([doubled(part) for part in inputs], torch.cat([target, target]), copies=2)
+                    if not self.module.training:  # The noise of dropout only averages out over the whole sample.
+                        break
+            if once != 0:
+                return twice / once
         return math.nan
 
-    def _loss(self, inputs: list[torch.Tensor], target: torch.Tensor) -> float:
+    def _loss(self, inputs: list[torch.Tensor], target: torch.Tensor, copies: int = 1) -> float:
         """Return the loss per record. The loss directly follows its forward pass, whose side effects it may use."""
         self.loss.returns_sum = False
         with torch.no_grad():
             outputs = raw_forward(self.module, inputs[0], inputs[1:])
-            return float(self.loss.sum(outputs, target, groups=self._groups(len(target)))) / len(target)
+            return float(self.loss.sum(outputs, target, groups=self._groups(len(target), copies))) / len(target)
 
     def _shapes(self, error: Exception) -> str:
         """Describe the failing layer and the model's input, if the error may be a shape mismatch."""

@@ -42,6 +42,7 @@ func Notices(run *weirv1.Run) []Notice {
 			keep = workflow.TraitsOf(h.step.GetOperator()).Trains && precedesStateChange(event, run.GetEvents()[i+1:])
 		case weirv1.EventKind_EVENT_KIND_TASK_LOST:
 			keep, h.lost = true, append(h.lost, parseTask(event.GetTaskId()))
+			h.hasTrained = h.hasTrained || event.GetVersion() > 0
 		case weirv1.EventKind_EVENT_KIND_TASK_STARTED:
 			notice.Text, notice.Recovery = h.onStarted(event)
 		case weirv1.EventKind_EVENT_KIND_ASSIGNED:
@@ -86,6 +87,8 @@ type stepHistory struct {
 	// checkpoint is the training step of the newest checkpoint, and restoredStep that of the checkpoint last resumed
 	// from.
 	checkpoint, restoredStep uint64
+	// hasTrained is set once a task has failed after the first training step.
+	hasTrained bool
 }
 
 type task struct {
@@ -131,6 +134,8 @@ func (h *stepHistory) onAssigned(event *weirv1.Event) (text string, recovered bo
 	switch {
 	case len(lost) == 0:
 		return "", false
+	case !rolledBack && !h.hasTrained && event.GetVersion() == 0:
+		return "waiting for the first training step", true
 	case !rolledBack:
 		return "recovered: training continues", true
 	case event.GetVersion() == 0:

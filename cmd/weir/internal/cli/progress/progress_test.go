@@ -94,7 +94,7 @@ func TestNotices(t *testing.T) {
 	event := func(kind weirv1.EventKind, task string, version uint64, message string) *weirv1.Event {
 		return &weirv1.Event{Kind: kind, Step: "s", TaskId: "run/s/" + task + "/1", Version: version, Message: message}
 	}
-	lost := func(task string) *weirv1.Event { return event(weirv1.EventKind_EVENT_KIND_TASK_LOST, task, 0, "lost") }
+	lost := func(task string) *weirv1.Event { return event(weirv1.EventKind_EVENT_KIND_TASK_LOST, task, 7, "lost") }
 	started := func(task string) *weirv1.Event { return event(weirv1.EventKind_EVENT_KIND_TASK_STARTED, task, 0, "x") }
 	assigned := func(step uint64) *weirv1.Event { return event(weirv1.EventKind_EVENT_KIND_ASSIGNED, "", step, "x") }
 	saved := func(step uint64, text string) *weirv1.Event {
@@ -118,6 +118,10 @@ func TestNotices(t *testing.T) {
 		{"same checkpoint twice", "train", 1, events{assigned(50), lost("1/ps/0"), assigned(50)}, []string{"lost", at50}},
 		{"no checkpoint", "train", 1, events{lost("1/ps/0"), assigned(0)}, []string{"lost", "recovered: restarted from step 0 (no checkpoint to resume from)"}},
 		{"backup copy", "train", 2, events{lost("1/ps/0"), assigned(0)}, []string{"lost", continues}},
+		{
+			"before the first step", "replicate", 2, events{event(weirv1.EventKind_EVENT_KIND_TASK_LOST, "1/worker/0", 0, "lost"), assigned(0)},
+			[]string{"lost", "waiting for the first training step"},
+		},
 		{"workers", "train", 1, events{assigned(50), lost("1/worker/0"), lost("1/worker/1"), assigned(50)}, []string{"lost", "lost", continues}},
 		{"command", "command", 0, events{lost("1/command/0"), started("1/command/0")}, []string{"lost", "recovered: restarted command 0"}},
 		{"next attempt", "command", 0, events{lost("1/command/0"), started("2/command/0")}, []string{"lost"}},

@@ -1,0 +1,79 @@
+"""Measure a module that may not fit in memory, and return the memory that building and checking it has used."""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import gc
+import mmap
+from collections.abc import Callable, Iterable
+
+import torch
+
+from weir.training.values import Values
+
+
+class TooLargeError(Exception):
+    """A module's parameters exceed the limit of `build_within`."""
+
+    def __init__(self, size: dict[str, int]) -> None:
+        super().__init__()
+        self.size = size
+
+
+def size_of(parameters: Iterable[torch.nn.Parameter]) -> dict[str, int]:
+    """Return the bytes of the trained parameters as float32, of the largest of them, and of the frozen ones."""
+    sized = [parameter for parameter in parameters if not torch.nn.parameter.is_lazy(parameter)]
+    trained = [4 * parameter.numel() for parameter in sized if parameter.requires_grad]
+    frozen = [parameter.numel() * parameter.element_size() for parameter in sized if not parameter.requires_grad]
+    return {"trained": sum(trained), "largest": max(trained, default=0), "frozen": sum(frozen)}
+
+
+def build_within(limit: int, build: Callable[[], torch.nn.Module]) -> torch.nn.Module:
+    """Build a module, or raise TooLargeError with its size if its parameters take more than `limit` bytes. 0 means no limit.
+
+    Beyond the limit, parameters move to the meta device as they are registered, so the constructor goes on without memory.
+    Building under `torch.device("meta")` would not do: `from_pretrained` rejects it, and small modules would be built twice.
+    """
+    if not limit:
+        return build()
+    sizes: dict[tuple[int, str], int] = {}  # of each parameter, including those that a library creates without values
+    allocated: dict[int, int] = {}  # by address, so that tied parameters count once
+    total = 0
+
+    def register(owner: torch.nn.Module, name: str, parameter: torch.nn.Parameter) -> torch.nn.Parameter | None:
+        nonlocal total
+        if type(parameter) is not torch.nn.Parameter or parameter.layout is not torch.strided:
+            return None
+        sizes[id(owner), name] = parameter.nbytes
+        if parameter.is_meta or (total <= limit and parameter.data_ptr() in allocated):
+            return None
+        allocated[parameter.data_ptr()] = parameter.nbytes
+        total += parameter.nbytes
+        if total <= limit:
+            return None
+        empty = torch.nn.Parameter(parameter.detach().to("meta"), parameter.requires_grad)
+        vars(empty).update(vars(parameter))
+        return empty
+
+    try:
+        with torch.nn.modules.module.register_module_parameter_registration_hook(register):
+            module = build()
+    except Exception:
+        if total <= limit:
+            raise
+        # The constructor needs the values. It might have frozen all of them, which gives the lowest estimate.
+        raise TooLargeError({"frozen": sum(sizes.values())}) from None
+    if total > limit:
+        raise TooLargeError(size_of(module.parameters()))
+    return module
+
+
+def release(values: Values) -> None:
+    """Free the module's own copy of its parameters, which each request replaces anyway, and return free memory to the system."""
+    if size := sum(tensor.numel() for tensor in values.all().values()):
+        zeros = mmap.mmap(-1, 4 * size, mmap.MAP_PRIVATE)  # Its pages take no memory until they are written.
+        values.load(torch.frombuffer(zeros, dtype=torch.float32))
+    gc.collect()
+    with contextlib.suppress(AttributeError):  # Only glibc has the function, and needs it.
+        ctypes.CDLL(None).malloc_trim(0)

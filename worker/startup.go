@@ -1,0 +1,235 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
+	"github.com/weir-ml/weir/internal/runtime/program"
+	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/worker/internal/operator"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// All workers build a user's model at the same time, and ask for more memory before they run it. Only the first worker
+// of the assignment then checks it and stores its description.
+
+// awaitDescription returns the job's description, or blob.ErrNotFound once it is this worker's turn to store it.
+func awaitDescription(ctx context.Context, store blob.Store, o *orderState, taskID, key string) (modelspec.Description, error) {
+	const minPause, maxPause = 5 * time.Millisecond, 250 * time.Millisecond
+	for pause := minPause; ; pause = min(pause+pause/4, maxPause) {
+		d, err := modelspec.Read(ctx, store, key)
+		if workers := o.latest().GetWorkers(); !errors.Is(err, blob.ErrNotFound) || len(workers) > 0 && workers[0].GetTaskId() == taskID {
+			return d, err
+		}
+		if !wait.Sleep(ctx, pause) {
+			return d, context.Cause(ctx)
+		}
+	}
+}
+
+// startFirst adds the first process to the pool. It returns the job's description and that of the process.
+func (pool *processPool) startFirst(
+	ctx context.Context, step Step, o *orderState, config *workflow.TrainConfig, key string,
+) (d modelspec.Description, desc *program.Description, err error) {
+	require := func(size program.Size) error {
+		if config.Model.Class == "" {
+			return nil
+		}
+		return requireMemory(step.Spec, pool.load(size, shareOf(config.Replicas, config.Workers)))
+	}
+	var limit int64
+	if d, err = modelspec.Read(ctx, pool.store, key); err == nil {
+		err = require(program.SizeOf(&d.Layout))
+	} else if errors.Is(err, blob.ErrNotFound) {
+		if err = nil; step.Spec.GetMemoryGrows() {
+			limit = program.BuildLimit(int64(step.Spec.GetResources().GetMemoryBytes()))
+		}
+	}
+	if err != nil {
+		return d, nil, err
+	}
+	first, err := pool.build(ctx, limit, require)
+	if err != nil {
+		return d, nil, err
+	}
+	if d, err = awaitDescription(ctx, pool.store, o, step.Spec.GetTaskId(), key); err == nil {
+		pool.adopt(d)
+		desc, err = pool.join(ctx, first)
+	} else if errors.Is(err, blob.ErrNotFound) {
+		d, desc, err = pool.describe(ctx, step, first, key, require)
+	}
+	if err != nil {
+		_ = first.Close() // err is more informative.
+		return d, nil, err
+	}
+	if d.Layout.Base != desc.Layout.Base { // Another worker stored other frozen values first.
+		_ = first.Close() // It has computed nothing.
+		return pool.startFirst(ctx, step, o, config, key)
+	}
+	pool.adopt(d)
+	pool.add(first)
+	return d, desc, nil
+}
+
+// adopt makes the processes that start from now on follow the job's description.
+func (pool *processPool) adopt(d modelspec.Description) {
+	pool.base, pool.findings, pool.config.SeparateBase = d.Layout.Base, d.Findings, false
+}
+
+// build starts the first process and has it build the model, unless require rejects its size. See program.Build for limit.
+func (pool *processPool) build(ctx context.Context, limit int64, require func(program.Size) error) (*program.Program, error) {
+	p, err := pool.launch(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	size, isBuilt, err := p.Build(ctx, limit)
+	if err = operator.ProgramError(err); err == nil {
+		err = require(size)
+	}
+	if err == nil && isBuilt {
+		return p, nil
+	}
+	_ = p.Close() // It has computed nothing.
+	if err != nil {
+		return nil, err
+	}
+	return pool.build(ctx, 0, require) // The constructor keeps only a part of what it creates.
+}
+
+// launch starts the process with the given index.
+func (pool *processPool) launch(ctx context.Context, index int) (*program.Program, error) {
+	config := pool.config
+	if pool.gpus > 0 {
+		config.Device = gpuName(index)
+	}
+	p, err := program.Start(ctx, config)
+	return p, operator.ProgramError(err)
+}
+
+// start starts a further process and checks its layout. The caller adds it to the pool.
+func (pool *processPool) start(ctx context.Context, index int) (*program.Program, error) {
+	p, err := pool.launch(ctx, index)
+	if err != nil {
+		return nil, err
+	}
+	desc, err := pool.join(ctx, p)
+	if err == nil {
+		err = pool.checkLayout(&desc.Layout)
+	}
+	if err != nil {
+		_ = p.Close() // err is more informative.
+		return nil, err
+	}
+	return p, nil
+}
+
+// join prepares a process for a job that has a description.
+func (pool *processPool) join(ctx context.Context, p *program.Program) (desc *program.Description, err error) {
+	if err = pool.loadBase(ctx, p); err == nil {
+		desc, err = p.Join(ctx, pool.findings)
+	}
+	if err == nil {
+		err = p.Release()
+	}
+	return desc, operator.ProgramError(err)
+}
+
+func (pool *processPool) loadBase(ctx context.Context, p *program.Program) error {
+	if pool.base.Bytes == 0 {
+		return nil
+	}
+	content, err := cas.New(pool.store).Open(ctx, pool.base.Digest)
+	if err != nil {
+		return operator.CheckpointError(fmt.Errorf("read the model's frozen weights: %w", err))
+	}
+	return p.LoadBase(pool.base, content)
+}
+
+// describe checks the model in a process and stores its description, unless another worker has stored one meanwhile.
+func (pool *processPool) describe(
+	ctx context.Context, step Step, p *program.Program, key string, require func(program.Size) error,
+) (d modelspec.Description, desc *program.Description, err error) {
+	if err = pool.loadBase(ctx, p); err == nil {
+		desc, err = p.Describe(ctx)
+	}
+	if err != nil {
+		return d, nil, operator.ProgramError(err)
+	}
+	if err := desc.Layout.Processing.Seal(pool.config.Program, step.Spec.GetFolder().GetCode().GetDigest()); err != nil {
+		return d, nil, err
+	}
+	if err := require(program.SizeOf(&desc.Layout)); err != nil {
+		return d, nil, err
+	}
+	if d.Layout = desc.Layout; pool.config.MaxRecords > 0 {
+		d.Findings, d.Notes = desc.Findings, desc.Notes
+	}
+	if err := storeContents(ctx, pool.store, key, p, desc, &d.Layout); err != nil {
+		return d, nil, err
+	}
+	if d, err = modelspec.Publish(ctx, pool.store, key, d); err != nil {
+		return d, nil, err
+	}
+	desc.Start = nil
+	debug.FreeOSMemory() // The programs need the memory of the graph's weights, which the Go heap would retain.
+	return d, desc, operator.ProgramError(p.Release())
+}
+
+// storeContents stores a program's initial parameters, base and ONNX graph, and records them in layout.
+func storeContents(ctx context.Context, store blob.Store, key string, p *program.Program, desc *program.Description, layout *model.Layout) error {
+	if err := modelspec.WriteStart(ctx, store, key, layout, desc.Start); err != nil {
+		return err
+	}
+	desc.IsStored = true
+	if base := p.Base(); len(base) > 0 {
+		if _, err := cas.New(store).Put(ctx, base); err != nil {
+			return fmt.Errorf("store the model's frozen weights: %w", err)
+		}
+	}
+	if layout.Vector > 0 {
+		return storeTowers(ctx, store, p, desc, layout)
+	}
+	graph, reason, err := p.Graph(ctx, desc)
+	if layout.NoNetwork = reason; err != nil || reason != "" {
+		return operator.ProgramError(err)
+	}
+	ref, err := cas.New(store).Put(ctx, graph)
+	if err != nil {
+		return fmt.Errorf("store the model's graph: %w", err)
+	}
+	layout.Network = ref.Digest
+	return nil
+}
+
+// shareOf returns the most replicas that a worker of a complete job has.
+func shareOf(replicas, workers int) int { return (replicas + workers - 1) / max(workers, 1) }
+
+// load returns the work of this worker with the given number of replicas.
+func (pool *processPool) load(size program.Size, replicas int) program.Load {
+	return program.Load{Size: size, Replicas: replicas, Processes: min(replicas, pool.maxProcs)}
+}
+
+// requireMemory asks for a larger reservation if the default is too small for a load. It asks for an eighth more than
+// the estimate, so that a slightly higher estimate causes no second request.
+func requireMemory(spec *weirv1.TaskSpec, load program.Load) error {
+	bytes := program.TrainingBytes(load)
+	if operator.RequireMemory(spec, bytes) == nil {
+		return nil
+	}
+	return operator.RequireMemory(spec, bytes+bytes/8)
+}
+
+// requireMemory asks for a larger reservation if the default is too small for this worker's scripts. scriptBytes is as
+// in program.Load.
+func (s *scriptPool) requireMemory(spec *weirv1.TaskSpec, layout *model.Layout, scriptBytes uint64) error {
+	replicas := shareOf(s.config.Replicas, s.config.Workers)
+	return requireMemory(spec, program.Load{Size: program.SizeOf(layout), Replicas: replicas, ScriptBytes: int64(scriptBytes)})
+}
