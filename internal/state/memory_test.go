@@ -1,6 +1,7 @@
 package state_test
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -40,6 +41,45 @@ func TestDefaultMemoryGrows(t *testing.T) {
 			}
 			if run := l.run(t, "r"); !slices.Equal(got, test.want) || (run.Failure != nil) != test.fails {
 				t.Errorf("processes had %v MiB, want %v; failure: %v", got, test.want, run.Failure)
+			}
+		})
+	}
+}
+
+func TestScriptsShareOneRaise(t *testing.T) {
+	const mebibyte = 1 << 20
+	oom := &weirv1.Exit{Signal: "SIGKILL", OutOfMemory: true}
+	needs := func(mebibytes uint64) *weirv1.Exit {
+		return &weirv1.Exit{Code: 1, NeededMemoryBytes: mebibytes * mebibyte}
+	}
+	for name, test := range map[string]struct {
+		exits [2]*weirv1.Exit
+		want  uint64 // MiB
+	}{
+		"both are killed":         {[2]*weirv1.Exit{oom, oom}, 1024},
+		"one is killed, one asks": {[2]*weirv1.Exit{oom, needs(600)}, 1024},
+		"one asks, one is killed": {[2]*weirv1.Exit{needs(300), oom}, 384},
+		"their estimates differ":  {[2]*weirv1.Exit{needs(630), needs(650)}, 640},
+	} {
+		t.Run(name, func(t *testing.T) {
+			step := trainStep(0)
+			step.Operator = "replicate"
+			step.Groups[0].Resources, step.Groups[0].MemoryGrows = &weirv1.Resources{CpuMillis: 100, MemoryBytes: 256 * mebibyte}, true
+			l := newLeaderLog(t, "n1", "n2")
+			l.commit(submit("r", step))
+			l.pass()
+			for i, exit := range test.exits {
+				l.commit(taskStatus(fmt.Sprintf("r/train/1/worker/%d/1", i), weirv1.TaskState_TASK_STATE_LOST, exit, nil))
+				l.pass()
+			}
+			var got []uint64
+			for _, task := range l.run(t, "r").Steps[0].Tasks {
+				if task.Role == weirv1.Role_ROLE_WORKER && task.Incarnation == 2 {
+					got = append(got, task.Resources.MemoryBytes/mebibyte)
+				}
+			}
+			if !slices.Equal(got, []uint64{test.want, test.want}) {
+				t.Errorf("the replacements have %v MiB, want %d", got, test.want)
 			}
 		})
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/state/topology"
 	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
@@ -312,8 +313,12 @@ func (c change) raiseMemory(step *weirv1.Step, group *weirv1.TaskGroup, bytes ui
 			total += uint64(other.Count) * other.Resources.GetMemoryBytes()
 		}
 	}
-	if total <= available {
-		group.Resources.MemoryBytes = bytes
+	if total > available {
+		return false
 	}
-	return total <= available
+	if c.Has(rules.OneRaise) { // The running tasks may share the message, and keep their size.
+		group.Resources = proto.CloneOf(group.Resources)
+	}
+	group.Resources.MemoryBytes = bytes
+	return true
 }

@@ -123,6 +123,7 @@ func (l *Ledger) Assign(a *weirv1.Assignment) {
 	for _, task := range l.Tasks {
 		switch {
 		case slices.Contains(tasks, task):
+		case l.Furthest == 0 && a.GetRestore().GetVersion() == 0: // Nothing is lost yet. Servers are replaced to fit the model.
 		case a.GetLineage() == l.Lineage && isScaledAway(a, task):
 			l.setCause(Waiting, "partitions moved to fewer servers", "")
 		default:

@@ -69,6 +69,14 @@ func TestStepsAreProductive(t *testing.T) {
 	run.checkParts(t, 30*stepTime+stepTime*3/2, 0, 0, 0, 0)
 }
 
+func TestReplacementBeforeTheFirstStepIsNoRecovery(t *testing.T) {
+	run := startJob()
+	run.Assign(assignment(1, 0, "worker/0/1", "ps/0/2", "ps/1/2"))
+	run.step(stepTime + time.Second)
+	run.steps(29)
+	run.checkParts(t, 30*stepTime, 0, time.Second, 0, 0)
+}
+
 // Jitter in millisecond steps must not count as waiting.
 func TestShortStepsAreMerged(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))

@@ -109,6 +109,9 @@ func (f stallFacts) diagnose() stateview.Stall {
 	if !f.isOverdue() {
 		return stateview.Stall{}
 	}
+	if f.status.IsResized && f.firstStep == 0 && f.now.Sub(f.since) < minFirstStall { // Those replacements are part of the start-up.
+		return stateview.Stall{}
+	}
 	if causes := f.causes(); len(causes) > 0 {
 		return stateview.Stall{Since: f.since, Reason: "waiting for " + strings.Join(causes, ", and for ")}
 	}

@@ -29,6 +29,7 @@ func TestStallNamesWhatTheJobWaitsFor(t *testing.T) {
 			"programs that start", 30, func(f *stallFacts) { f.stepTime, f.firstStep, f.status.RunsProgram = 0, 0, true },
 			"waiting for the start-up of worker 0 on n0 and worker 1 on n1",
 		},
+		{"a resize at the start", 9, func(f *stallFacts) { f.stepTime, f.firstStep, f.status.IsResized, f.silent[w1] = 0, 0, true, true }, ""},
 		{"a stream without data", 600, func(f *stallFacts) { f.status.IsStream = true }, ""},
 		{"after the last step", 600, func(f *stallFacts) { f.isComplete = true }, ""},
 		{"a quick recovery", 2, func(f *stallFacts) { f.silent[w1] = true }, ""},

@@ -46,6 +46,8 @@ type TrainingStatus struct {
 	RunsProgram bool
 	// IsStream is set if the job waits for data by design.
 	IsStream bool
+	// IsResized is set if a process is or was replaced to get more memory than the default.
+	IsResized bool
 }
 
 // TrainingTask is a process of a training job.
@@ -87,6 +89,9 @@ func TrainingStatusOf(m *state.Machine, trainingID string) (status TrainingStatu
 	responsive := make(map[weirv1.Role]int)
 	isBlocked := len(step.Assignment.Copies) > 0 && !topology.AllMembersLive(step)
 	for _, task := range step.Tasks {
+		if task.Exit.GetNeededMemoryBytes() > 0 || task.Requeues > 0 && proc.GroupOf(step, task.Role).GetMemoryGrows() {
+			status.IsResized = true
+		}
 		id, err := taskid.Parse(task.Id)
 		if err != nil || !proc.IsLive(task) || !proc.IsCurrentSlot(step, id) || task.Preempted {
 			continue
