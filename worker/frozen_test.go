@@ -34,7 +34,7 @@ func TestPythonFrozenWeightsAndGPUs(t *testing.T) {
 	}
 
 	first := newJob("FIRST/train", config, 0)
-	first.begin(2, 1) // Both workers store a base, and one must adopt the other's.
+	first.begin(2, 1) // The second worker must adopt the base of the first.
 	want := first.wait()
 	var trained model.Trained
 	if err := json.Unmarshal([]byte(first.modelOutput), &trained); err != nil {

@@ -126,6 +126,7 @@ class TrainedModule:
                 self.regions.values({"offset": offset, "bytes": 4 * tensor.numel()}).view(tensor.shape).copy_(tensor.detach())
                 offset += 4 * tensor.numel()
         findings, notes = self._check(request)
+        self.module.eval()  # The first gradient then switches all layers to training, including those that a library left in this mode.
         if not findings.deterministic:
             allow_nondeterminism()
         self.loss.returns_sum, self.loss.reads_groups = findings.returns_sum, findings.reads_groups

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import math
 import warnings
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -48,26 +48,39 @@ class Findings:
     changes_module: bool = False
 
 
+@dataclass(eq=False)
+class _Identity:
+    """Compares an object by identity, and keeps it alive, because its `id` could be reused."""
+
+    value: Any
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, _Identity) and other.value is self.value
+
+    def __hash__(self) -> int:
+        return id(self.value)
+
+
 def _fingerprint(value: Any, depth: int = 3) -> Any:
     """Return a summary of an attribute that changes if it is assigned, filled or written to."""
     if isinstance(value, torch.Tensor):
-        return id(value), value.is_inference() or value._version
+        return _Identity(value), value.is_inference() or value._version
     if isinstance(value, bool | int | float | str | None):
         return repr(value)
     if depth and isinstance(value, dict | list | tuple | set):
         return [_fingerprint(item, depth - 1) for item in (value.values() if isinstance(value, dict) else value)]
     if depth and not isinstance(value, torch.nn.Module):
-        return id(value), _fingerprint(getattr(value, "__dict__", None), depth - 1)
-    return id(value)
+        return _Identity(value), _fingerprint(getattr(value, "__dict__", None), depth - 1)
+    return _Identity(value)
 
 
 def _state_of(module: torch.nn.Module) -> list[Any]:
     """Summarize what a module keeps besides the contents of its parameters and buffers, which each request resets."""
+    module.eval()  # The mode may set other attributes.
     return [
-        [id(tensor) for tensor in value.values()] if name in ("_parameters", "_buffers") else _fingerprint(value)
+        [_Identity(tensor) for tensor in value.values()] if name in ("_parameters", "_buffers") else _fingerprint(value)
         for part in module.modules()
         for name, value in vars(part).items()
-        if name != "training"
     ]
 
 
@@ -89,7 +102,9 @@ class SanityCheck:
         self.with_gradient: set[int] = set()
         state = _state_of(module)
         versions = {name: parameter._version for name, parameter in values.trainable.items()}
-        if scaling := integer_note(self.module, self.request, self.all_inputs):
+        with self._evaluating():
+            scaling = integer_note(self.module, self.request, self.inputs)
+        if scaling:
             self.notes.append(scaling)
         seed_all(0)
         before = other_generator_states()
@@ -116,6 +131,14 @@ class SanityCheck:
         values.clear_gradients()
         self.findings.returns_sum, self.findings.reads_groups = loss.returns_sum, loss.reads_groups
         self.findings.changes_module |= _state_of(module) != state
+
+    @contextlib.contextmanager
+    def _evaluating(self) -> Iterator[None]:
+        """Switch to evaluation mode. Without dropout, random numbers probably initialize something, perhaps outside the module."""
+        self.module.eval()
+        before = torch.get_rng_state(), other_generator_states()
+        yield
+        self.findings.changes_module |= not torch.equal(torch.get_rng_state(), before[0]) or other_generator_states() != before[1]
 
     def _check_prepare(self, records: Records) -> None:
         """Detect augmentation with a generator that Weir does not seed."""
@@ -163,12 +186,8 @@ class SanityCheck:
     def _outputs(self) -> None:
         """Check that the number of outputs per record matches the label."""
         request = self.request
-        self.module.eval()
-        before = torch.get_rng_state(), other_generator_states()
-        with torch.no_grad():
+        with self._evaluating(), torch.no_grad():
             outputs = run_forward(self.module, self.inputs[0], self.inputs[1:])
-        # Without dropout, random numbers probably initialize something, which may be kept outside the module.
-        self.findings.changes_module |= not torch.equal(torch.get_rng_state(), before[0]) or other_generator_states() != before[1]
         count = outputs.shape[1]
         classes = request["classes"]
         if len(labels.current) > 1 and count != len(labels.current):

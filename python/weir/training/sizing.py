@@ -32,27 +32,30 @@ def size_of(parameters: Iterable[torch.nn.Parameter]) -> dict[str, int]:
 def build_within(limit: int, build: Callable[[], torch.nn.Module]) -> torch.nn.Module:
     """Build a module, or raise TooLargeError with its size if its parameters take more than `limit` bytes. 0 means no limit.
 
-    Beyond the limit, parameters move to the meta device as they are registered, so the constructor goes on without memory.
+    Beyond the limit, parameters lose their values as they are registered, so the constructor goes on without memory.
     Building under `torch.device("meta")` would not do: `from_pretrained` rejects it, and small modules would be built twice.
     """
     if not limit:
         return build()
-    sizes: dict[tuple[int, str], int] = {}  # of each parameter, including those that a library creates without values
-    allocated: dict[int, int] = {}  # by address, so that tied parameters count once
+    shapes: dict[tuple[int, str], torch.nn.Parameter] = {}  # all parameters, on the meta device
+    allocated: set[int] = set()  # addresses, so that tied parameters count once
     total = 0
 
     def register(owner: torch.nn.Module, name: str, parameter: torch.nn.Parameter) -> torch.nn.Parameter | None:
         nonlocal total
         if type(parameter) is not torch.nn.Parameter or parameter.layout is not torch.strided:
             return None
-        sizes[id(owner), name] = parameter.nbytes
-        if parameter.is_meta or (total <= limit and parameter.data_ptr() in allocated):
+        is_loaded = (id(owner), name) in shapes
+        shapes[id(owner), name] = torch.nn.Parameter(parameter.detach().to("meta"), parameter.requires_grad)
+        if parameter.is_meta or 0 in parameter.stride() or (total <= limit and parameter.data_ptr() in allocated):
             return None
-        allocated[parameter.data_ptr()] = parameter.nbytes
+        allocated.add(parameter.data_ptr())
         total += parameter.nbytes
         if total <= limit:
             return None
-        empty = torch.nn.Parameter(parameter.detach().to("meta"), parameter.requires_grad)
+        empty = shapes[id(owner), name]
+        if is_loaded:  # A library that loads values rejects the meta device, but does not initialize them in place.
+            empty = torch.nn.Parameter(parameter.new_zeros(()).expand(parameter.shape), parameter.requires_grad)
         vars(empty).update(vars(parameter))
         return empty
 
@@ -62,8 +65,7 @@ def build_within(limit: int, build: Callable[[], torch.nn.Module]) -> torch.nn.M
     except Exception:
         if total <= limit:
             raise
-        # The constructor needs the values. It might have frozen all of them, which gives the lowest estimate.
-        raise TooLargeError({"frozen": sum(sizes.values())}) from None
+        raise TooLargeError(size_of(shapes.values())) from None  # The constructor needs the values, or will fail again.
     if total > limit:
         raise TooLargeError(size_of(module.parameters()))
     return module
