@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
@@ -63,4 +64,23 @@ func TestPythonModuleAsksForMemoryBeforeItRuns(t *testing.T) {
 	for _, tk := range g.tasks() {
 		tk.kill()
 	}
+}
+
+func TestScriptsAskForMemoryBeforeTheFirstStep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newScriptGang(t, "one loop")
+		g.spec.Resources, g.spec.MemoryGrows = &weirv1.Resources{MemoryBytes: 256 << 20}, true
+		g.begin(1, 1)
+		select {
+		case failure := <-g.failure:
+			if failure.GetNeededMemoryBytes() <= 256<<20 {
+				t.Errorf("got %v", failure)
+			}
+		case <-g.outputs:
+			t.Error("four scripts trained without asking for memory")
+		}
+		for _, tk := range g.tasks() {
+			tk.kill()
+		}
+	})
 }

@@ -109,8 +109,12 @@ func (f stallFacts) diagnose() stateview.Stall {
 	if !f.isOverdue() {
 		return stateview.Stall{}
 	}
-	if f.status.IsResized && f.firstStep == 0 && f.now.Sub(f.since) < minFirstStall { // Those replacements are part of the start-up.
-		return stateview.Stall{}
+	if f.status.IsResized && f.firstStep == 0 { // Those replacements are part of the start-up.
+		if f.now.Sub(f.since) < minFirstStall {
+			return stateview.Stall{}
+		} else if f.status.IsResizing {
+			return stateview.Stall{Since: f.since, Reason: "waiting for processes with enough memory for the model"}
+		}
 	}
 	if causes := f.causes(); len(causes) > 0 {
 		return stateview.Stall{Since: f.since, Reason: "waiting for " + strings.Join(causes, ", and for ")}

@@ -30,6 +30,10 @@ func TestStallNamesWhatTheJobWaitsFor(t *testing.T) {
 			"waiting for the start-up of worker 0 on n0 and worker 1 on n1",
 		},
 		{"a resize at the start", 9, func(f *stallFacts) { f.stepTime, f.firstStep, f.status.IsResized, f.silent[w1] = 0, 0, true, true }, ""},
+		{
+			"a late resize", 40, func(f *stallFacts) { f.firstStep, f.status.IsResized, f.status.IsResizing, f.silent[ps0] = 0, true, true, true },
+			"waiting for processes with enough memory for the model",
+		},
 		{"a stream without data", 600, func(f *stallFacts) { f.status.IsStream = true }, ""},
 		{"after the last step", 600, func(f *stallFacts) { f.isComplete = true }, ""},
 		{"a quick recovery", 2, func(f *stallFacts) { f.silent[w1] = true }, ""},

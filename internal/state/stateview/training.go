@@ -46,8 +46,9 @@ type TrainingStatus struct {
 	RunsProgram bool
 	// IsStream is set if the job waits for data by design.
 	IsStream bool
-	// IsResized is set if a process is or was replaced to get more memory than the default.
-	IsResized bool
+	// IsResized is set if a process is or was replaced to get more memory than the default, and IsResizing until its
+	// replacement has joined.
+	IsResized, IsResizing bool
 }
 
 // TrainingTask is a process of a training job.
@@ -89,8 +90,8 @@ func TrainingStatusOf(m *state.Machine, trainingID string) (status TrainingStatu
 	responsive := make(map[weirv1.Role]int)
 	isBlocked := len(step.Assignment.Copies) > 0 && !topology.AllMembersLive(step)
 	for _, task := range step.Tasks {
-		if task.Exit.GetNeededMemoryBytes() > 0 || task.Requeues > 0 && proc.GroupOf(step, task.Role).GetMemoryGrows() {
-			status.IsResized = true
+		if asks := task.Exit.GetNeededMemoryBytes() > 0; asks || task.Requeues > 0 && proc.GroupOf(step, task.Role).GetMemoryGrows() {
+			status.IsResized, status.IsResizing = true, status.IsResizing || asks || task.CpuClass == ""
 		}
 		id, err := taskid.Parse(task.Id)
 		if err != nil || !proc.IsLive(task) || !proc.IsCurrentSlot(step, id) || task.Preempted {

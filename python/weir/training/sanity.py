@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import enum
 import math
 import warnings
 from collections.abc import Callable, Iterator, Mapping
@@ -65,7 +66,7 @@ def _fingerprint(value: Any, depth: int = 3) -> Any:
     """Return a summary of an attribute that changes if it is assigned, filled or written to."""
     if isinstance(value, torch.Tensor):
         return _Identity(value), value.is_inference() or value._version
-    if isinstance(value, bool | int | float | str | None):
+    if isinstance(value, bool | int | float | str | enum.Enum | None):
         return repr(value)
     if depth and isinstance(value, dict | list | tuple | set):
         return [_fingerprint(item, depth - 1) for item in (value.values() if isinstance(value, dict) else value)]
