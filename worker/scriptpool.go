@@ -138,8 +138,8 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 	return s, nil
 }
 
-// describe returns the job's settings. They derive from the stored description, which a script of the first worker
-// provides.
+// describe returns the job's settings. They derive from the stored description, which the first script to join
+// provides. For a large model, only the first worker's does.
 func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, o *orderState, replica int) (config workflow.TrainConfig, err error) {
 	key, err := modelspec.KeyOfLoop(step.Spec)
 	if err != nil {
@@ -157,7 +157,9 @@ func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, o *ord
 		if err := s.requireMemory(step.Spec, new(p.layout()), peakPrivateBytes(p.process.PID())); err != nil {
 			return config, err
 		}
-		d, err = awaitDescription(ctx, cfg.Store, o, step.Spec.GetTaskId(), key)
+		if err = blob.ErrNotFound; len(p.values()) >= minAwaitedValues {
+			d, err = awaitDescription(ctx, cfg.Store, o, step.Spec.GetTaskId(), key)
+		}
 	}
 	if errors.Is(err, blob.ErrNotFound) {
 		if d.Loop, err = json.Marshal(workflow.Loop{Optimizer: p.request.Optimizer, Steps: p.request.Steps}); err != nil {

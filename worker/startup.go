@@ -21,6 +21,9 @@ import (
 // All workers build a user's model at the same time, and ask for more memory before they run it. Only the first worker
 // of the assignment then checks it and stores its description.
 
+// minAwaitedValues is the size from which a script's initial values take longer to store than to wait for.
+const minAwaitedValues = 1 << 20
+
 // awaitDescription returns the job's description, or blob.ErrNotFound once it is this worker's turn to store it.
 func awaitDescription(ctx context.Context, store blob.Store, o *orderState, taskID, key string) (modelspec.Description, error) {
 	const minPause, maxPause = 5 * time.Millisecond, 250 * time.Millisecond
@@ -46,21 +49,25 @@ func (pool *processPool) startFirst(
 		return requireMemory(step.Spec, pool.load(size, shareOf(config.Replicas, config.Workers)))
 	}
 	var limit int64
-	if d, err = modelspec.Read(ctx, pool.store, key); err == nil {
-		err = require(program.SizeOf(&d.Layout))
-	} else if errors.Is(err, blob.ErrNotFound) {
-		if err = nil; step.Spec.GetMemoryGrows() {
-			limit = program.BuildLimit(int64(step.Spec.GetResources().GetMemoryBytes()))
+	switch d, err = modelspec.Read(ctx, pool.store, key); {
+	case err == nil:
+		if err := require(program.SizeOf(&d.Layout)); err != nil {
+			return d, nil, err
 		}
-	}
-	if err != nil {
+	case !errors.Is(err, blob.ErrNotFound):
 		return d, nil, err
+	case step.Spec.GetMemoryGrows():
+		limit = program.BuildLimit(int64(step.Spec.GetResources().GetMemoryBytes()))
 	}
+	readErr := err
 	first, err := pool.build(ctx, limit, require)
 	if err != nil {
 		return d, nil, err
 	}
-	if d, err = awaitDescription(ctx, pool.store, o, step.Spec.GetTaskId(), key); err == nil {
+	if err = readErr; err != nil && config.Model.Class != "" { // Other programs have no check to share.
+		d, err = awaitDescription(ctx, pool.store, o, step.Spec.GetTaskId(), key)
+	}
+	if err == nil {
 		pool.adopt(d)
 		desc, err = pool.join(ctx, first)
 	} else if errors.Is(err, blob.ErrNotFound) {

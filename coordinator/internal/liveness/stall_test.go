@@ -31,7 +31,9 @@ func TestStallNamesWhatTheJobWaitsFor(t *testing.T) {
 		},
 		{"a resize at the start", 9, func(f *stallFacts) { f.stepTime, f.firstStep, f.status.IsResized, f.silent[w1] = 0, 0, true, true }, ""},
 		{
-			"a late resize", 40, func(f *stallFacts) { f.firstStep, f.status.IsResized, f.status.IsResizing, f.silent[ps0] = 0, true, true, true },
+			"a late resize", 40, func(f *stallFacts) {
+				f.firstStep, f.status.IsResized, f.status.IsResizing, f.silent[ps0] = 0, true, true, true
+			},
 			"waiting for processes with enough memory for the model",
 		},
 		{"a stream without data", 600, func(f *stallFacts) { f.status.IsStream = true }, ""},

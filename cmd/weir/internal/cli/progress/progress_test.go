@@ -119,7 +119,8 @@ func TestNotices(t *testing.T) {
 		{"no checkpoint", "train", 1, events{lost("1/ps/0"), assigned(0)}, []string{"lost", "recovered: restarted from step 0 (no checkpoint to resume from)"}},
 		{"backup copy", "train", 2, events{lost("1/ps/0"), assigned(0)}, []string{"lost", continues}},
 		{
-			"before the first step", "replicate", 2, events{event(weirv1.EventKind_EVENT_KIND_TASK_LOST, "1/worker/0", 0, "lost"), assigned(0)},
+			"before the first step", "replicate", 2,
+			events{event(weirv1.EventKind_EVENT_KIND_TASK_LOST, "1/worker/0", 0, "lost"), assigned(0)},
 			[]string{"lost", "waiting for the first training step"},
 		},
 		{"workers", "train", 1, events{assigned(50), lost("1/worker/0"), lost("1/worker/1"), assigned(50)}, []string{"lost", "lost", continues}},
