@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
@@ -92,7 +91,7 @@ func TestPythonEmbeddingsMatchPlainPyTorch(t *testing.T) {
 	}
 
 	var trained result
-	synctest.Test(t, func(t *testing.T) {
+	t.Run("train", func(t *testing.T) { // in real time, since a worker polls for the description while a process runs
 		data, _, err := dataloader.Describe(t.Context(), worker.OpenFile, dataloader.Description{
 			Edition: edition.Newest, Label: "class", Categories: []string{"each(items)", "city"}, Normalize: "none",
 			Files: []dataloader.File{{Path: filepath.Join(dir, "data.csv")}}, Test: []dataloader.File{{Path: filepath.Join(dir, "test.csv")}},
