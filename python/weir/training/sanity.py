@@ -20,6 +20,7 @@ from weir.training.processing import Records, doubled, is_equal
 from weir.training.sample import Sample
 from weir.training.scaling import integer_note
 from weir.training.seeds import other_generator_states, seed_all
+from weir.training.sizing import trim_heap
 from weir.training.unregistered import unregistered_layers
 from weir.training.values import Values
 
@@ -174,7 +175,9 @@ class SanityCheck:
         def drop(parameter: torch.Tensor) -> None:
             if parameter.grad is not None:
                 self.with_gradient.add(id(parameter))
-            parameter.grad = None
+                parameter.grad = None
+                if parameter.nbytes >= 1 << 20:  # malloc may not reuse its place for the next one.
+                    trim_heap()
 
         with contextlib.ExitStack() as hooks:
             for parameter in self.trainable.values():

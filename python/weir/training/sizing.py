@@ -53,7 +53,7 @@ def build_within(limit: int, build: Callable[[], torch.nn.Module]) -> torch.nn.M
         total += parameter.nbytes
         if total <= limit:
             return None
-        _trim()  # The values of earlier parameters may have left holes that are too small to reuse.
+        trim_heap()  # The values of earlier parameters may have left holes that are too small to reuse.
         empty = shapes[id(owner), name]
         if is_loaded:  # A library that loads values rejects the meta device, but does not initialize them in place.
             empty = torch.nn.Parameter(parameter.new_zeros(()).expand(parameter.shape), parameter.requires_grad)
@@ -78,10 +78,10 @@ def release(values: Values) -> None:
         zeros = mmap.mmap(-1, 4 * size, mmap.MAP_PRIVATE)  # Its pages take no memory until they are written.
         values.load(torch.frombuffer(zeros, dtype=torch.float32))
     gc.collect()
-    _trim()
+    trim_heap()
 
 
-def _trim() -> None:
+def trim_heap() -> None:
     """Return the free pages of the C heap to the system."""
     with contextlib.suppress(AttributeError):  # Only glibc has the function, and needs it.
         ctypes.CDLL(None).malloc_trim(0)
