@@ -225,15 +225,16 @@ func (p *Program) describe(ctx context.Context, withStart bool, findings json.Ra
 // Release frees the memory that only the start-up needs, including Description.Start. Graph must not follow it.
 func (p *Program) Release() error {
 	discard(p.memory.Bytes()[:baseOffset])
-	return p.releaseParameters()
+	return p.releaseParameters(nil)
 }
 
-// releaseParameters makes a module free the parameters that its constructor has created.
-func (p *Program) releaseParameters() error {
+// releaseParameters makes a module free the parameters that its constructor has created. Until the next request,
+// it uses those in region, or zeros if that is nil.
+func (p *Program) releaseParameters(region *plugin.Region) error {
 	if p.cfg.Program.Class == "" {
 		return nil
 	}
-	return p.call(map[string]string{"verb": "release"}, new(plugin.Reply))
+	return p.call(map[string]any{"verb": "release", "parameters": region}, new(plugin.Reply))
 }
 
 // unusedCategories returns the categories that no embedding reads.

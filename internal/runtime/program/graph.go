@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/kernel/raw"
+	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/onnx"
 )
@@ -25,6 +26,11 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	if d.Layout.Prepares() {
 		return nil, preparedReason, nil
 	}
+	if d.IsStored && p.isPlainModule() { // The exporter copies the parameters, so the module gives up its own first.
+		if err := p.releaseParameters(&plugin.Region{Offset: startOffset, Bytes: 4 * int64(p.size)}); err != nil {
+			return nil, "", err
+		}
+	}
 	content, err = p.Network(ctx)
 	if fault, ok := errors.AsType[*Fault](err); ok {
 		return nil, fault.Message, nil
@@ -37,7 +43,7 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	if err != nil {
 		return nil, "", err
 	}
-	if err := p.releaseParameters(); err != nil {
+	if err := p.releaseParameters(nil); err != nil {
 		return nil, "", err
 	}
 	// Requests place the parameters at the start of the memory, so this is their only copy.

@@ -59,10 +59,11 @@ class Handlers:
             self.module = module.TrainedModule(request, MEMORY, self.respond)
         return self.module.describe(request)
 
-    def release(self, _request: Request) -> Request:
+    def release(self, request: Request) -> Request:
         from weir.training import sizing
 
-        sizing.release(self._require_module().values)
+        trained, region = self._require_module(), request["parameters"]
+        sizing.release(trained.values, trained.regions.values(region) if region else None)
         return {}
 
     def tower(self, request: Request) -> Request:

@@ -72,11 +72,13 @@ def build_within(limit: int, build: Callable[[], torch.nn.Module]) -> torch.nn.M
     return module
 
 
-def release(values: Values) -> None:
-    """Free the module's own copy of its parameters, which each request replaces anyway, and return free memory to the system."""
-    if size := sum(tensor.numel() for tensor in values.all().values()):
+def release(values: Values, vector: torch.Tensor | None) -> None:
+    """Replace the module's own copy of its parameters with a vector or with zeros, and return free memory to the system."""
+    if vector is None and (size := sum(tensor.numel() for tensor in values.all().values())):
         zeros = mmap.mmap(-1, 4 * size, mmap.MAP_PRIVATE)  # Its pages take no memory until they are written.
-        values.load(torch.frombuffer(zeros, dtype=torch.float32))
+        vector = torch.frombuffer(zeros, dtype=torch.float32)
+    if vector is not None:
+        values.load(vector)
     gc.collect()
     trim_heap()
 
