@@ -71,6 +71,10 @@ func (t *Table) GroupBy(category int) *Groups {
 
 // Draw is like Plan.Draw, but keeps groups contiguous. Each epoch permutes the groups, unless p.InOrder is set.
 func (g *Groups) Draw(p Plan, dst []int, t uint64, replica int) []int {
+	return p.Skips.without(g.draw(p, dst, t, replica), t)
+}
+
+func (g *Groups) draw(p Plan, dst []int, t uint64, replica int) []int {
 	dst = dst[:0]
 	from, to := p.replicaRange(t, replica)
 	if p.InOrder {

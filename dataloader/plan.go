@@ -28,6 +28,8 @@ type Plan struct {
 	Chunk int
 	// EarlierEpochs is the number of epochs before a warm start. Shuffling continues after them.
 	EarlierEpochs uint64
+	// Skips is nil unless the job leaves out steps or records.
+	Skips *Skips
 }
 
 const windowChunks = 1024
@@ -41,14 +43,18 @@ func (p Plan) Validate() error {
 }
 
 // Steps returns the total number of training steps in all epochs.
-func (p Plan) Steps() uint64 { return uint64(p.Epochs) * p.stepsPerEpoch() }
+func (p Plan) Steps() uint64 { return p.Skips.remaining(uint64(p.Epochs) * p.stepsPerEpoch()) }
 
 // Epoch returns the epoch of training step t, counted from 0.
-func (p Plan) Epoch(t uint64) int { return int(t / p.stepsPerEpoch()) }
+func (p Plan) Epoch(t uint64) int { return int(p.Skips.Position(t) / p.stepsPerEpoch()) }
 
 // Count returns the number of records that all replicas together use in training step t. It is the divisor of their
 // summed gradients.
 func (p Plan) Count(t uint64) int {
+	if p.Skips.hasRecords() {
+		p.Replicas, p.Batch = 1, p.Replicas*p.Batch
+		return len(p.Draw(nil, t, 0))
+	}
 	first, end := p.stepRange(t)
 	return end - first
 }
@@ -56,6 +62,10 @@ func (p Plan) Count(t uint64) int {
 // Draw returns the indexes of a replica's records in training step t, possibly none. It reuses dst if that is large
 // enough.
 func (p Plan) Draw(dst []int, t uint64, replica int) []int {
+	return p.Skips.without(p.draw(dst, t, replica), t)
+}
+
+func (p Plan) draw(dst []int, t uint64, replica int) []int {
 	from, to := p.replicaRange(t, replica)
 	dst = dst[:0]
 	if p.InOrder {
@@ -119,7 +129,7 @@ func (p Plan) stepsPerEpoch() uint64 {
 // stepRange returns the positions [first, end) of training step t in the epoch's order.
 func (p Plan) stepRange(t uint64) (first, end int) {
 	perStep := p.Replicas * p.Batch
-	first = int(t%p.stepsPerEpoch()) * perStep
+	first = int(p.Skips.Position(t)%p.stepsPerEpoch()) * perStep
 	return first, first + min(perStep, p.Records-first)
 }
 

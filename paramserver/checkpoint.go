@@ -80,7 +80,7 @@ func (s *host) writePart(ctx context.Context, a *weirv1.Assignment, p *partition
 		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: f.Version, Partition: p.index,
 		Partitions: int(a.GetPartitions()), First: first, Live: live,
 		Chain: f.Chain, Records: f.Records, Loss: f.Loss, Skipped: f.Skipped, Marks: f.Marks, Missed: f.Missed,
-	}, s.committed.Load().GetManifest())
+	}, s.baseOf(a))
 	s.meter.End(timing.Checkpoint)
 	s.reportTimingOnce()
 	if err == nil {
@@ -95,6 +95,14 @@ func (s *host) writePart(ctx context.Context, a *weirv1.Assignment, p *partition
 	if err != nil && ctx.Err() == nil {
 		s.cfg.Logger.Warn("cannot write checkpoint part", "partition", p.index, "version", f.Version, "err", err)
 	}
+}
+
+// baseOf returns the checkpoint whose chunks the next one may reuse, or "". A fork shares none with its parent.
+func (s *host) baseOf(a *weirv1.Assignment) string {
+	if committed := s.committed.Load(); committed.GetTraining() == a.GetTraining() {
+		return committed.GetManifest()
+	}
+	return ""
 }
 
 // reportPart reports a written part to the coordinators.

@@ -190,7 +190,7 @@ func (s *host) handleEvent(p *partition, g *gang, event *server.Event, wakeups *
 	case server.Published:
 		s.metrics.versions.Inc()
 		s.notePublished(g, p, event.Version)
-		if p.index == 0 && s.spec.Guard.SkipNonFinite {
+		if p.index == 0 && s.spec.Guard.Active() {
 			p.mu.Lock()
 			skipped := p.core.State().Skipped()
 			s.metrics.skipped.Add(float64(skipped - min(p.skipped, skipped)))

@@ -174,7 +174,7 @@ func (g gradientLoop) finalLoss() (float64, error) {
 		if err != nil || finite {
 			return loss, err
 		}
-		if g.config.NonFinite != "skip" {
+		if !g.config.Guard().At(step).SkipNonFinite {
 			break
 		}
 	}

@@ -65,7 +65,7 @@ type objective struct {
 	countsTokens bool
 	consistency
 	partitions int
-	// end is the version at which this round of successive halving stops; 0 means the end of the job.
+	// end is the version at which stop_after or this round of successive halving stops; 0 means the end of the data.
 	end uint64
 	// warmStartSteps is the number of training steps before a warm start. Random streams continue after them.
 	warmStartSteps uint64
@@ -117,6 +117,9 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 			return o, Permanent(errors.New("successive halving requires deterministic training; use mode 'sync' or 'local'"))
 		}
 		o.end = config.VersionsOf(fraction)
+	}
+	if config.StopAfter > 0 {
+		o.end = min(config.VersionsOf(step.Spec.GetFraction()), config.StopAfter)
 	}
 	if follow := config.Data.Stream; follow != nil {
 		if _, isRanking := o.model.RankedWithin(); isRanking && follow.Window > 0 {

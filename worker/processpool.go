@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -34,16 +35,16 @@ import (
 // for each. The choice of process does not affect the result, because random streams are keyed by training step and
 // replica.
 type processPool struct {
-	config        program.Config
-	layout        *model.Layout // that every process must match
-	store         blob.Store
-	base          model.Base      // the stored frozen tensors that processes load; zero until known
-	findings      json.RawMessage // of the job's check; see program.Join
-	gpus          int             // if not 0, process i computes on GPU i
-	maxProcs      int
-	objective     *objective
-	updates       uint64 // optimizer updates before the warm start
-	skipNonFinite bool   // skip training steps whose loss is not finite
+	config    program.Config
+	layout    *model.Layout // that every process must match
+	store     blob.Store
+	base      model.Base      // the stored frozen tensors that processes load; zero until known
+	findings  json.RawMessage // of the job's check; see program.Join
+	gpus      int             // if not 0, process i computes on GPU i
+	maxProcs  int
+	objective *objective
+	updates   uint64 // optimizer updates before the warm start
+	guard     shard.Guard
 
 	// locate names the file of a record that the program rejected; see operator.LocateRecord.
 	locate func(records []int, err error) error
@@ -73,7 +74,7 @@ func openProcessPool(
 	maxProcs := cmp.Or(gpus, max(int(step.Spec.GetResources().GetCpuMillis()/1000), 1))
 	pool = &processPool{
 		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Catalog: config.Model.Catalog, Dir: dir, Seed: step.Spec.GetSeed(), LabelWeights: config.Model.LabelWeights},
-		maxProcs: maxProcs, skipNonFinite: config.NonFinite == "skip", idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
+		maxProcs: maxProcs, guard: config.Guard(), idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
 		store: cfg.Store, gpus: gpus, base: from.Frozen(),
 	}
 	// A warm start keeps the layout of the earlier model, which may hold its frozen tensors in the flat vector.
@@ -258,7 +259,7 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 	if r.control = nil; hasControl && len(absent) > 0 {
 		r.control = &optim.Control{Absent: absent}
 	}
-	if sum := r.loss * 0; sum != 0 && !pool.skipNonFinite { // The servers would also fail the job, but with a less specific message.
+	if sum := r.loss * 0; sum != 0 && !pool.guard.At(t+1).SkipNonFinite { // The servers would also fail the job, but with a less specific message.
 		return Permanent(fmt.Errorf("%s: the loss of training step %d is not finite; %s", pool.config.Program.Title(), t,
 			cmp.Or(p.Reason(), "the learning rate may be too high, or the data may contain extreme values")))
 	}

@@ -316,6 +316,10 @@ func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) error 
 	if p.hasLoss.Load() {
 		r.loss = *p.request.Loss
 	}
+	if fork := s.config.Fork; fork != nil && fork.HasStep(t+1) { // A step without records changes nothing but the script's state.
+		raw.Clear(r.gradient)
+		r.loss, r.count = 0, 0
+	}
 	return nil
 }
 

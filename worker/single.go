@@ -37,8 +37,8 @@ func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.async || o.local != nil || o.codec != codec.None || config.ClipNorm > 0 || config.NonFinite == "skip" {
-		return nil, errors.New("single-process training requires 'mode: sync' and does not support 'codec', 'clip_norm' or 'non_finite: skip'")
+	if o.async || o.local != nil || o.codec != codec.None || config.Guard().Active() || config.StopAfter > 0 {
+		return nil, errors.New("single-process training requires 'mode: sync' and does not support 'codec', 'clip_norm', 'stop_after' or 'non_finite: skip'")
 	}
 	optimizer, err := optim.New(config.Optimizer)
 	if err != nil {

@@ -3,6 +3,7 @@ package worker
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/runtime/retrieval"
@@ -110,7 +112,8 @@ func (j *validatedJob) finish(ctx context.Context) (map[string]any, error) {
 
 // isScored reports whether a version is scored on the validation set.
 func (j *validatedJob) isScored(version uint64) bool {
-	return version > 0 && (version%j.scoreEvery == 0 || version == j.versions())
+	endedParent := j.config.Fork != nil && slices.Contains(j.config.Fork.Scored, version)
+	return version > 0 && (version%j.scoreEvery == 0 || version == j.versions() || endedParent)
 }
 
 // openValidator loads the validation set, unless it is loaded.
@@ -248,6 +251,9 @@ func (j *validatedJob) scoreVersion(ctx context.Context, version uint64) (stop b
 // bestModel returns the best scored version and its number of embedding rows.
 func (j *validatedJob) bestModel(ctx context.Context) (trained model.Trained, rows int, err error) {
 	manifest, err := checkpoint.Find(ctx, j.cfg.Store, j.assignment.GetTraining(), j.validator.best)
+	if inherited := j.step.Spec.GetInheritedBest(); errors.Is(err, blob.ErrNotFound) && inherited.GetVersion() == j.validator.best {
+		manifest, err = checkpoint.Read(ctx, j.cfg.Store, inherited.GetManifest())
+	}
 	if err != nil {
 		return trained, 0, operator.CheckpointError(fmt.Errorf("best checkpoint: %w", err))
 	}

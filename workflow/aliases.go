@@ -45,6 +45,8 @@ type (
 // The settings of the built-in operators as a task receives them, with references resolved and defaults filled in.
 type (
 	TrainConfig     = operator.TrainConfig
+	Fork            = operator.Fork
+	Phase           = operator.Phase
 	SplitConfig     = operator.SplitConfig
 	EvaluateConfig  = operator.EvaluateConfig
 	ExportConfig    = operator.ExportConfig

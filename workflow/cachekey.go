@@ -43,7 +43,7 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	if op == nil || run.FileList == nil && readsUnrecordedFiles(edition.Edition(run.Edition), op.Settings, settings, files) {
 		return "" // The client did not record the content of the files.
 	}
-	maps.DeleteFunc(settings, func(name string, _ any) bool { return isExecutionSetting(name) })
+	maps.DeleteFunc(settings, func(name string, _ any) bool { return IsExecutionSetting(name) })
 	if step.Job != nil {
 		settings["sbatch"] = cachekey.Digest(string(step.Job.Script)) // The script may be outside the code directory.
 	}
@@ -87,8 +87,8 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// isExecutionSetting reports whether a setting affects only how a training job is executed, and not its result.
-func isExecutionSetting(setting string) bool {
+// IsExecutionSetting reports whether a setting affects only how a training job is executed, and not its result.
+func IsExecutionSetting(setting string) bool {
 	names := []string{"workers", "servers", "copies", "rebalance", "double_after", "verify_versions"}
 	return slices.Contains(names, setting) || strings.HasPrefix(setting, "checkpoint_")
 }

@@ -30,5 +30,5 @@ var conditionalFields = map[string]string{
 	"CreateToken":   "`person` is required if the caller uses the cluster secret.",
 	"ScaleRun":      "Set `workers`, `servers` or both. `step` is required if the run has several unfinished training jobs.",
 	"StartBackfill": "`from` is required unless `outdated` is set.",
-	"SubmitRun":     "One of `spec`, `base` or `like` is required.",
+	"SubmitRun":     "One of `spec`, `base`, `like` or `fork` is required.",
 }

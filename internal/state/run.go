@@ -218,7 +218,8 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	if run.State != runBefore {
 		c.notifyOutcome(run)
 	}
-	if run.State != runBefore && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.Fraction == 0 && !workflow.IsJob(run) {
+	if run.State != runBefore && run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.Fraction == 0 && !workflow.IsJob(run) &&
+		(run.Fork == nil || run.Fork.Publishes) {
 		c.fire(intervals.Trigger{Kind: access.KindRun, Name: run.Workflow, Version: run.Number}, run)
 	}
 	c.reportToSchedule(run)
@@ -297,6 +298,9 @@ func (c change) compareSettings(run *weirv1.Run) {
 			continue
 		}
 		step.Checkpoint, step.Furthest, step.CommandProgress = nil, 0, nil
+		if run.Fork.GetStep() == step.Name {
+			run.Fork.Checkpoint, run.Fork.Best = nil, nil
+		}
 		if slices.Contains(changed, "data") || slices.Contains(changed, "from") {
 			step.Stream = nil
 		}

@@ -76,6 +76,9 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 		return err
 	}
 	isDamaged := func(c *weirv1.Checkpoint) bool { return c.GetManifest() == damage.Manifest }
+	if run.Fork != nil && step.Checkpoint != nil && isDamaged(step.Checkpoint) && step.Checkpoint.Training != damage.Training {
+		return c.dropInherited(run, step, damage.Reason)
+	}
 	i := slices.IndexFunc(c.state.Checkpoints, isDamaged)
 	if damage.Manifest == "" || i < 0 {
 		return nil // Another server has already reported it.
@@ -101,7 +104,7 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 }
 
 // dropCheckpoints removes the checkpoints of a training job that are beyond its retention, except the best one and
-// those that deployments need. The leader deletes their files later.
+// those that deployments or forks need. The leader deletes their files later.
 func (c change) dropCheckpoints(step *weirv1.Step, trainingID string) {
 	var config struct {
 		Keep int `json:"checkpoint_keep"`
@@ -112,6 +115,7 @@ func (c change) dropCheckpoints(step *weirv1.Step, trainingID string) {
 	ofTraining := func(c *weirv1.Checkpoint) bool { return c.Training == trainingID }
 	kept := retain.KeepCheckpoints(rules.CloneMatching(c.state.Checkpoints, ofTraining), config.Keep)
 	served := c.servedCheckpoints(trainingID)
+	maps.Copy(served, c.forkedCheckpoints(trainingID))
 	if step.Stream != nil {
 		maps.Copy(served, retain.SpacedVersions(rules.CloneMatching(c.state.Checkpoints, ofTraining)))
 	}

@@ -126,7 +126,7 @@ type Step struct {
 func (o *Optimizer) Step(baseVersion, version uint64) Step {
 	s := &o.spec
 	parts, partsPerUpdate := max(o.partsPerStep, 1), max(o.partsPerUpdate, 1)
-	rate := float32(float64(s.Rate) * s.Schedule.multiplier((version+parts-1)/parts))
+	rate := s.rateAt((version + parts - 1) / parts)
 	part := rate * float32(partsPerUpdate) / float32(parts)
 	step := Step{
 		spec: s, rate: part, decayFactor: 1 - float32(part*s.WeightDecay), count: int(o.priorUpdates + (version-baseVersion+partsPerUpdate-1)/partsPerUpdate),

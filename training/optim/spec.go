@@ -31,6 +31,8 @@ type Spec struct {
 	WeightDecay float32 `json:"weight_decay,omitempty"`
 	// Schedule varies the rate during training.
 	Schedule Schedule `json:"schedule,omitzero"`
+	// Earlier is nil unless the job is a fork that changed the rate or the schedule.
+	Earlier *Earlier `json:"-"`
 }
 
 // settings has each optimizer's hyperparameters other than the rate, with the defaults of the papers and of other
@@ -82,7 +84,12 @@ func (s Spec) withDefaults() Spec {
 
 // RateAt returns the learning rate of a training step, counted from 1.
 func (s Spec) RateAt(step uint64) float32 {
-	return float32(float64(s.Rate) * s.Schedule.multiplier(step))
+	return s.rateAt(step)
+}
+
+func (s *Spec) rateAt(step uint64) float32 {
+	rate, schedule := s.rateOf(step)
+	return float32(float64(rate) * schedule.multiplier(step))
 }
 
 // Validate returns an error that names the first invalid field.

@@ -16,10 +16,23 @@ type Guard struct {
 	ClipNorm float64
 	// SkipNonFinite skips a training step whose gradient or loss is not finite, instead of failing the job.
 	SkipNonFinite bool
+	// Next is nil unless the job is a fork. It then applies to the versions after Until.
+	Next  *Guard
+	Until uint64
 }
 
-// Active reports whether updates need the norm of the gradient over all partitions.
-func (g Guard) Active() bool { return g.ClipNorm > 0 || g.SkipNonFinite }
+// At returns the settings for the update that produces a version.
+func (g Guard) At(version uint64) Guard {
+	for g.Next != nil && version > g.Until {
+		g = *g.Next
+	}
+	return Guard{ClipNorm: g.ClipNorm, SkipNonFinite: g.SkipNonFinite}
+}
+
+// Active reports whether some updates need the norm of the gradient over all partitions.
+func (g Guard) Active() bool {
+	return g.ClipNorm > 0 || g.SkipNonFinite || g.Next != nil && g.Next.Active()
+}
 
 // normBlock is the number of squares that are summed in float32. Changing it changes the results.
 const normBlock = 4096
@@ -66,7 +79,7 @@ func TotalNorm(parts []float64) float64 {
 
 // check returns ErrNotFinite if this squared norm must fail the job.
 func (g Guard) check(step uint64, norm float64) error {
-	if g.SkipNonFinite || isFinite(norm) {
+	if g.SkipNonFinite || !g.Active() || isFinite(norm) {
 		return nil
 	}
 	return fmt.Errorf("all replicas, training step %d: norm of the summed gradient: %w; "+

@@ -338,7 +338,7 @@ func (p *Partition) Recycle(gradient []float32) { p.free = append(p.free, gradie
 // update must be sent to followers first. After an error, such as ErrFull, the partition cannot be updated again.
 func (p *Partition) Apply(u Update) error {
 	invariant.Equal(u.Version, p.current.Version+1, "B1")
-	scale, skip := p.cfg.Guard.scale(&u)
+	scale, skip := p.cfg.Guard.At(u.Version).scale(&u)
 	if skip {
 		u.Records = 0
 		u.Loss = 0

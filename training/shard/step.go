@@ -25,7 +25,7 @@ func (p *Partition) Add(c Contribution) (complete bool, err error) {
 		p.Drop(&c)
 		return false, err
 	}
-	if !p.cfg.Guard.SkipNonFinite && !p.finite(&c) {
+	if !p.cfg.Guard.At(c.Step+1).SkipNonFinite && !p.finite(&c) {
 		p.Drop(&c)
 		return false, notFinite(&c, p.cfg.Partition)
 	}
@@ -262,7 +262,7 @@ func (p *Partition) Abandon() {
 // Settle sets an update's global squared norm, which the Guard needs. ErrNotFinite must fail the job.
 func (p *Partition) Settle(u *Update, norm float64) error {
 	u.Norm = norm
-	return p.cfg.Guard.check(p.current.Version, norm)
+	return p.cfg.Guard.At(u.Version).check(p.current.Version, norm)
 }
 
 // Missing returns the replicas that have not contributed to a training step, in ascending order. It returns nil unless

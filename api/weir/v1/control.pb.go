@@ -237,7 +237,10 @@ type SubmitRunRequest struct {
 	Terms *JobTerms `protobuf:"bytes,220,opt,name=terms,proto3" json:"terms,omitempty"`
 	// The run's logical time: a date or a time in the zone of the workflow's cron trigger, or an RFC 3339 time. A date
 	// means its first scheduled time, or else its start. Default: that of "like", or else now.
-	Time          string `protobuf:"bytes,900,opt,name=time,proto3" json:"time,omitempty"`
+	Time string `protobuf:"bytes,900,opt,name=time,proto3" json:"time,omitempty"`
+	// Makes the run a fork, which takes its workflow, files, code and time from its parent. Settings and inputs apply to
+	// the training steps after the fork.
+	Fork          *ForkRequest `protobuf:"bytes,1200,opt,name=fork,proto3" json:"fork,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -419,6 +422,157 @@ func (x *SubmitRunRequest) GetTime() string {
 	return ""
 }
 
+func (x *SubmitRunRequest) GetFork() *ForkRequest {
+	if x != nil {
+		return x.Fork
+	}
+	return nil
+}
+
+type ForkRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The parent, in the form of GetRunRequest.run.
+	Run string `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
+	// The workflow step to fork; empty for the only one that trains.
+	Step string `protobuf:"bytes,2,opt,name=step,proto3" json:"step,omitempty"`
+	// The last training step to keep. Steps count from 1.
+	At uint64 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`
+	// Training steps of the parent whose records are left out.
+	SkipSteps []*StepRange `protobuf:"bytes,4,rep,name=skip_steps,json=skipSteps,proto3" json:"skip_steps,omitempty"`
+	// Records that are left out, by their number in the training set, from 1.
+	SkipRecords []uint64 `protobuf:"varint,5,rep,packed,name=skip_records,json=skipRecords,proto3" json:"skip_records,omitempty"`
+	// Also runs the export, deploy and alias steps.
+	Publish       bool `protobuf:"varint,6,opt,name=publish,proto3" json:"publish,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForkRequest) Reset() {
+	*x = ForkRequest{}
+	mi := &file_weir_v1_control_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForkRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForkRequest) ProtoMessage() {}
+
+func (x *ForkRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_control_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForkRequest.ProtoReflect.Descriptor instead.
+func (*ForkRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ForkRequest) GetRun() string {
+	if x != nil {
+		return x.Run
+	}
+	return ""
+}
+
+func (x *ForkRequest) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *ForkRequest) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *ForkRequest) GetSkipSteps() []*StepRange {
+	if x != nil {
+		return x.SkipSteps
+	}
+	return nil
+}
+
+func (x *ForkRequest) GetSkipRecords() []uint64 {
+	if x != nil {
+		return x.SkipRecords
+	}
+	return nil
+}
+
+func (x *ForkRequest) GetPublish() bool {
+	if x != nil {
+		return x.Publish
+	}
+	return false
+}
+
+// The training steps from first to last.
+type StepRange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	First uint64                 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	// 0 means first.
+	Last          uint64 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StepRange) Reset() {
+	*x = StepRange{}
+	mi := &file_weir_v1_control_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StepRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StepRange) ProtoMessage() {}
+
+func (x *StepRange) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_control_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StepRange.ProtoReflect.Descriptor instead.
+func (*StepRange) Descriptor() ([]byte, []int) {
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *StepRange) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *StepRange) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
 type SubmitRunResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Run   *Run                   `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
@@ -430,7 +584,7 @@ type SubmitRunResponse struct {
 
 func (x *SubmitRunResponse) Reset() {
 	*x = SubmitRunResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[2]
+	mi := &file_weir_v1_control_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -442,7 +596,7 @@ func (x *SubmitRunResponse) String() string {
 func (*SubmitRunResponse) ProtoMessage() {}
 
 func (x *SubmitRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[2]
+	mi := &file_weir_v1_control_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -455,7 +609,7 @@ func (x *SubmitRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitRunResponse.ProtoReflect.Descriptor instead.
 func (*SubmitRunResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SubmitRunResponse) GetRun() *Run {
@@ -482,7 +636,7 @@ type GetRunRequest struct {
 
 func (x *GetRunRequest) Reset() {
 	*x = GetRunRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[3]
+	mi := &file_weir_v1_control_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -494,7 +648,7 @@ func (x *GetRunRequest) String() string {
 func (*GetRunRequest) ProtoMessage() {}
 
 func (x *GetRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[3]
+	mi := &file_weir_v1_control_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -507,7 +661,7 @@ func (x *GetRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRunRequest.ProtoReflect.Descriptor instead.
 func (*GetRunRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetRunRequest) GetRun() string {
@@ -531,7 +685,7 @@ type GetRunResponse struct {
 
 func (x *GetRunResponse) Reset() {
 	*x = GetRunResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[4]
+	mi := &file_weir_v1_control_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -543,7 +697,7 @@ func (x *GetRunResponse) String() string {
 func (*GetRunResponse) ProtoMessage() {}
 
 func (x *GetRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[4]
+	mi := &file_weir_v1_control_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -556,7 +710,7 @@ func (x *GetRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRunResponse.ProtoReflect.Descriptor instead.
 func (*GetRunResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetRunResponse) GetRun() *Run {
@@ -622,7 +776,7 @@ type ListRunsRequest struct {
 
 func (x *ListRunsRequest) Reset() {
 	*x = ListRunsRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[5]
+	mi := &file_weir_v1_control_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -634,7 +788,7 @@ func (x *ListRunsRequest) String() string {
 func (*ListRunsRequest) ProtoMessage() {}
 
 func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[5]
+	mi := &file_weir_v1_control_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -647,7 +801,7 @@ func (x *ListRunsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsRequest.ProtoReflect.Descriptor instead.
 func (*ListRunsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListRunsRequest) GetLimit() uint32 {
@@ -756,7 +910,7 @@ type ListRunsResponse struct {
 
 func (x *ListRunsResponse) Reset() {
 	*x = ListRunsResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[6]
+	mi := &file_weir_v1_control_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -768,7 +922,7 @@ func (x *ListRunsResponse) String() string {
 func (*ListRunsResponse) ProtoMessage() {}
 
 func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[6]
+	mi := &file_weir_v1_control_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -781,7 +935,7 @@ func (x *ListRunsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRunsResponse.ProtoReflect.Descriptor instead.
 func (*ListRunsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListRunsResponse) GetRuns() []*Run {
@@ -843,7 +997,7 @@ type WatchRunRequest struct {
 
 func (x *WatchRunRequest) Reset() {
 	*x = WatchRunRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[7]
+	mi := &file_weir_v1_control_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -855,7 +1009,7 @@ func (x *WatchRunRequest) String() string {
 func (*WatchRunRequest) ProtoMessage() {}
 
 func (x *WatchRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[7]
+	mi := &file_weir_v1_control_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -868,7 +1022,7 @@ func (x *WatchRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRunRequest.ProtoReflect.Descriptor instead.
 func (*WatchRunRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WatchRunRequest) GetRun() string {
@@ -888,7 +1042,7 @@ type WatchRunResponse struct {
 
 func (x *WatchRunResponse) Reset() {
 	*x = WatchRunResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[8]
+	mi := &file_weir_v1_control_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -900,7 +1054,7 @@ func (x *WatchRunResponse) String() string {
 func (*WatchRunResponse) ProtoMessage() {}
 
 func (x *WatchRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[8]
+	mi := &file_weir_v1_control_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -913,7 +1067,7 @@ func (x *WatchRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRunResponse.ProtoReflect.Descriptor instead.
 func (*WatchRunResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WatchRunResponse) GetRun() *Run {
@@ -942,7 +1096,7 @@ type CancelRunRequest struct {
 
 func (x *CancelRunRequest) Reset() {
 	*x = CancelRunRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[9]
+	mi := &file_weir_v1_control_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -954,7 +1108,7 @@ func (x *CancelRunRequest) String() string {
 func (*CancelRunRequest) ProtoMessage() {}
 
 func (x *CancelRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[9]
+	mi := &file_weir_v1_control_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -967,7 +1121,7 @@ func (x *CancelRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRunRequest.ProtoReflect.Descriptor instead.
 func (*CancelRunRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CancelRunRequest) GetRequestId() string {
@@ -993,7 +1147,7 @@ type CancelRunResponse struct {
 
 func (x *CancelRunResponse) Reset() {
 	*x = CancelRunResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[10]
+	mi := &file_weir_v1_control_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1005,7 +1159,7 @@ func (x *CancelRunResponse) String() string {
 func (*CancelRunResponse) ProtoMessage() {}
 
 func (x *CancelRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[10]
+	mi := &file_weir_v1_control_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1018,7 +1172,7 @@ func (x *CancelRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRunResponse.ProtoReflect.Descriptor instead.
 func (*CancelRunResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CancelRunResponse) GetRun() *Run {
@@ -1052,7 +1206,7 @@ type RetryRunRequest struct {
 
 func (x *RetryRunRequest) Reset() {
 	*x = RetryRunRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[11]
+	mi := &file_weir_v1_control_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1064,7 +1218,7 @@ func (x *RetryRunRequest) String() string {
 func (*RetryRunRequest) ProtoMessage() {}
 
 func (x *RetryRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[11]
+	mi := &file_weir_v1_control_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1077,7 +1231,7 @@ func (x *RetryRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryRunRequest.ProtoReflect.Descriptor instead.
 func (*RetryRunRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RetryRunRequest) GetRequestId() string {
@@ -1138,7 +1292,7 @@ type RetryRunResponse struct {
 
 func (x *RetryRunResponse) Reset() {
 	*x = RetryRunResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[12]
+	mi := &file_weir_v1_control_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1304,7 @@ func (x *RetryRunResponse) String() string {
 func (*RetryRunResponse) ProtoMessage() {}
 
 func (x *RetryRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[12]
+	mi := &file_weir_v1_control_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1317,7 @@ func (x *RetryRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RetryRunResponse.ProtoReflect.Descriptor instead.
 func (*RetryRunResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RetryRunResponse) GetRun() *Run {
@@ -1193,7 +1347,7 @@ type ScaleRunRequest struct {
 
 func (x *ScaleRunRequest) Reset() {
 	*x = ScaleRunRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[13]
+	mi := &file_weir_v1_control_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1205,7 +1359,7 @@ func (x *ScaleRunRequest) String() string {
 func (*ScaleRunRequest) ProtoMessage() {}
 
 func (x *ScaleRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[13]
+	mi := &file_weir_v1_control_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1218,7 +1372,7 @@ func (x *ScaleRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleRunRequest.ProtoReflect.Descriptor instead.
 func (*ScaleRunRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ScaleRunRequest) GetRequestId() string {
@@ -1272,7 +1426,7 @@ type ScaleRunResponse struct {
 
 func (x *ScaleRunResponse) Reset() {
 	*x = ScaleRunResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[14]
+	mi := &file_weir_v1_control_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1438,7 @@ func (x *ScaleRunResponse) String() string {
 func (*ScaleRunResponse) ProtoMessage() {}
 
 func (x *ScaleRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[14]
+	mi := &file_weir_v1_control_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1297,7 +1451,7 @@ func (x *ScaleRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleRunResponse.ProtoReflect.Descriptor instead.
 func (*ScaleRunResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ScaleRunResponse) GetRun() *Run {
@@ -1323,7 +1477,7 @@ type LabelRunRequest struct {
 
 func (x *LabelRunRequest) Reset() {
 	*x = LabelRunRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[15]
+	mi := &file_weir_v1_control_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1335,7 +1489,7 @@ func (x *LabelRunRequest) String() string {
 func (*LabelRunRequest) ProtoMessage() {}
 
 func (x *LabelRunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[15]
+	mi := &file_weir_v1_control_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1348,7 +1502,7 @@ func (x *LabelRunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelRunRequest.ProtoReflect.Descriptor instead.
 func (*LabelRunRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LabelRunRequest) GetRequestId() string {
@@ -1388,7 +1542,7 @@ type LabelRunResponse struct {
 
 func (x *LabelRunResponse) Reset() {
 	*x = LabelRunResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[16]
+	mi := &file_weir_v1_control_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1400,7 +1554,7 @@ func (x *LabelRunResponse) String() string {
 func (*LabelRunResponse) ProtoMessage() {}
 
 func (x *LabelRunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[16]
+	mi := &file_weir_v1_control_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1413,7 +1567,7 @@ func (x *LabelRunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelRunResponse.ProtoReflect.Descriptor instead.
 func (*LabelRunResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LabelRunResponse) GetRun() *RunSummary {
@@ -1441,7 +1595,7 @@ type ReadLogsRequest struct {
 
 func (x *ReadLogsRequest) Reset() {
 	*x = ReadLogsRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[17]
+	mi := &file_weir_v1_control_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1453,7 +1607,7 @@ func (x *ReadLogsRequest) String() string {
 func (*ReadLogsRequest) ProtoMessage() {}
 
 func (x *ReadLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[17]
+	mi := &file_weir_v1_control_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1466,7 +1620,7 @@ func (x *ReadLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLogsRequest.ProtoReflect.Descriptor instead.
 func (*ReadLogsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReadLogsRequest) GetRun() string {
@@ -1519,7 +1673,7 @@ type LogLine struct {
 
 func (x *LogLine) Reset() {
 	*x = LogLine{}
-	mi := &file_weir_v1_control_proto_msgTypes[18]
+	mi := &file_weir_v1_control_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1531,7 +1685,7 @@ func (x *LogLine) String() string {
 func (*LogLine) ProtoMessage() {}
 
 func (x *LogLine) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[18]
+	mi := &file_weir_v1_control_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1544,7 +1698,7 @@ func (x *LogLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogLine.ProtoReflect.Descriptor instead.
 func (*LogLine) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LogLine) GetTime() *timestamppb.Timestamp {
@@ -1591,7 +1745,7 @@ type ReadLogsResponse struct {
 
 func (x *ReadLogsResponse) Reset() {
 	*x = ReadLogsResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[19]
+	mi := &file_weir_v1_control_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1757,7 @@ func (x *ReadLogsResponse) String() string {
 func (*ReadLogsResponse) ProtoMessage() {}
 
 func (x *ReadLogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[19]
+	mi := &file_weir_v1_control_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1770,7 @@ func (x *ReadLogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLogsResponse.ProtoReflect.Descriptor instead.
 func (*ReadLogsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReadLogsResponse) GetLines() []*LogLine {
@@ -1645,7 +1799,7 @@ type ReadFileRequest struct {
 
 func (x *ReadFileRequest) Reset() {
 	*x = ReadFileRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[20]
+	mi := &file_weir_v1_control_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1657,7 +1811,7 @@ func (x *ReadFileRequest) String() string {
 func (*ReadFileRequest) ProtoMessage() {}
 
 func (x *ReadFileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[20]
+	mi := &file_weir_v1_control_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1670,7 +1824,7 @@ func (x *ReadFileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadFileRequest.ProtoReflect.Descriptor instead.
 func (*ReadFileRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReadFileRequest) GetRun() string {
@@ -1730,7 +1884,7 @@ type ReadFileResponse struct {
 
 func (x *ReadFileResponse) Reset() {
 	*x = ReadFileResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[21]
+	mi := &file_weir_v1_control_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1742,7 +1896,7 @@ func (x *ReadFileResponse) String() string {
 func (*ReadFileResponse) ProtoMessage() {}
 
 func (x *ReadFileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[21]
+	mi := &file_weir_v1_control_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1755,7 +1909,7 @@ func (x *ReadFileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadFileResponse.ProtoReflect.Descriptor instead.
 func (*ReadFileResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReadFileResponse) GetName() string {
@@ -1803,7 +1957,7 @@ type ListCheckpointsRequest struct {
 
 func (x *ListCheckpointsRequest) Reset() {
 	*x = ListCheckpointsRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[22]
+	mi := &file_weir_v1_control_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1815,7 +1969,7 @@ func (x *ListCheckpointsRequest) String() string {
 func (*ListCheckpointsRequest) ProtoMessage() {}
 
 func (x *ListCheckpointsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[22]
+	mi := &file_weir_v1_control_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1828,7 +1982,7 @@ func (x *ListCheckpointsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCheckpointsRequest.ProtoReflect.Descriptor instead.
 func (*ListCheckpointsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListCheckpointsRequest) GetRun() string {
@@ -1847,7 +2001,7 @@ type ListCheckpointsResponse struct {
 
 func (x *ListCheckpointsResponse) Reset() {
 	*x = ListCheckpointsResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[23]
+	mi := &file_weir_v1_control_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1859,7 +2013,7 @@ func (x *ListCheckpointsResponse) String() string {
 func (*ListCheckpointsResponse) ProtoMessage() {}
 
 func (x *ListCheckpointsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[23]
+	mi := &file_weir_v1_control_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1872,7 +2026,7 @@ func (x *ListCheckpointsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCheckpointsResponse.ProtoReflect.Descriptor instead.
 func (*ListCheckpointsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListCheckpointsResponse) GetCheckpoints() []*Checkpoint {
@@ -1900,7 +2054,7 @@ type ListModelsRequest struct {
 
 func (x *ListModelsRequest) Reset() {
 	*x = ListModelsRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[24]
+	mi := &file_weir_v1_control_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1912,7 +2066,7 @@ func (x *ListModelsRequest) String() string {
 func (*ListModelsRequest) ProtoMessage() {}
 
 func (x *ListModelsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[24]
+	mi := &file_weir_v1_control_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1925,7 +2079,7 @@ func (x *ListModelsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListModelsRequest.ProtoReflect.Descriptor instead.
 func (*ListModelsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ListModelsRequest) GetModel() string {
@@ -1976,7 +2130,7 @@ type ListModelsResponse struct {
 
 func (x *ListModelsResponse) Reset() {
 	*x = ListModelsResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[25]
+	mi := &file_weir_v1_control_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2142,7 @@ func (x *ListModelsResponse) String() string {
 func (*ListModelsResponse) ProtoMessage() {}
 
 func (x *ListModelsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[25]
+	mi := &file_weir_v1_control_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2155,7 @@ func (x *ListModelsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListModelsResponse.ProtoReflect.Descriptor instead.
 func (*ListModelsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListModelsResponse) GetVersions() []*ModelVersion {
@@ -2046,7 +2200,7 @@ type ModelSummary struct {
 
 func (x *ModelSummary) Reset() {
 	*x = ModelSummary{}
-	mi := &file_weir_v1_control_proto_msgTypes[26]
+	mi := &file_weir_v1_control_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2058,7 +2212,7 @@ func (x *ModelSummary) String() string {
 func (*ModelSummary) ProtoMessage() {}
 
 func (x *ModelSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[26]
+	mi := &file_weir_v1_control_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2071,7 +2225,7 @@ func (x *ModelSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelSummary.ProtoReflect.Descriptor instead.
 func (*ModelSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ModelSummary) GetModel() string {
@@ -2144,7 +2298,7 @@ type ListDeploymentsRequest struct {
 
 func (x *ListDeploymentsRequest) Reset() {
 	*x = ListDeploymentsRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[27]
+	mi := &file_weir_v1_control_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2156,7 +2310,7 @@ func (x *ListDeploymentsRequest) String() string {
 func (*ListDeploymentsRequest) ProtoMessage() {}
 
 func (x *ListDeploymentsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[27]
+	mi := &file_weir_v1_control_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2169,7 +2323,7 @@ func (x *ListDeploymentsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeploymentsRequest.ProtoReflect.Descriptor instead.
 func (*ListDeploymentsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListDeploymentsRequest) GetName() string {
@@ -2231,7 +2385,7 @@ type ListDeploymentsResponse struct {
 
 func (x *ListDeploymentsResponse) Reset() {
 	*x = ListDeploymentsResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[28]
+	mi := &file_weir_v1_control_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2243,7 +2397,7 @@ func (x *ListDeploymentsResponse) String() string {
 func (*ListDeploymentsResponse) ProtoMessage() {}
 
 func (x *ListDeploymentsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[28]
+	mi := &file_weir_v1_control_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2256,7 +2410,7 @@ func (x *ListDeploymentsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeploymentsResponse.ProtoReflect.Descriptor instead.
 func (*ListDeploymentsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListDeploymentsResponse) GetDeployments() []*Deployment {
@@ -2299,7 +2453,7 @@ type DeleteDeploymentRequest struct {
 
 func (x *DeleteDeploymentRequest) Reset() {
 	*x = DeleteDeploymentRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[29]
+	mi := &file_weir_v1_control_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +2465,7 @@ func (x *DeleteDeploymentRequest) String() string {
 func (*DeleteDeploymentRequest) ProtoMessage() {}
 
 func (x *DeleteDeploymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[29]
+	mi := &file_weir_v1_control_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +2478,7 @@ func (x *DeleteDeploymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeploymentRequest.ProtoReflect.Descriptor instead.
 func (*DeleteDeploymentRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DeleteDeploymentRequest) GetRequestId() string {
@@ -2349,7 +2503,7 @@ type DeleteDeploymentResponse struct {
 
 func (x *DeleteDeploymentResponse) Reset() {
 	*x = DeleteDeploymentResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[30]
+	mi := &file_weir_v1_control_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2361,7 +2515,7 @@ func (x *DeleteDeploymentResponse) String() string {
 func (*DeleteDeploymentResponse) ProtoMessage() {}
 
 func (x *DeleteDeploymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[30]
+	mi := &file_weir_v1_control_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2374,7 +2528,7 @@ func (x *DeleteDeploymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteDeploymentResponse.ProtoReflect.Descriptor instead.
 func (*DeleteDeploymentResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{32}
 }
 
 type DeployRequest struct {
@@ -2389,7 +2543,7 @@ type DeployRequest struct {
 
 func (x *DeployRequest) Reset() {
 	*x = DeployRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[31]
+	mi := &file_weir_v1_control_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2555,7 @@ func (x *DeployRequest) String() string {
 func (*DeployRequest) ProtoMessage() {}
 
 func (x *DeployRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[31]
+	mi := &file_weir_v1_control_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2568,7 @@ func (x *DeployRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeployRequest.ProtoReflect.Descriptor instead.
 func (*DeployRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DeployRequest) GetRequestId() string {
@@ -2443,7 +2597,7 @@ type DeployResponse struct {
 
 func (x *DeployResponse) Reset() {
 	*x = DeployResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[32]
+	mi := &file_weir_v1_control_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2455,7 +2609,7 @@ func (x *DeployResponse) String() string {
 func (*DeployResponse) ProtoMessage() {}
 
 func (x *DeployResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[32]
+	mi := &file_weir_v1_control_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2468,7 +2622,7 @@ func (x *DeployResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeployResponse.ProtoReflect.Descriptor instead.
 func (*DeployResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DeployResponse) GetNames() []string {
@@ -2510,7 +2664,7 @@ type ChangeDeploymentRequest struct {
 
 func (x *ChangeDeploymentRequest) Reset() {
 	*x = ChangeDeploymentRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[33]
+	mi := &file_weir_v1_control_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2522,7 +2676,7 @@ func (x *ChangeDeploymentRequest) String() string {
 func (*ChangeDeploymentRequest) ProtoMessage() {}
 
 func (x *ChangeDeploymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[33]
+	mi := &file_weir_v1_control_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2535,7 +2689,7 @@ func (x *ChangeDeploymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeDeploymentRequest.ProtoReflect.Descriptor instead.
 func (*ChangeDeploymentRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ChangeDeploymentRequest) GetRequestId() string {
@@ -2605,7 +2759,7 @@ type ChangeDeploymentResponse struct {
 
 func (x *ChangeDeploymentResponse) Reset() {
 	*x = ChangeDeploymentResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[34]
+	mi := &file_weir_v1_control_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2617,7 +2771,7 @@ func (x *ChangeDeploymentResponse) String() string {
 func (*ChangeDeploymentResponse) ProtoMessage() {}
 
 func (x *ChangeDeploymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[34]
+	mi := &file_weir_v1_control_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2630,7 +2784,7 @@ func (x *ChangeDeploymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeDeploymentResponse.ProtoReflect.Descriptor instead.
 func (*ChangeDeploymentResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ChangeDeploymentResponse) GetDeployment() *Deployment {
@@ -2657,7 +2811,7 @@ type ShowDeploymentRequest struct {
 
 func (x *ShowDeploymentRequest) Reset() {
 	*x = ShowDeploymentRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[35]
+	mi := &file_weir_v1_control_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2669,7 +2823,7 @@ func (x *ShowDeploymentRequest) String() string {
 func (*ShowDeploymentRequest) ProtoMessage() {}
 
 func (x *ShowDeploymentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[35]
+	mi := &file_weir_v1_control_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2682,7 +2836,7 @@ func (x *ShowDeploymentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowDeploymentRequest.ProtoReflect.Descriptor instead.
 func (*ShowDeploymentRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ShowDeploymentRequest) GetName() string {
@@ -2714,7 +2868,7 @@ type ShowDeploymentResponse struct {
 
 func (x *ShowDeploymentResponse) Reset() {
 	*x = ShowDeploymentResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[36]
+	mi := &file_weir_v1_control_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2726,7 +2880,7 @@ func (x *ShowDeploymentResponse) String() string {
 func (*ShowDeploymentResponse) ProtoMessage() {}
 
 func (x *ShowDeploymentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[36]
+	mi := &file_weir_v1_control_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2739,7 +2893,7 @@ func (x *ShowDeploymentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowDeploymentResponse.ProtoReflect.Descriptor instead.
 func (*ShowDeploymentResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ShowDeploymentResponse) GetDeployment() *Deployment {
@@ -2820,7 +2974,7 @@ type VersionFigures struct {
 
 func (x *VersionFigures) Reset() {
 	*x = VersionFigures{}
-	mi := &file_weir_v1_control_proto_msgTypes[37]
+	mi := &file_weir_v1_control_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2832,7 +2986,7 @@ func (x *VersionFigures) String() string {
 func (*VersionFigures) ProtoMessage() {}
 
 func (x *VersionFigures) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[37]
+	mi := &file_weir_v1_control_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2845,7 +2999,7 @@ func (x *VersionFigures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionFigures.ProtoReflect.Descriptor instead.
 func (*VersionFigures) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *VersionFigures) GetModel() string {
@@ -2947,7 +3101,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[38]
+	mi := &file_weir_v1_control_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2959,7 +3113,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[38]
+	mi := &file_weir_v1_control_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2972,7 +3126,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{40}
 }
 
 type ListNodesResponse struct {
@@ -2986,7 +3140,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[39]
+	mi := &file_weir_v1_control_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2998,7 +3152,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[39]
+	mi := &file_weir_v1_control_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3011,7 +3165,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListNodesResponse) GetNodes() []*Node {
@@ -3036,7 +3190,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[40]
+	mi := &file_weir_v1_control_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3048,7 +3202,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[40]
+	mi := &file_weir_v1_control_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3061,7 +3215,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{42}
 }
 
 type GetClusterResponse struct {
@@ -3079,7 +3233,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[41]
+	mi := &file_weir_v1_control_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3091,7 +3245,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[41]
+	mi := &file_weir_v1_control_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3104,7 +3258,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetClusterResponse) GetCoordinators() []*Coordinator {
@@ -3157,7 +3311,7 @@ type JoinClusterRequest struct {
 
 func (x *JoinClusterRequest) Reset() {
 	*x = JoinClusterRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[42]
+	mi := &file_weir_v1_control_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3169,7 +3323,7 @@ func (x *JoinClusterRequest) String() string {
 func (*JoinClusterRequest) ProtoMessage() {}
 
 func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[42]
+	mi := &file_weir_v1_control_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3182,7 +3336,7 @@ func (x *JoinClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterRequest.ProtoReflect.Descriptor instead.
 func (*JoinClusterRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *JoinClusterRequest) GetCoordinator() *Coordinator {
@@ -3225,7 +3379,7 @@ type JoinClusterResponse struct {
 
 func (x *JoinClusterResponse) Reset() {
 	*x = JoinClusterResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[43]
+	mi := &file_weir_v1_control_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3237,7 +3391,7 @@ func (x *JoinClusterResponse) String() string {
 func (*JoinClusterResponse) ProtoMessage() {}
 
 func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[43]
+	mi := &file_weir_v1_control_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3250,7 +3404,7 @@ func (x *JoinClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinClusterResponse.ProtoReflect.Descriptor instead.
 func (*JoinClusterResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *JoinClusterResponse) GetSealed() bool {
@@ -3278,7 +3432,7 @@ type RemoveCoordinatorRequest struct {
 
 func (x *RemoveCoordinatorRequest) Reset() {
 	*x = RemoveCoordinatorRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[44]
+	mi := &file_weir_v1_control_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3290,7 +3444,7 @@ func (x *RemoveCoordinatorRequest) String() string {
 func (*RemoveCoordinatorRequest) ProtoMessage() {}
 
 func (x *RemoveCoordinatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[44]
+	mi := &file_weir_v1_control_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3303,7 +3457,7 @@ func (x *RemoveCoordinatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveCoordinatorRequest.ProtoReflect.Descriptor instead.
 func (*RemoveCoordinatorRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RemoveCoordinatorRequest) GetRequestId() string {
@@ -3328,7 +3482,7 @@ type RemoveCoordinatorResponse struct {
 
 func (x *RemoveCoordinatorResponse) Reset() {
 	*x = RemoveCoordinatorResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[45]
+	mi := &file_weir_v1_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3340,7 +3494,7 @@ func (x *RemoveCoordinatorResponse) String() string {
 func (*RemoveCoordinatorResponse) ProtoMessage() {}
 
 func (x *RemoveCoordinatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[45]
+	mi := &file_weir_v1_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3353,7 +3507,7 @@ func (x *RemoveCoordinatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveCoordinatorResponse.ProtoReflect.Descriptor instead.
 func (*RemoveCoordinatorResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{47}
 }
 
 type AddVersionRequest struct {
@@ -3371,7 +3525,7 @@ type AddVersionRequest struct {
 
 func (x *AddVersionRequest) Reset() {
 	*x = AddVersionRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[46]
+	mi := &file_weir_v1_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +3537,7 @@ func (x *AddVersionRequest) String() string {
 func (*AddVersionRequest) ProtoMessage() {}
 
 func (x *AddVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[46]
+	mi := &file_weir_v1_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,7 +3550,7 @@ func (x *AddVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVersionRequest.ProtoReflect.Descriptor instead.
 func (*AddVersionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AddVersionRequest) GetRequestId() string {
@@ -3431,7 +3585,7 @@ type AddVersionResponse struct {
 
 func (x *AddVersionResponse) Reset() {
 	*x = AddVersionResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[47]
+	mi := &file_weir_v1_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3443,7 +3597,7 @@ func (x *AddVersionResponse) String() string {
 func (*AddVersionResponse) ProtoMessage() {}
 
 func (x *AddVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[47]
+	mi := &file_weir_v1_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3456,7 +3610,7 @@ func (x *AddVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVersionResponse.ProtoReflect.Descriptor instead.
 func (*AddVersionResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AddVersionResponse) GetVersion() *NamedVersion {
@@ -3485,7 +3639,7 @@ type ListVersionsRequest struct {
 
 func (x *ListVersionsRequest) Reset() {
 	*x = ListVersionsRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[48]
+	mi := &file_weir_v1_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3497,7 +3651,7 @@ func (x *ListVersionsRequest) String() string {
 func (*ListVersionsRequest) ProtoMessage() {}
 
 func (x *ListVersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[48]
+	mi := &file_weir_v1_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3510,7 +3664,7 @@ func (x *ListVersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVersionsRequest.ProtoReflect.Descriptor instead.
 func (*ListVersionsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListVersionsRequest) GetKind() string {
@@ -3536,7 +3690,7 @@ type ListVersionsResponse struct {
 
 func (x *ListVersionsResponse) Reset() {
 	*x = ListVersionsResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[49]
+	mi := &file_weir_v1_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3548,7 +3702,7 @@ func (x *ListVersionsResponse) String() string {
 func (*ListVersionsResponse) ProtoMessage() {}
 
 func (x *ListVersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[49]
+	mi := &file_weir_v1_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3561,7 +3715,7 @@ func (x *ListVersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListVersionsResponse.ProtoReflect.Descriptor instead.
 func (*ListVersionsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{49}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListVersionsResponse) GetVersions() []*NamedVersion {
@@ -3587,7 +3741,7 @@ type RemoveVersionRequest struct {
 
 func (x *RemoveVersionRequest) Reset() {
 	*x = RemoveVersionRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[50]
+	mi := &file_weir_v1_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3599,7 +3753,7 @@ func (x *RemoveVersionRequest) String() string {
 func (*RemoveVersionRequest) ProtoMessage() {}
 
 func (x *RemoveVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[50]
+	mi := &file_weir_v1_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3612,7 +3766,7 @@ func (x *RemoveVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVersionRequest.ProtoReflect.Descriptor instead.
 func (*RemoveVersionRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{50}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RemoveVersionRequest) GetRequestId() string {
@@ -3651,7 +3805,7 @@ type RemoveVersionResponse struct {
 
 func (x *RemoveVersionResponse) Reset() {
 	*x = RemoveVersionResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[51]
+	mi := &file_weir_v1_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3663,7 +3817,7 @@ func (x *RemoveVersionResponse) String() string {
 func (*RemoveVersionResponse) ProtoMessage() {}
 
 func (x *RemoveVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[51]
+	mi := &file_weir_v1_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3676,7 +3830,7 @@ func (x *RemoveVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveVersionResponse.ProtoReflect.Descriptor instead.
 func (*RemoveVersionResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{51}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{53}
 }
 
 type SetAliasRequest struct {
@@ -3697,7 +3851,7 @@ type SetAliasRequest struct {
 
 func (x *SetAliasRequest) Reset() {
 	*x = SetAliasRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[52]
+	mi := &file_weir_v1_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3709,7 +3863,7 @@ func (x *SetAliasRequest) String() string {
 func (*SetAliasRequest) ProtoMessage() {}
 
 func (x *SetAliasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[52]
+	mi := &file_weir_v1_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3722,7 +3876,7 @@ func (x *SetAliasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAliasRequest.ProtoReflect.Descriptor instead.
 func (*SetAliasRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{52}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SetAliasRequest) GetRequestId() string {
@@ -3770,7 +3924,7 @@ type SetAliasResponse struct {
 
 func (x *SetAliasResponse) Reset() {
 	*x = SetAliasResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[53]
+	mi := &file_weir_v1_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3782,7 +3936,7 @@ func (x *SetAliasResponse) String() string {
 func (*SetAliasResponse) ProtoMessage() {}
 
 func (x *SetAliasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[53]
+	mi := &file_weir_v1_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3795,7 +3949,7 @@ func (x *SetAliasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAliasResponse.ProtoReflect.Descriptor instead.
 func (*SetAliasResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{53}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SetAliasResponse) GetPrevious() uint64 {
@@ -3877,7 +4031,7 @@ type Schedule struct {
 
 func (x *Schedule) Reset() {
 	*x = Schedule{}
-	mi := &file_weir_v1_control_proto_msgTypes[54]
+	mi := &file_weir_v1_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3889,7 +4043,7 @@ func (x *Schedule) String() string {
 func (*Schedule) ProtoMessage() {}
 
 func (x *Schedule) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[54]
+	mi := &file_weir_v1_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3902,7 +4056,7 @@ func (x *Schedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schedule.ProtoReflect.Descriptor instead.
 func (*Schedule) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{54}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Schedule) GetName() string {
@@ -4142,7 +4296,7 @@ type EarlierTriggers struct {
 
 func (x *EarlierTriggers) Reset() {
 	*x = EarlierTriggers{}
-	mi := &file_weir_v1_control_proto_msgTypes[55]
+	mi := &file_weir_v1_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4154,7 +4308,7 @@ func (x *EarlierTriggers) String() string {
 func (*EarlierTriggers) ProtoMessage() {}
 
 func (x *EarlierTriggers) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[55]
+	mi := &file_weir_v1_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4167,7 +4321,7 @@ func (x *EarlierTriggers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EarlierTriggers.ProtoReflect.Descriptor instead.
 func (*EarlierTriggers) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{55}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *EarlierTriggers) GetStarts() []*Start {
@@ -4210,7 +4364,7 @@ type Start struct {
 
 func (x *Start) Reset() {
 	*x = Start{}
-	mi := &file_weir_v1_control_proto_msgTypes[56]
+	mi := &file_weir_v1_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4222,7 +4376,7 @@ func (x *Start) String() string {
 func (*Start) ProtoMessage() {}
 
 func (x *Start) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[56]
+	mi := &file_weir_v1_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4235,7 +4389,7 @@ func (x *Start) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Start.ProtoReflect.Descriptor instead.
 func (*Start) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{56}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Start) GetCron() string {
@@ -4297,7 +4451,7 @@ type Firing struct {
 
 func (x *Firing) Reset() {
 	*x = Firing{}
-	mi := &file_weir_v1_control_proto_msgTypes[57]
+	mi := &file_weir_v1_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4309,7 +4463,7 @@ func (x *Firing) String() string {
 func (*Firing) ProtoMessage() {}
 
 func (x *Firing) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[57]
+	mi := &file_weir_v1_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4322,7 +4476,7 @@ func (x *Firing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firing.ProtoReflect.Descriptor instead.
 func (*Firing) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{57}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Firing) GetNumber() uint64 {
@@ -4392,7 +4546,7 @@ type PutScheduleRequest struct {
 
 func (x *PutScheduleRequest) Reset() {
 	*x = PutScheduleRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[58]
+	mi := &file_weir_v1_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4404,7 +4558,7 @@ func (x *PutScheduleRequest) String() string {
 func (*PutScheduleRequest) ProtoMessage() {}
 
 func (x *PutScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[58]
+	mi := &file_weir_v1_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4417,7 +4571,7 @@ func (x *PutScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutScheduleRequest.ProtoReflect.Descriptor instead.
 func (*PutScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{58}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PutScheduleRequest) GetRequestId() string {
@@ -4447,7 +4601,7 @@ type PutScheduleResponse struct {
 
 func (x *PutScheduleResponse) Reset() {
 	*x = PutScheduleResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[59]
+	mi := &file_weir_v1_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4459,7 +4613,7 @@ func (x *PutScheduleResponse) String() string {
 func (*PutScheduleResponse) ProtoMessage() {}
 
 func (x *PutScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[59]
+	mi := &file_weir_v1_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4472,7 +4626,7 @@ func (x *PutScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutScheduleResponse.ProtoReflect.Descriptor instead.
 func (*PutScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{59}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PutScheduleResponse) GetSchedule() *Schedule {
@@ -4513,7 +4667,7 @@ type ListSchedulesRequest struct {
 
 func (x *ListSchedulesRequest) Reset() {
 	*x = ListSchedulesRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[60]
+	mi := &file_weir_v1_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4525,7 +4679,7 @@ func (x *ListSchedulesRequest) String() string {
 func (*ListSchedulesRequest) ProtoMessage() {}
 
 func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[60]
+	mi := &file_weir_v1_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4538,7 +4692,7 @@ func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*ListSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{60}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListSchedulesRequest) GetName() string {
@@ -4558,7 +4712,7 @@ type ListSchedulesResponse struct {
 
 func (x *ListSchedulesResponse) Reset() {
 	*x = ListSchedulesResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[61]
+	mi := &file_weir_v1_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4570,7 +4724,7 @@ func (x *ListSchedulesResponse) String() string {
 func (*ListSchedulesResponse) ProtoMessage() {}
 
 func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[61]
+	mi := &file_weir_v1_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4583,7 +4737,7 @@ func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesResponse.ProtoReflect.Descriptor instead.
 func (*ListSchedulesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{61}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListSchedulesResponse) GetSchedules() []*Schedule {
@@ -4611,7 +4765,7 @@ type ChangeScheduleRequest struct {
 
 func (x *ChangeScheduleRequest) Reset() {
 	*x = ChangeScheduleRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[62]
+	mi := &file_weir_v1_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4623,7 +4777,7 @@ func (x *ChangeScheduleRequest) String() string {
 func (*ChangeScheduleRequest) ProtoMessage() {}
 
 func (x *ChangeScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[62]
+	mi := &file_weir_v1_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4636,7 +4790,7 @@ func (x *ChangeScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeScheduleRequest.ProtoReflect.Descriptor instead.
 func (*ChangeScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{62}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ChangeScheduleRequest) GetRequestId() string {
@@ -4682,7 +4836,7 @@ type ChangeScheduleResponse struct {
 
 func (x *ChangeScheduleResponse) Reset() {
 	*x = ChangeScheduleResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[63]
+	mi := &file_weir_v1_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4694,7 +4848,7 @@ func (x *ChangeScheduleResponse) String() string {
 func (*ChangeScheduleResponse) ProtoMessage() {}
 
 func (x *ChangeScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[63]
+	mi := &file_weir_v1_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4707,7 +4861,7 @@ func (x *ChangeScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeScheduleResponse.ProtoReflect.Descriptor instead.
 func (*ChangeScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{63}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{65}
 }
 
 type LocateFilesRequest struct {
@@ -4719,7 +4873,7 @@ type LocateFilesRequest struct {
 
 func (x *LocateFilesRequest) Reset() {
 	*x = LocateFilesRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[64]
+	mi := &file_weir_v1_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4731,7 +4885,7 @@ func (x *LocateFilesRequest) String() string {
 func (*LocateFilesRequest) ProtoMessage() {}
 
 func (x *LocateFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[64]
+	mi := &file_weir_v1_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4744,7 +4898,7 @@ func (x *LocateFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateFilesRequest.ProtoReflect.Descriptor instead.
 func (*LocateFilesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{64}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LocateFilesRequest) GetFiles() []*InputFile {
@@ -4764,7 +4918,7 @@ type LocateFilesResponse struct {
 
 func (x *LocateFilesResponse) Reset() {
 	*x = LocateFilesResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[65]
+	mi := &file_weir_v1_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4776,7 +4930,7 @@ func (x *LocateFilesResponse) String() string {
 func (*LocateFilesResponse) ProtoMessage() {}
 
 func (x *LocateFilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[65]
+	mi := &file_weir_v1_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4789,7 +4943,7 @@ func (x *LocateFilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateFilesResponse.ProtoReflect.Descriptor instead.
 func (*LocateFilesResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{65}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LocateFilesResponse) GetAbsent() []uint32 {
@@ -4811,7 +4965,7 @@ type StoreObjectsRequest struct {
 
 func (x *StoreObjectsRequest) Reset() {
 	*x = StoreObjectsRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[66]
+	mi := &file_weir_v1_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4823,7 +4977,7 @@ func (x *StoreObjectsRequest) String() string {
 func (*StoreObjectsRequest) ProtoMessage() {}
 
 func (x *StoreObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[66]
+	mi := &file_weir_v1_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4836,7 +4990,7 @@ func (x *StoreObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreObjectsRequest.ProtoReflect.Descriptor instead.
 func (*StoreObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{66}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *StoreObjectsRequest) GetContents() [][]byte {
@@ -4865,7 +5019,7 @@ type JoinedObject struct {
 
 func (x *JoinedObject) Reset() {
 	*x = JoinedObject{}
-	mi := &file_weir_v1_control_proto_msgTypes[67]
+	mi := &file_weir_v1_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4877,7 +5031,7 @@ func (x *JoinedObject) String() string {
 func (*JoinedObject) ProtoMessage() {}
 
 func (x *JoinedObject) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[67]
+	mi := &file_weir_v1_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4890,7 +5044,7 @@ func (x *JoinedObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinedObject.ProtoReflect.Descriptor instead.
 func (*JoinedObject) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{67}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *JoinedObject) GetContent() *Content {
@@ -4915,7 +5069,7 @@ type StoreObjectsResponse struct {
 
 func (x *StoreObjectsResponse) Reset() {
 	*x = StoreObjectsResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[68]
+	mi := &file_weir_v1_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4927,7 +5081,7 @@ func (x *StoreObjectsResponse) String() string {
 func (*StoreObjectsResponse) ProtoMessage() {}
 
 func (x *StoreObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[68]
+	mi := &file_weir_v1_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4940,7 +5094,7 @@ func (x *StoreObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreObjectsResponse.ProtoReflect.Descriptor instead.
 func (*StoreObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{68}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{70}
 }
 
 type FindObjectsRequest struct {
@@ -4952,7 +5106,7 @@ type FindObjectsRequest struct {
 
 func (x *FindObjectsRequest) Reset() {
 	*x = FindObjectsRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[69]
+	mi := &file_weir_v1_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4964,7 +5118,7 @@ func (x *FindObjectsRequest) String() string {
 func (*FindObjectsRequest) ProtoMessage() {}
 
 func (x *FindObjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[69]
+	mi := &file_weir_v1_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4977,7 +5131,7 @@ func (x *FindObjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindObjectsRequest.ProtoReflect.Descriptor instead.
 func (*FindObjectsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{69}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *FindObjectsRequest) GetDigests() []string {
@@ -4996,7 +5150,7 @@ type FindObjectsResponse struct {
 
 func (x *FindObjectsResponse) Reset() {
 	*x = FindObjectsResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[70]
+	mi := &file_weir_v1_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5008,7 +5162,7 @@ func (x *FindObjectsResponse) String() string {
 func (*FindObjectsResponse) ProtoMessage() {}
 
 func (x *FindObjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[70]
+	mi := &file_weir_v1_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5021,7 +5175,7 @@ func (x *FindObjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindObjectsResponse.ProtoReflect.Descriptor instead.
 func (*FindObjectsResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{70}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *FindObjectsResponse) GetMissing() []string {
@@ -5039,7 +5193,7 @@ type ShowStoreRequest struct {
 
 func (x *ShowStoreRequest) Reset() {
 	*x = ShowStoreRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[71]
+	mi := &file_weir_v1_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5051,7 +5205,7 @@ func (x *ShowStoreRequest) String() string {
 func (*ShowStoreRequest) ProtoMessage() {}
 
 func (x *ShowStoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[71]
+	mi := &file_weir_v1_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5064,7 +5218,7 @@ func (x *ShowStoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowStoreRequest.ProtoReflect.Descriptor instead.
 func (*ShowStoreRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{71}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{73}
 }
 
 type ShowStoreResponse struct {
@@ -5084,7 +5238,7 @@ type ShowStoreResponse struct {
 
 func (x *ShowStoreResponse) Reset() {
 	*x = ShowStoreResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[72]
+	mi := &file_weir_v1_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5096,7 +5250,7 @@ func (x *ShowStoreResponse) String() string {
 func (*ShowStoreResponse) ProtoMessage() {}
 
 func (x *ShowStoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[72]
+	mi := &file_weir_v1_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5109,7 +5263,7 @@ func (x *ShowStoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowStoreResponse.ProtoReflect.Descriptor instead.
 func (*ShowStoreResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{72}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ShowStoreResponse) GetShares() []*StoreShare {
@@ -5162,7 +5316,7 @@ type StoreShare struct {
 
 func (x *StoreShare) Reset() {
 	*x = StoreShare{}
-	mi := &file_weir_v1_control_proto_msgTypes[73]
+	mi := &file_weir_v1_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5174,7 +5328,7 @@ func (x *StoreShare) String() string {
 func (*StoreShare) ProtoMessage() {}
 
 func (x *StoreShare) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[73]
+	mi := &file_weir_v1_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5187,7 +5341,7 @@ func (x *StoreShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreShare.ProtoReflect.Descriptor instead.
 func (*StoreShare) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{73}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *StoreShare) GetKind() string {
@@ -5230,7 +5384,7 @@ type StoredObject struct {
 
 func (x *StoredObject) Reset() {
 	*x = StoredObject{}
-	mi := &file_weir_v1_control_proto_msgTypes[74]
+	mi := &file_weir_v1_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5242,7 +5396,7 @@ func (x *StoredObject) String() string {
 func (*StoredObject) ProtoMessage() {}
 
 func (x *StoredObject) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[74]
+	mi := &file_weir_v1_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5255,7 +5409,7 @@ func (x *StoredObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredObject.ProtoReflect.Descriptor instead.
 func (*StoredObject) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{74}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *StoredObject) GetDigest() string {
@@ -5287,7 +5441,7 @@ type PruneStoreRequest struct {
 
 func (x *PruneStoreRequest) Reset() {
 	*x = PruneStoreRequest{}
-	mi := &file_weir_v1_control_proto_msgTypes[75]
+	mi := &file_weir_v1_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5299,7 +5453,7 @@ func (x *PruneStoreRequest) String() string {
 func (*PruneStoreRequest) ProtoMessage() {}
 
 func (x *PruneStoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[75]
+	mi := &file_weir_v1_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5312,7 +5466,7 @@ func (x *PruneStoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneStoreRequest.ProtoReflect.Descriptor instead.
 func (*PruneStoreRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{75}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{77}
 }
 
 type PruneStoreResponse struct {
@@ -5327,7 +5481,7 @@ type PruneStoreResponse struct {
 
 func (x *PruneStoreResponse) Reset() {
 	*x = PruneStoreResponse{}
-	mi := &file_weir_v1_control_proto_msgTypes[76]
+	mi := &file_weir_v1_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5339,7 +5493,7 @@ func (x *PruneStoreResponse) String() string {
 func (*PruneStoreResponse) ProtoMessage() {}
 
 func (x *PruneStoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_control_proto_msgTypes[76]
+	mi := &file_weir_v1_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5352,7 +5506,7 @@ func (x *PruneStoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneStoreResponse.ProtoReflect.Descriptor instead.
 func (*PruneStoreResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_control_proto_rawDescGZIP(), []int{76}
+	return file_weir_v1_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *PruneStoreResponse) GetDeleted() []*StoredObject {
@@ -5383,7 +5537,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/usage.proto\x1a\x14weir/v1/stream.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
-	"\aaddress\x18\x01 \x01(\tR\aaddress\"\xf2\a\n" +
+	"\aaddress\x18\x01 \x01(\tR\aaddress\"\x9d\b\n" +
 	"\x10SubmitRunRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x1b\n" +
@@ -5407,7 +5561,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05drill\x18\xaa\x01 \x01(\tR\x05drill\x12.\n" +
 	"\bpriority\x18\xbe\x01 \x01(\x0e2\x11.weir.v1.PriorityR\bpriority\x12(\n" +
 	"\x05terms\x18\xdc\x01 \x01(\v2\x11.weir.v1.JobTermsR\x05terms\x12\x13\n" +
-	"\x04time\x18\x84\a \x01(\tR\x04time\x1a9\n" +
+	"\x04time\x18\x84\a \x01(\tR\x04time\x12)\n" +
+	"\x04fork\x18\xb0\t \x01(\v2\x14.weir.v1.ForkRequestR\x04fork\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -5419,7 +5574,18 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"P\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb3\x01\n" +
+	"\vForkRequest\x12\x10\n" +
+	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
+	"\x04step\x18\x02 \x01(\tR\x04step\x12\x0e\n" +
+	"\x02at\x18\x03 \x01(\x04R\x02at\x121\n" +
+	"\n" +
+	"skip_steps\x18\x04 \x03(\v2\x12.weir.v1.StepRangeR\tskipSteps\x12!\n" +
+	"\fskip_records\x18\x05 \x03(\x04R\vskipRecords\x12\x18\n" +
+	"\apublish\x18\x06 \x01(\bR\apublish\"5\n" +
+	"\tStepRange\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
+	"\x04last\x18\x02 \x01(\x04R\x04last\"P\n" +
 	"\x11SubmitRunResponse\x12\x1e\n" +
 	"\x03run\x18\x01 \x01(\v2\f.weir.v1.RunR\x03run\x12\x1b\n" +
 	"\bwarnings\x18\x96\x01 \x03(\tR\bwarnings\"!\n" +
@@ -5960,617 +6126,621 @@ func file_weir_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_weir_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 84)
+var file_weir_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
 var file_weir_v1_control_proto_goTypes = []any{
 	(DeploymentAction)(0),                // 0: weir.v1.DeploymentAction
 	(ScheduleAction)(0),                  // 1: weir.v1.ScheduleAction
 	(*LeaderHint)(nil),                   // 2: weir.v1.LeaderHint
 	(*SubmitRunRequest)(nil),             // 3: weir.v1.SubmitRunRequest
-	(*SubmitRunResponse)(nil),            // 4: weir.v1.SubmitRunResponse
-	(*GetRunRequest)(nil),                // 5: weir.v1.GetRunRequest
-	(*GetRunResponse)(nil),               // 6: weir.v1.GetRunResponse
-	(*ListRunsRequest)(nil),              // 7: weir.v1.ListRunsRequest
-	(*ListRunsResponse)(nil),             // 8: weir.v1.ListRunsResponse
-	(*WatchRunRequest)(nil),              // 9: weir.v1.WatchRunRequest
-	(*WatchRunResponse)(nil),             // 10: weir.v1.WatchRunResponse
-	(*CancelRunRequest)(nil),             // 11: weir.v1.CancelRunRequest
-	(*CancelRunResponse)(nil),            // 12: weir.v1.CancelRunResponse
-	(*RetryRunRequest)(nil),              // 13: weir.v1.RetryRunRequest
-	(*RetryRunResponse)(nil),             // 14: weir.v1.RetryRunResponse
-	(*ScaleRunRequest)(nil),              // 15: weir.v1.ScaleRunRequest
-	(*ScaleRunResponse)(nil),             // 16: weir.v1.ScaleRunResponse
-	(*LabelRunRequest)(nil),              // 17: weir.v1.LabelRunRequest
-	(*LabelRunResponse)(nil),             // 18: weir.v1.LabelRunResponse
-	(*ReadLogsRequest)(nil),              // 19: weir.v1.ReadLogsRequest
-	(*LogLine)(nil),                      // 20: weir.v1.LogLine
-	(*ReadLogsResponse)(nil),             // 21: weir.v1.ReadLogsResponse
-	(*ReadFileRequest)(nil),              // 22: weir.v1.ReadFileRequest
-	(*ReadFileResponse)(nil),             // 23: weir.v1.ReadFileResponse
-	(*ListCheckpointsRequest)(nil),       // 24: weir.v1.ListCheckpointsRequest
-	(*ListCheckpointsResponse)(nil),      // 25: weir.v1.ListCheckpointsResponse
-	(*ListModelsRequest)(nil),            // 26: weir.v1.ListModelsRequest
-	(*ListModelsResponse)(nil),           // 27: weir.v1.ListModelsResponse
-	(*ModelSummary)(nil),                 // 28: weir.v1.ModelSummary
-	(*ListDeploymentsRequest)(nil),       // 29: weir.v1.ListDeploymentsRequest
-	(*ListDeploymentsResponse)(nil),      // 30: weir.v1.ListDeploymentsResponse
-	(*DeleteDeploymentRequest)(nil),      // 31: weir.v1.DeleteDeploymentRequest
-	(*DeleteDeploymentResponse)(nil),     // 32: weir.v1.DeleteDeploymentResponse
-	(*DeployRequest)(nil),                // 33: weir.v1.DeployRequest
-	(*DeployResponse)(nil),               // 34: weir.v1.DeployResponse
-	(*ChangeDeploymentRequest)(nil),      // 35: weir.v1.ChangeDeploymentRequest
-	(*ChangeDeploymentResponse)(nil),     // 36: weir.v1.ChangeDeploymentResponse
-	(*ShowDeploymentRequest)(nil),        // 37: weir.v1.ShowDeploymentRequest
-	(*ShowDeploymentResponse)(nil),       // 38: weir.v1.ShowDeploymentResponse
-	(*VersionFigures)(nil),               // 39: weir.v1.VersionFigures
-	(*ListNodesRequest)(nil),             // 40: weir.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),            // 41: weir.v1.ListNodesResponse
-	(*GetClusterRequest)(nil),            // 42: weir.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),           // 43: weir.v1.GetClusterResponse
-	(*JoinClusterRequest)(nil),           // 44: weir.v1.JoinClusterRequest
-	(*JoinClusterResponse)(nil),          // 45: weir.v1.JoinClusterResponse
-	(*RemoveCoordinatorRequest)(nil),     // 46: weir.v1.RemoveCoordinatorRequest
-	(*RemoveCoordinatorResponse)(nil),    // 47: weir.v1.RemoveCoordinatorResponse
-	(*AddVersionRequest)(nil),            // 48: weir.v1.AddVersionRequest
-	(*AddVersionResponse)(nil),           // 49: weir.v1.AddVersionResponse
-	(*ListVersionsRequest)(nil),          // 50: weir.v1.ListVersionsRequest
-	(*ListVersionsResponse)(nil),         // 51: weir.v1.ListVersionsResponse
-	(*RemoveVersionRequest)(nil),         // 52: weir.v1.RemoveVersionRequest
-	(*RemoveVersionResponse)(nil),        // 53: weir.v1.RemoveVersionResponse
-	(*SetAliasRequest)(nil),              // 54: weir.v1.SetAliasRequest
-	(*SetAliasResponse)(nil),             // 55: weir.v1.SetAliasResponse
-	(*Schedule)(nil),                     // 56: weir.v1.Schedule
-	(*EarlierTriggers)(nil),              // 57: weir.v1.EarlierTriggers
-	(*Start)(nil),                        // 58: weir.v1.Start
-	(*Firing)(nil),                       // 59: weir.v1.Firing
-	(*PutScheduleRequest)(nil),           // 60: weir.v1.PutScheduleRequest
-	(*PutScheduleResponse)(nil),          // 61: weir.v1.PutScheduleResponse
-	(*ListSchedulesRequest)(nil),         // 62: weir.v1.ListSchedulesRequest
-	(*ListSchedulesResponse)(nil),        // 63: weir.v1.ListSchedulesResponse
-	(*ChangeScheduleRequest)(nil),        // 64: weir.v1.ChangeScheduleRequest
-	(*ChangeScheduleResponse)(nil),       // 65: weir.v1.ChangeScheduleResponse
-	(*LocateFilesRequest)(nil),           // 66: weir.v1.LocateFilesRequest
-	(*LocateFilesResponse)(nil),          // 67: weir.v1.LocateFilesResponse
-	(*StoreObjectsRequest)(nil),          // 68: weir.v1.StoreObjectsRequest
-	(*JoinedObject)(nil),                 // 69: weir.v1.JoinedObject
-	(*StoreObjectsResponse)(nil),         // 70: weir.v1.StoreObjectsResponse
-	(*FindObjectsRequest)(nil),           // 71: weir.v1.FindObjectsRequest
-	(*FindObjectsResponse)(nil),          // 72: weir.v1.FindObjectsResponse
-	(*ShowStoreRequest)(nil),             // 73: weir.v1.ShowStoreRequest
-	(*ShowStoreResponse)(nil),            // 74: weir.v1.ShowStoreResponse
-	(*StoreShare)(nil),                   // 75: weir.v1.StoreShare
-	(*StoredObject)(nil),                 // 76: weir.v1.StoredObject
-	(*PruneStoreRequest)(nil),            // 77: weir.v1.PruneStoreRequest
-	(*PruneStoreResponse)(nil),           // 78: weir.v1.PruneStoreResponse
-	nil,                                  // 79: weir.v1.SubmitRunRequest.InputsEntry
-	nil,                                  // 80: weir.v1.SubmitRunRequest.WorkflowsEntry
-	nil,                                  // 81: weir.v1.SubmitRunRequest.TagsEntry
-	nil,                                  // 82: weir.v1.SubmitRunRequest.SettingsEntry
-	nil,                                  // 83: weir.v1.RetryRunRequest.InputsEntry
-	nil,                                  // 84: weir.v1.RetryRunRequest.SettingsEntry
-	nil,                                  // 85: weir.v1.LabelRunRequest.TagsEntry
-	(*InputFile)(nil),                    // 86: weir.v1.InputFile
-	(*Fault)(nil),                        // 87: weir.v1.Fault
-	(*CodeFolder)(nil),                   // 88: weir.v1.CodeFolder
-	(Priority)(0),                        // 89: weir.v1.Priority
-	(*JobTerms)(nil),                     // 90: weir.v1.JobTerms
-	(*Run)(nil),                          // 91: weir.v1.Run
-	(*Progress)(nil),                     // 92: weir.v1.Progress
-	(*LoggedFile)(nil),                   // 93: weir.v1.LoggedFile
-	(*RunSummary)(nil),                   // 94: weir.v1.RunSummary
-	(*timestamppb.Timestamp)(nil),        // 95: google.protobuf.Timestamp
-	(*Checkpoint)(nil),                   // 96: weir.v1.Checkpoint
-	(*ModelVersion)(nil),                 // 97: weir.v1.ModelVersion
-	(*Deployment)(nil),                   // 98: weir.v1.Deployment
-	(*TrialStatus)(nil),                  // 99: weir.v1.TrialStatus
-	(*LiveFeedback)(nil),                 // 100: weir.v1.LiveFeedback
-	(*LabelStatus)(nil),                  // 101: weir.v1.LabelStatus
-	(*Rejection)(nil),                    // 102: weir.v1.Rejection
-	(*Node)(nil),                         // 103: weir.v1.Node
-	(*Coordinator)(nil),                  // 104: weir.v1.Coordinator
-	(*NamedVersion)(nil),                 // 105: weir.v1.NamedVersion
-	(RunState)(0),                        // 106: weir.v1.RunState
-	(*ScheduleAuthority)(nil),            // 107: weir.v1.ScheduleAuthority
-	(*Backfill)(nil),                     // 108: weir.v1.Backfill
-	(*Subscription)(nil),                 // 109: weir.v1.Subscription
-	(*NameUse)(nil),                      // 110: weir.v1.NameUse
-	(*Drop)(nil),                         // 111: weir.v1.Drop
-	(*LogicalTime)(nil),                  // 112: weir.v1.LogicalTime
-	(*Content)(nil),                      // 113: weir.v1.Content
-	(*TeamStoreUsage)(nil),               // 114: weir.v1.TeamStoreUsage
-	(*FindNeedsRequest)(nil),             // 115: weir.v1.FindNeedsRequest
-	(*GetOverviewRequest)(nil),           // 116: weir.v1.GetOverviewRequest
-	(*ReadFilterRequest)(nil),            // 117: weir.v1.ReadFilterRequest
-	(*ListApprovalsRequest)(nil),         // 118: weir.v1.ListApprovalsRequest
-	(*DecideApprovalRequest)(nil),        // 119: weir.v1.DecideApprovalRequest
-	(*GetProfileRequest)(nil),            // 120: weir.v1.GetProfileRequest
-	(*ListSegmentsRequest)(nil),          // 121: weir.v1.ListSegmentsRequest
-	(*EndStreamRequest)(nil),             // 122: weir.v1.EndStreamRequest
-	(*PlanFaultsRequest)(nil),            // 123: weir.v1.PlanFaultsRequest
-	(*ShowTimesRequest)(nil),             // 124: weir.v1.ShowTimesRequest
-	(*GetRunUsageRequest)(nil),           // 125: weir.v1.GetRunUsageRequest
-	(*GetNodeUsageRequest)(nil),          // 126: weir.v1.GetNodeUsageRequest
-	(*GetQueueUsageRequest)(nil),         // 127: weir.v1.GetQueueUsageRequest
-	(*ListDeploymentAlertsRequest)(nil),  // 128: weir.v1.ListDeploymentAlertsRequest
-	(*DismissAlertsRequest)(nil),         // 129: weir.v1.DismissAlertsRequest
-	(*SubmitJobRequest)(nil),             // 130: weir.v1.SubmitJobRequest
-	(*ListJobsRequest)(nil),              // 131: weir.v1.ListJobsRequest
-	(*ChangeJobsRequest)(nil),            // 132: weir.v1.ChangeJobsRequest
-	(*WatchJobRequest)(nil),              // 133: weir.v1.WatchJobRequest
-	(*ExplainRunRequest)(nil),            // 134: weir.v1.ExplainRunRequest
-	(*ReadLogLinesRequest)(nil),          // 135: weir.v1.ReadLogLinesRequest
-	(*SearchLogRequest)(nil),             // 136: weir.v1.SearchLogRequest
-	(*PreviewTableRequest)(nil),          // 137: weir.v1.PreviewTableRequest
-	(*ReadStepRequest)(nil),              // 138: weir.v1.ReadStepRequest
-	(*ListPointsRequest)(nil),            // 139: weir.v1.ListPointsRequest
-	(*ListLoopItemsRequest)(nil),         // 140: weir.v1.ListLoopItemsRequest
-	(*ReadEventsRequest)(nil),            // 141: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),            // 142: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),           // 143: weir.v1.CompareRunsRequest
-	(*GetReportRequest)(nil),             // 144: weir.v1.GetReportRequest
-	(*ListLoadRequest)(nil),              // 145: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),           // 146: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),         // 147: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),               // 148: weir.v1.PredictRequest
-	(*CallEndpointRequest)(nil),          // 149: weir.v1.CallEndpointRequest
-	(*ListQueueRequest)(nil),             // 150: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),            // 151: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),      // 152: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),           // 153: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),             // 154: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),           // 155: weir.v1.UndrainNodeRequest
-	(*RemoveNodeRequest)(nil),            // 156: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),       // 157: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),             // 158: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),        // 159: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),           // 160: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),            // 161: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),       // 162: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),    // 163: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),          // 164: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),             // 165: weir.v1.ShareNameRequest
-	(*StartBackfillRequest)(nil),         // 166: weir.v1.StartBackfillRequest
-	(*CancelBackfillRequest)(nil),        // 167: weir.v1.CancelBackfillRequest
-	(*ListIntervalsRequest)(nil),         // 168: weir.v1.ListIntervalsRequest
-	(*CheckWorkflowRequest)(nil),         // 169: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),           // 170: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),       // 171: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),             // 172: weir.v1.RemoveRunRequest
-	(*SetStoreQuotaRequest)(nil),         // 173: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),          // 174: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),           // 175: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),              // 176: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),             // 177: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),           // 178: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 179: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),           // 180: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),             // 181: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),            // 182: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),          // 183: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),                // 184: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),          // 185: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),         // 186: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),          // 187: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),             // 188: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),                 // 189: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),             // 190: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),           // 191: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),          // 192: weir.v1.RemoveSecretRequest
-	(*PutDestinationRequest)(nil),        // 193: weir.v1.PutDestinationRequest
-	(*ListDestinationsRequest)(nil),      // 194: weir.v1.ListDestinationsRequest
-	(*RemoveDestinationRequest)(nil),     // 195: weir.v1.RemoveDestinationRequest
-	(*TestDestinationRequest)(nil),       // 196: weir.v1.TestDestinationRequest
-	(*ListNotificationsRequest)(nil),     // 197: weir.v1.ListNotificationsRequest
-	(*BackUpRequest)(nil),                // 198: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),            // 199: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),          // 200: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),           // 201: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),        // 202: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),       // 203: weir.v1.DecideApprovalResponse
-	(*GetProfileResponse)(nil),           // 204: weir.v1.GetProfileResponse
-	(*ListSegmentsResponse)(nil),         // 205: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),            // 206: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),           // 207: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),            // 208: weir.v1.ShowTimesResponse
-	(*GetRunUsageResponse)(nil),          // 209: weir.v1.GetRunUsageResponse
-	(*GetNodeUsageResponse)(nil),         // 210: weir.v1.GetNodeUsageResponse
-	(*GetQueueUsageResponse)(nil),        // 211: weir.v1.GetQueueUsageResponse
-	(*ListDeploymentAlertsResponse)(nil), // 212: weir.v1.ListDeploymentAlertsResponse
-	(*DismissAlertsResponse)(nil),        // 213: weir.v1.DismissAlertsResponse
-	(*SubmitJobResponse)(nil),            // 214: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),             // 215: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),           // 216: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),             // 217: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),           // 218: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),         // 219: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),            // 220: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),         // 221: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),             // 222: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),           // 223: weir.v1.ListPointsResponse
-	(*ListLoopItemsResponse)(nil),        // 224: weir.v1.ListLoopItemsResponse
-	(*ReadEventsResponse)(nil),           // 225: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),           // 226: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),          // 227: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),            // 228: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),             // 229: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),          // 230: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),        // 231: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),              // 232: weir.v1.PredictResponse
-	(*CallEndpointResponse)(nil),         // 233: weir.v1.CallEndpointResponse
-	(*ListQueueResponse)(nil),            // 234: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),           // 235: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),     // 236: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),          // 237: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),            // 238: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 239: weir.v1.UndrainNodeResponse
-	(*RemoveNodeResponse)(nil),           // 240: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),      // 241: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),            // 242: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),       // 243: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),          // 244: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),           // 245: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),      // 246: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil),   // 247: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),         // 248: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),            // 249: weir.v1.ShareNameResponse
-	(*StartBackfillResponse)(nil),        // 250: weir.v1.StartBackfillResponse
-	(*CancelBackfillResponse)(nil),       // 251: weir.v1.CancelBackfillResponse
-	(*ListIntervalsResponse)(nil),        // 252: weir.v1.ListIntervalsResponse
-	(*CheckWorkflowResponse)(nil),        // 253: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),          // 254: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),      // 255: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),            // 256: weir.v1.RemoveRunResponse
-	(*SetStoreQuotaResponse)(nil),        // 257: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),         // 258: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),          // 259: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),             // 260: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),            // 261: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),          // 262: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 263: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),          // 264: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),            // 265: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),           // 266: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),         // 267: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),               // 268: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),         // 269: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),        // 270: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),         // 271: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),            // 272: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),                // 273: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),            // 274: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),          // 275: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),         // 276: weir.v1.RemoveSecretResponse
-	(*PutDestinationResponse)(nil),       // 277: weir.v1.PutDestinationResponse
-	(*ListDestinationsResponse)(nil),     // 278: weir.v1.ListDestinationsResponse
-	(*RemoveDestinationResponse)(nil),    // 279: weir.v1.RemoveDestinationResponse
-	(*TestDestinationResponse)(nil),      // 280: weir.v1.TestDestinationResponse
-	(*ListNotificationsResponse)(nil),    // 281: weir.v1.ListNotificationsResponse
-	(*BackUpResponse)(nil),               // 282: weir.v1.BackUpResponse
+	(*ForkRequest)(nil),                  // 4: weir.v1.ForkRequest
+	(*StepRange)(nil),                    // 5: weir.v1.StepRange
+	(*SubmitRunResponse)(nil),            // 6: weir.v1.SubmitRunResponse
+	(*GetRunRequest)(nil),                // 7: weir.v1.GetRunRequest
+	(*GetRunResponse)(nil),               // 8: weir.v1.GetRunResponse
+	(*ListRunsRequest)(nil),              // 9: weir.v1.ListRunsRequest
+	(*ListRunsResponse)(nil),             // 10: weir.v1.ListRunsResponse
+	(*WatchRunRequest)(nil),              // 11: weir.v1.WatchRunRequest
+	(*WatchRunResponse)(nil),             // 12: weir.v1.WatchRunResponse
+	(*CancelRunRequest)(nil),             // 13: weir.v1.CancelRunRequest
+	(*CancelRunResponse)(nil),            // 14: weir.v1.CancelRunResponse
+	(*RetryRunRequest)(nil),              // 15: weir.v1.RetryRunRequest
+	(*RetryRunResponse)(nil),             // 16: weir.v1.RetryRunResponse
+	(*ScaleRunRequest)(nil),              // 17: weir.v1.ScaleRunRequest
+	(*ScaleRunResponse)(nil),             // 18: weir.v1.ScaleRunResponse
+	(*LabelRunRequest)(nil),              // 19: weir.v1.LabelRunRequest
+	(*LabelRunResponse)(nil),             // 20: weir.v1.LabelRunResponse
+	(*ReadLogsRequest)(nil),              // 21: weir.v1.ReadLogsRequest
+	(*LogLine)(nil),                      // 22: weir.v1.LogLine
+	(*ReadLogsResponse)(nil),             // 23: weir.v1.ReadLogsResponse
+	(*ReadFileRequest)(nil),              // 24: weir.v1.ReadFileRequest
+	(*ReadFileResponse)(nil),             // 25: weir.v1.ReadFileResponse
+	(*ListCheckpointsRequest)(nil),       // 26: weir.v1.ListCheckpointsRequest
+	(*ListCheckpointsResponse)(nil),      // 27: weir.v1.ListCheckpointsResponse
+	(*ListModelsRequest)(nil),            // 28: weir.v1.ListModelsRequest
+	(*ListModelsResponse)(nil),           // 29: weir.v1.ListModelsResponse
+	(*ModelSummary)(nil),                 // 30: weir.v1.ModelSummary
+	(*ListDeploymentsRequest)(nil),       // 31: weir.v1.ListDeploymentsRequest
+	(*ListDeploymentsResponse)(nil),      // 32: weir.v1.ListDeploymentsResponse
+	(*DeleteDeploymentRequest)(nil),      // 33: weir.v1.DeleteDeploymentRequest
+	(*DeleteDeploymentResponse)(nil),     // 34: weir.v1.DeleteDeploymentResponse
+	(*DeployRequest)(nil),                // 35: weir.v1.DeployRequest
+	(*DeployResponse)(nil),               // 36: weir.v1.DeployResponse
+	(*ChangeDeploymentRequest)(nil),      // 37: weir.v1.ChangeDeploymentRequest
+	(*ChangeDeploymentResponse)(nil),     // 38: weir.v1.ChangeDeploymentResponse
+	(*ShowDeploymentRequest)(nil),        // 39: weir.v1.ShowDeploymentRequest
+	(*ShowDeploymentResponse)(nil),       // 40: weir.v1.ShowDeploymentResponse
+	(*VersionFigures)(nil),               // 41: weir.v1.VersionFigures
+	(*ListNodesRequest)(nil),             // 42: weir.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),            // 43: weir.v1.ListNodesResponse
+	(*GetClusterRequest)(nil),            // 44: weir.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),           // 45: weir.v1.GetClusterResponse
+	(*JoinClusterRequest)(nil),           // 46: weir.v1.JoinClusterRequest
+	(*JoinClusterResponse)(nil),          // 47: weir.v1.JoinClusterResponse
+	(*RemoveCoordinatorRequest)(nil),     // 48: weir.v1.RemoveCoordinatorRequest
+	(*RemoveCoordinatorResponse)(nil),    // 49: weir.v1.RemoveCoordinatorResponse
+	(*AddVersionRequest)(nil),            // 50: weir.v1.AddVersionRequest
+	(*AddVersionResponse)(nil),           // 51: weir.v1.AddVersionResponse
+	(*ListVersionsRequest)(nil),          // 52: weir.v1.ListVersionsRequest
+	(*ListVersionsResponse)(nil),         // 53: weir.v1.ListVersionsResponse
+	(*RemoveVersionRequest)(nil),         // 54: weir.v1.RemoveVersionRequest
+	(*RemoveVersionResponse)(nil),        // 55: weir.v1.RemoveVersionResponse
+	(*SetAliasRequest)(nil),              // 56: weir.v1.SetAliasRequest
+	(*SetAliasResponse)(nil),             // 57: weir.v1.SetAliasResponse
+	(*Schedule)(nil),                     // 58: weir.v1.Schedule
+	(*EarlierTriggers)(nil),              // 59: weir.v1.EarlierTriggers
+	(*Start)(nil),                        // 60: weir.v1.Start
+	(*Firing)(nil),                       // 61: weir.v1.Firing
+	(*PutScheduleRequest)(nil),           // 62: weir.v1.PutScheduleRequest
+	(*PutScheduleResponse)(nil),          // 63: weir.v1.PutScheduleResponse
+	(*ListSchedulesRequest)(nil),         // 64: weir.v1.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),        // 65: weir.v1.ListSchedulesResponse
+	(*ChangeScheduleRequest)(nil),        // 66: weir.v1.ChangeScheduleRequest
+	(*ChangeScheduleResponse)(nil),       // 67: weir.v1.ChangeScheduleResponse
+	(*LocateFilesRequest)(nil),           // 68: weir.v1.LocateFilesRequest
+	(*LocateFilesResponse)(nil),          // 69: weir.v1.LocateFilesResponse
+	(*StoreObjectsRequest)(nil),          // 70: weir.v1.StoreObjectsRequest
+	(*JoinedObject)(nil),                 // 71: weir.v1.JoinedObject
+	(*StoreObjectsResponse)(nil),         // 72: weir.v1.StoreObjectsResponse
+	(*FindObjectsRequest)(nil),           // 73: weir.v1.FindObjectsRequest
+	(*FindObjectsResponse)(nil),          // 74: weir.v1.FindObjectsResponse
+	(*ShowStoreRequest)(nil),             // 75: weir.v1.ShowStoreRequest
+	(*ShowStoreResponse)(nil),            // 76: weir.v1.ShowStoreResponse
+	(*StoreShare)(nil),                   // 77: weir.v1.StoreShare
+	(*StoredObject)(nil),                 // 78: weir.v1.StoredObject
+	(*PruneStoreRequest)(nil),            // 79: weir.v1.PruneStoreRequest
+	(*PruneStoreResponse)(nil),           // 80: weir.v1.PruneStoreResponse
+	nil,                                  // 81: weir.v1.SubmitRunRequest.InputsEntry
+	nil,                                  // 82: weir.v1.SubmitRunRequest.WorkflowsEntry
+	nil,                                  // 83: weir.v1.SubmitRunRequest.TagsEntry
+	nil,                                  // 84: weir.v1.SubmitRunRequest.SettingsEntry
+	nil,                                  // 85: weir.v1.RetryRunRequest.InputsEntry
+	nil,                                  // 86: weir.v1.RetryRunRequest.SettingsEntry
+	nil,                                  // 87: weir.v1.LabelRunRequest.TagsEntry
+	(*InputFile)(nil),                    // 88: weir.v1.InputFile
+	(*Fault)(nil),                        // 89: weir.v1.Fault
+	(*CodeFolder)(nil),                   // 90: weir.v1.CodeFolder
+	(Priority)(0),                        // 91: weir.v1.Priority
+	(*JobTerms)(nil),                     // 92: weir.v1.JobTerms
+	(*Run)(nil),                          // 93: weir.v1.Run
+	(*Progress)(nil),                     // 94: weir.v1.Progress
+	(*LoggedFile)(nil),                   // 95: weir.v1.LoggedFile
+	(*RunSummary)(nil),                   // 96: weir.v1.RunSummary
+	(*timestamppb.Timestamp)(nil),        // 97: google.protobuf.Timestamp
+	(*Checkpoint)(nil),                   // 98: weir.v1.Checkpoint
+	(*ModelVersion)(nil),                 // 99: weir.v1.ModelVersion
+	(*Deployment)(nil),                   // 100: weir.v1.Deployment
+	(*TrialStatus)(nil),                  // 101: weir.v1.TrialStatus
+	(*LiveFeedback)(nil),                 // 102: weir.v1.LiveFeedback
+	(*LabelStatus)(nil),                  // 103: weir.v1.LabelStatus
+	(*Rejection)(nil),                    // 104: weir.v1.Rejection
+	(*Node)(nil),                         // 105: weir.v1.Node
+	(*Coordinator)(nil),                  // 106: weir.v1.Coordinator
+	(*NamedVersion)(nil),                 // 107: weir.v1.NamedVersion
+	(RunState)(0),                        // 108: weir.v1.RunState
+	(*ScheduleAuthority)(nil),            // 109: weir.v1.ScheduleAuthority
+	(*Backfill)(nil),                     // 110: weir.v1.Backfill
+	(*Subscription)(nil),                 // 111: weir.v1.Subscription
+	(*NameUse)(nil),                      // 112: weir.v1.NameUse
+	(*Drop)(nil),                         // 113: weir.v1.Drop
+	(*LogicalTime)(nil),                  // 114: weir.v1.LogicalTime
+	(*Content)(nil),                      // 115: weir.v1.Content
+	(*TeamStoreUsage)(nil),               // 116: weir.v1.TeamStoreUsage
+	(*FindNeedsRequest)(nil),             // 117: weir.v1.FindNeedsRequest
+	(*GetOverviewRequest)(nil),           // 118: weir.v1.GetOverviewRequest
+	(*ReadFilterRequest)(nil),            // 119: weir.v1.ReadFilterRequest
+	(*ListApprovalsRequest)(nil),         // 120: weir.v1.ListApprovalsRequest
+	(*DecideApprovalRequest)(nil),        // 121: weir.v1.DecideApprovalRequest
+	(*GetProfileRequest)(nil),            // 122: weir.v1.GetProfileRequest
+	(*ListSegmentsRequest)(nil),          // 123: weir.v1.ListSegmentsRequest
+	(*EndStreamRequest)(nil),             // 124: weir.v1.EndStreamRequest
+	(*PlanFaultsRequest)(nil),            // 125: weir.v1.PlanFaultsRequest
+	(*ShowTimesRequest)(nil),             // 126: weir.v1.ShowTimesRequest
+	(*GetRunUsageRequest)(nil),           // 127: weir.v1.GetRunUsageRequest
+	(*GetNodeUsageRequest)(nil),          // 128: weir.v1.GetNodeUsageRequest
+	(*GetQueueUsageRequest)(nil),         // 129: weir.v1.GetQueueUsageRequest
+	(*ListDeploymentAlertsRequest)(nil),  // 130: weir.v1.ListDeploymentAlertsRequest
+	(*DismissAlertsRequest)(nil),         // 131: weir.v1.DismissAlertsRequest
+	(*SubmitJobRequest)(nil),             // 132: weir.v1.SubmitJobRequest
+	(*ListJobsRequest)(nil),              // 133: weir.v1.ListJobsRequest
+	(*ChangeJobsRequest)(nil),            // 134: weir.v1.ChangeJobsRequest
+	(*WatchJobRequest)(nil),              // 135: weir.v1.WatchJobRequest
+	(*ExplainRunRequest)(nil),            // 136: weir.v1.ExplainRunRequest
+	(*ReadLogLinesRequest)(nil),          // 137: weir.v1.ReadLogLinesRequest
+	(*SearchLogRequest)(nil),             // 138: weir.v1.SearchLogRequest
+	(*PreviewTableRequest)(nil),          // 139: weir.v1.PreviewTableRequest
+	(*ReadStepRequest)(nil),              // 140: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),            // 141: weir.v1.ListPointsRequest
+	(*ListLoopItemsRequest)(nil),         // 142: weir.v1.ListLoopItemsRequest
+	(*ReadEventsRequest)(nil),            // 143: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),            // 144: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),           // 145: weir.v1.CompareRunsRequest
+	(*GetReportRequest)(nil),             // 146: weir.v1.GetReportRequest
+	(*ListLoadRequest)(nil),              // 147: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),           // 148: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),         // 149: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),               // 150: weir.v1.PredictRequest
+	(*CallEndpointRequest)(nil),          // 151: weir.v1.CallEndpointRequest
+	(*ListQueueRequest)(nil),             // 152: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),            // 153: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),      // 154: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),           // 155: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),             // 156: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),           // 157: weir.v1.UndrainNodeRequest
+	(*RemoveNodeRequest)(nil),            // 158: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),       // 159: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),             // 160: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),        // 161: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),           // 162: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),            // 163: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),       // 164: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),    // 165: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),          // 166: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),             // 167: weir.v1.ShareNameRequest
+	(*StartBackfillRequest)(nil),         // 168: weir.v1.StartBackfillRequest
+	(*CancelBackfillRequest)(nil),        // 169: weir.v1.CancelBackfillRequest
+	(*ListIntervalsRequest)(nil),         // 170: weir.v1.ListIntervalsRequest
+	(*CheckWorkflowRequest)(nil),         // 171: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),           // 172: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),       // 173: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),             // 174: weir.v1.RemoveRunRequest
+	(*SetStoreQuotaRequest)(nil),         // 175: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),          // 176: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),           // 177: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),              // 178: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),             // 179: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),           // 180: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 181: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),           // 182: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),             // 183: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),            // 184: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),          // 185: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),                // 186: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),          // 187: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),         // 188: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),          // 189: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),             // 190: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),                 // 191: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),             // 192: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),           // 193: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),          // 194: weir.v1.RemoveSecretRequest
+	(*PutDestinationRequest)(nil),        // 195: weir.v1.PutDestinationRequest
+	(*ListDestinationsRequest)(nil),      // 196: weir.v1.ListDestinationsRequest
+	(*RemoveDestinationRequest)(nil),     // 197: weir.v1.RemoveDestinationRequest
+	(*TestDestinationRequest)(nil),       // 198: weir.v1.TestDestinationRequest
+	(*ListNotificationsRequest)(nil),     // 199: weir.v1.ListNotificationsRequest
+	(*BackUpRequest)(nil),                // 200: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),            // 201: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),          // 202: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),           // 203: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),        // 204: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),       // 205: weir.v1.DecideApprovalResponse
+	(*GetProfileResponse)(nil),           // 206: weir.v1.GetProfileResponse
+	(*ListSegmentsResponse)(nil),         // 207: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),            // 208: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),           // 209: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),            // 210: weir.v1.ShowTimesResponse
+	(*GetRunUsageResponse)(nil),          // 211: weir.v1.GetRunUsageResponse
+	(*GetNodeUsageResponse)(nil),         // 212: weir.v1.GetNodeUsageResponse
+	(*GetQueueUsageResponse)(nil),        // 213: weir.v1.GetQueueUsageResponse
+	(*ListDeploymentAlertsResponse)(nil), // 214: weir.v1.ListDeploymentAlertsResponse
+	(*DismissAlertsResponse)(nil),        // 215: weir.v1.DismissAlertsResponse
+	(*SubmitJobResponse)(nil),            // 216: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),             // 217: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),           // 218: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),             // 219: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),           // 220: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),         // 221: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),            // 222: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),         // 223: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),             // 224: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),           // 225: weir.v1.ListPointsResponse
+	(*ListLoopItemsResponse)(nil),        // 226: weir.v1.ListLoopItemsResponse
+	(*ReadEventsResponse)(nil),           // 227: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),           // 228: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),          // 229: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),            // 230: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),             // 231: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),          // 232: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),        // 233: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),              // 234: weir.v1.PredictResponse
+	(*CallEndpointResponse)(nil),         // 235: weir.v1.CallEndpointResponse
+	(*ListQueueResponse)(nil),            // 236: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),           // 237: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),     // 238: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),          // 239: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),            // 240: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 241: weir.v1.UndrainNodeResponse
+	(*RemoveNodeResponse)(nil),           // 242: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),      // 243: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),            // 244: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),       // 245: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),          // 246: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),           // 247: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),      // 248: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil),   // 249: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),         // 250: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),            // 251: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),        // 252: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),       // 253: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),        // 254: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),        // 255: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),          // 256: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),      // 257: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),            // 258: weir.v1.RemoveRunResponse
+	(*SetStoreQuotaResponse)(nil),        // 259: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),         // 260: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),          // 261: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),             // 262: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),            // 263: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),          // 264: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 265: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),          // 266: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),            // 267: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),           // 268: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),         // 269: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),               // 270: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),         // 271: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),        // 272: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),         // 273: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),            // 274: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),                // 275: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),            // 276: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),          // 277: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),         // 278: weir.v1.RemoveSecretResponse
+	(*PutDestinationResponse)(nil),       // 279: weir.v1.PutDestinationResponse
+	(*ListDestinationsResponse)(nil),     // 280: weir.v1.ListDestinationsResponse
+	(*RemoveDestinationResponse)(nil),    // 281: weir.v1.RemoveDestinationResponse
+	(*TestDestinationResponse)(nil),      // 282: weir.v1.TestDestinationResponse
+	(*ListNotificationsResponse)(nil),    // 283: weir.v1.ListNotificationsResponse
+	(*BackUpResponse)(nil),               // 284: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
-	79,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
-	86,  // 1: weir.v1.SubmitRunRequest.files:type_name -> weir.v1.InputFile
-	87,  // 2: weir.v1.SubmitRunRequest.faults:type_name -> weir.v1.Fault
-	80,  // 3: weir.v1.SubmitRunRequest.workflows:type_name -> weir.v1.SubmitRunRequest.WorkflowsEntry
-	81,  // 4: weir.v1.SubmitRunRequest.tags:type_name -> weir.v1.SubmitRunRequest.TagsEntry
-	88,  // 5: weir.v1.SubmitRunRequest.code:type_name -> weir.v1.CodeFolder
-	82,  // 6: weir.v1.SubmitRunRequest.settings:type_name -> weir.v1.SubmitRunRequest.SettingsEntry
-	89,  // 7: weir.v1.SubmitRunRequest.priority:type_name -> weir.v1.Priority
-	90,  // 8: weir.v1.SubmitRunRequest.terms:type_name -> weir.v1.JobTerms
-	91,  // 9: weir.v1.SubmitRunResponse.run:type_name -> weir.v1.Run
-	91,  // 10: weir.v1.GetRunResponse.run:type_name -> weir.v1.Run
-	92,  // 11: weir.v1.GetRunResponse.progress:type_name -> weir.v1.Progress
-	93,  // 12: weir.v1.GetRunResponse.files:type_name -> weir.v1.LoggedFile
-	91,  // 13: weir.v1.ListRunsResponse.runs:type_name -> weir.v1.Run
-	94,  // 14: weir.v1.ListRunsResponse.summaries:type_name -> weir.v1.RunSummary
-	91,  // 15: weir.v1.WatchRunResponse.run:type_name -> weir.v1.Run
-	92,  // 16: weir.v1.WatchRunResponse.progress:type_name -> weir.v1.Progress
-	91,  // 17: weir.v1.CancelRunResponse.run:type_name -> weir.v1.Run
-	83,  // 18: weir.v1.RetryRunRequest.inputs:type_name -> weir.v1.RetryRunRequest.InputsEntry
-	86,  // 19: weir.v1.RetryRunRequest.files:type_name -> weir.v1.InputFile
-	84,  // 20: weir.v1.RetryRunRequest.settings:type_name -> weir.v1.RetryRunRequest.SettingsEntry
-	91,  // 21: weir.v1.RetryRunResponse.run:type_name -> weir.v1.Run
-	91,  // 22: weir.v1.ScaleRunResponse.run:type_name -> weir.v1.Run
-	85,  // 23: weir.v1.LabelRunRequest.tags:type_name -> weir.v1.LabelRunRequest.TagsEntry
-	94,  // 24: weir.v1.LabelRunResponse.run:type_name -> weir.v1.RunSummary
-	95,  // 25: weir.v1.LogLine.time:type_name -> google.protobuf.Timestamp
-	20,  // 26: weir.v1.ReadLogsResponse.lines:type_name -> weir.v1.LogLine
-	95,  // 27: weir.v1.ReadFileRequest.since:type_name -> google.protobuf.Timestamp
-	96,  // 28: weir.v1.ListCheckpointsResponse.checkpoints:type_name -> weir.v1.Checkpoint
-	97,  // 29: weir.v1.ListModelsResponse.versions:type_name -> weir.v1.ModelVersion
-	28,  // 30: weir.v1.ListModelsResponse.summaries:type_name -> weir.v1.ModelSummary
-	97,  // 31: weir.v1.ModelSummary.newest:type_name -> weir.v1.ModelVersion
-	98,  // 32: weir.v1.ListDeploymentsResponse.deployments:type_name -> weir.v1.Deployment
-	38,  // 33: weir.v1.ListDeploymentsResponse.shown:type_name -> weir.v1.ShowDeploymentResponse
-	0,   // 34: weir.v1.ChangeDeploymentRequest.action:type_name -> weir.v1.DeploymentAction
-	98,  // 35: weir.v1.ChangeDeploymentResponse.deployment:type_name -> weir.v1.Deployment
-	98,  // 36: weir.v1.ShowDeploymentResponse.deployment:type_name -> weir.v1.Deployment
-	39,  // 37: weir.v1.ShowDeploymentResponse.versions:type_name -> weir.v1.VersionFigures
-	99,  // 38: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
-	100, // 39: weir.v1.ShowDeploymentResponse.feedback:type_name -> weir.v1.LiveFeedback
-	101, // 40: weir.v1.ShowDeploymentResponse.labels:type_name -> weir.v1.LabelStatus
-	102, // 41: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
-	103, // 42: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
-	104, // 43: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
-	104, // 44: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
-	105, // 45: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
-	105, // 46: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
-	105, // 47: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
-	3,   // 48: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
-	58,  // 49: weir.v1.Schedule.starts:type_name -> weir.v1.Start
-	95,  // 50: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
-	95,  // 51: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
-	59,  // 52: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
-	95,  // 53: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
-	95,  // 54: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
-	106, // 55: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
-	107, // 56: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
-	108, // 57: weir.v1.Schedule.backfill:type_name -> weir.v1.Backfill
-	109, // 58: weir.v1.Schedule.notify:type_name -> weir.v1.Subscription
-	110, // 59: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
-	111, // 60: weir.v1.Schedule.drops:type_name -> weir.v1.Drop
-	111, // 61: weir.v1.Schedule.unreported:type_name -> weir.v1.Drop
-	95,  // 62: weir.v1.Schedule.restored_at:type_name -> google.protobuf.Timestamp
-	95,  // 63: weir.v1.Schedule.since:type_name -> google.protobuf.Timestamp
-	57,  // 64: weir.v1.Schedule.earlier:type_name -> weir.v1.EarlierTriggers
-	58,  // 65: weir.v1.EarlierTriggers.starts:type_name -> weir.v1.Start
-	95,  // 66: weir.v1.EarlierTriggers.since:type_name -> google.protobuf.Timestamp
-	95,  // 67: weir.v1.EarlierTriggers.until:type_name -> google.protobuf.Timestamp
-	95,  // 68: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
-	110, // 69: weir.v1.Firing.version:type_name -> weir.v1.NameUse
-	112, // 70: weir.v1.Firing.logical_time:type_name -> weir.v1.LogicalTime
-	95,  // 71: weir.v1.Firing.deadline_at:type_name -> google.protobuf.Timestamp
-	3,   // 72: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
-	56,  // 73: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
-	112, // 74: weir.v1.PutScheduleResponse.transition:type_name -> weir.v1.LogicalTime
-	56,  // 75: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
-	1,   // 76: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
-	86,  // 77: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
-	69,  // 78: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
-	113, // 79: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
-	75,  // 80: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
-	76,  // 81: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
-	114, // 82: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
-	95,  // 83: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
-	76,  // 84: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
-	3,   // 85: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
-	115, // 86: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
-	5,   // 87: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
-	7,   // 88: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
-	116, // 89: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
-	117, // 90: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
-	9,   // 91: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
-	11,  // 92: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
-	13,  // 93: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
-	118, // 94: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
-	119, // 95: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
-	15,  // 96: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
-	120, // 97: weir.v1.Control.GetProfile:input_type -> weir.v1.GetProfileRequest
-	121, // 98: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
-	122, // 99: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
-	123, // 100: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
-	17,  // 101: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
-	124, // 102: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
-	125, // 103: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
-	126, // 104: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
-	127, // 105: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
-	128, // 106: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
-	129, // 107: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
-	130, // 108: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
-	131, // 109: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
-	132, // 110: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	133, // 111: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
-	19,  // 112: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
-	134, // 113: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
-	135, // 114: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
-	136, // 115: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
-	22,  // 116: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	137, // 117: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
-	138, // 118: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
-	139, // 119: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	140, // 120: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
-	141, // 121: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	142, // 122: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	143, // 123: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	24,  // 124: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	26,  // 125: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	144, // 126: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
-	29,  // 127: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	31,  // 128: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	33,  // 129: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	35,  // 130: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	37,  // 131: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	145, // 132: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	146, // 133: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	147, // 134: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	148, // 135: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	149, // 136: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
-	150, // 137: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	151, // 138: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	152, // 139: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	153, // 140: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	40,  // 141: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	154, // 142: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	155, // 143: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	156, // 144: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	157, // 145: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	158, // 146: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	159, // 147: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	42,  // 148: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	160, // 149: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	44,  // 150: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	46,  // 151: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	161, // 152: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	162, // 153: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	163, // 154: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	164, // 155: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	48,  // 156: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	50,  // 157: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	52,  // 158: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	54,  // 159: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	165, // 160: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	60,  // 161: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	62,  // 162: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	64,  // 163: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	166, // 164: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
-	167, // 165: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
-	168, // 166: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
-	169, // 167: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	170, // 168: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	171, // 169: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	66,  // 170: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	68,  // 171: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	71,  // 172: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	73,  // 173: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	77,  // 174: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	172, // 175: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	173, // 176: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	174, // 177: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	175, // 178: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	176, // 179: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	177, // 180: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	178, // 181: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	179, // 182: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	180, // 183: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	181, // 184: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	182, // 185: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	183, // 186: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	184, // 187: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	185, // 188: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	186, // 189: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	187, // 190: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	188, // 191: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	189, // 192: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	190, // 193: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	191, // 194: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	192, // 195: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	193, // 196: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
-	194, // 197: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
-	195, // 198: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
-	196, // 199: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
-	197, // 200: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
-	198, // 201: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	4,   // 202: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	199, // 203: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	6,   // 204: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	8,   // 205: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	200, // 206: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	201, // 207: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	10,  // 208: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	12,  // 209: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	14,  // 210: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	202, // 211: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	203, // 212: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	16,  // 213: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	204, // 214: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
-	205, // 215: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	206, // 216: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	207, // 217: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	18,  // 218: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	208, // 219: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	209, // 220: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
-	210, // 221: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
-	211, // 222: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
-	212, // 223: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
-	213, // 224: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
-	214, // 225: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	215, // 226: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	216, // 227: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	217, // 228: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	21,  // 229: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	218, // 230: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	219, // 231: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	220, // 232: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	23,  // 233: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	221, // 234: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	222, // 235: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	223, // 236: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	224, // 237: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
-	225, // 238: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	226, // 239: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	227, // 240: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	25,  // 241: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	27,  // 242: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	228, // 243: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	30,  // 244: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	32,  // 245: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	34,  // 246: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	36,  // 247: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	38,  // 248: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	229, // 249: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	230, // 250: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	231, // 251: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	232, // 252: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	233, // 253: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
-	234, // 254: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	235, // 255: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	236, // 256: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	237, // 257: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	41,  // 258: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	238, // 259: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	239, // 260: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	240, // 261: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	241, // 262: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	242, // 263: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	243, // 264: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	43,  // 265: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	244, // 266: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	45,  // 267: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	47,  // 268: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	245, // 269: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	246, // 270: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	247, // 271: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	248, // 272: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	49,  // 273: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	51,  // 274: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	53,  // 275: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	55,  // 276: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	249, // 277: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	61,  // 278: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	63,  // 279: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	65,  // 280: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	250, // 281: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
-	251, // 282: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
-	252, // 283: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
-	253, // 284: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	254, // 285: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	255, // 286: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	67,  // 287: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	70,  // 288: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	72,  // 289: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	74,  // 290: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	78,  // 291: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	256, // 292: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	257, // 293: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	258, // 294: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	259, // 295: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	260, // 296: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	261, // 297: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	262, // 298: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	263, // 299: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	264, // 300: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	265, // 301: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	266, // 302: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	267, // 303: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	268, // 304: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	269, // 305: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	270, // 306: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	271, // 307: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	272, // 308: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	273, // 309: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	274, // 310: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	275, // 311: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	276, // 312: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	277, // 313: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
-	278, // 314: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
-	279, // 315: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
-	280, // 316: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
-	281, // 317: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
-	282, // 318: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	202, // [202:319] is the sub-list for method output_type
-	85,  // [85:202] is the sub-list for method input_type
-	85,  // [85:85] is the sub-list for extension type_name
-	85,  // [85:85] is the sub-list for extension extendee
-	0,   // [0:85] is the sub-list for field type_name
+	81,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
+	88,  // 1: weir.v1.SubmitRunRequest.files:type_name -> weir.v1.InputFile
+	89,  // 2: weir.v1.SubmitRunRequest.faults:type_name -> weir.v1.Fault
+	82,  // 3: weir.v1.SubmitRunRequest.workflows:type_name -> weir.v1.SubmitRunRequest.WorkflowsEntry
+	83,  // 4: weir.v1.SubmitRunRequest.tags:type_name -> weir.v1.SubmitRunRequest.TagsEntry
+	90,  // 5: weir.v1.SubmitRunRequest.code:type_name -> weir.v1.CodeFolder
+	84,  // 6: weir.v1.SubmitRunRequest.settings:type_name -> weir.v1.SubmitRunRequest.SettingsEntry
+	91,  // 7: weir.v1.SubmitRunRequest.priority:type_name -> weir.v1.Priority
+	92,  // 8: weir.v1.SubmitRunRequest.terms:type_name -> weir.v1.JobTerms
+	4,   // 9: weir.v1.SubmitRunRequest.fork:type_name -> weir.v1.ForkRequest
+	5,   // 10: weir.v1.ForkRequest.skip_steps:type_name -> weir.v1.StepRange
+	93,  // 11: weir.v1.SubmitRunResponse.run:type_name -> weir.v1.Run
+	93,  // 12: weir.v1.GetRunResponse.run:type_name -> weir.v1.Run
+	94,  // 13: weir.v1.GetRunResponse.progress:type_name -> weir.v1.Progress
+	95,  // 14: weir.v1.GetRunResponse.files:type_name -> weir.v1.LoggedFile
+	93,  // 15: weir.v1.ListRunsResponse.runs:type_name -> weir.v1.Run
+	96,  // 16: weir.v1.ListRunsResponse.summaries:type_name -> weir.v1.RunSummary
+	93,  // 17: weir.v1.WatchRunResponse.run:type_name -> weir.v1.Run
+	94,  // 18: weir.v1.WatchRunResponse.progress:type_name -> weir.v1.Progress
+	93,  // 19: weir.v1.CancelRunResponse.run:type_name -> weir.v1.Run
+	85,  // 20: weir.v1.RetryRunRequest.inputs:type_name -> weir.v1.RetryRunRequest.InputsEntry
+	88,  // 21: weir.v1.RetryRunRequest.files:type_name -> weir.v1.InputFile
+	86,  // 22: weir.v1.RetryRunRequest.settings:type_name -> weir.v1.RetryRunRequest.SettingsEntry
+	93,  // 23: weir.v1.RetryRunResponse.run:type_name -> weir.v1.Run
+	93,  // 24: weir.v1.ScaleRunResponse.run:type_name -> weir.v1.Run
+	87,  // 25: weir.v1.LabelRunRequest.tags:type_name -> weir.v1.LabelRunRequest.TagsEntry
+	96,  // 26: weir.v1.LabelRunResponse.run:type_name -> weir.v1.RunSummary
+	97,  // 27: weir.v1.LogLine.time:type_name -> google.protobuf.Timestamp
+	22,  // 28: weir.v1.ReadLogsResponse.lines:type_name -> weir.v1.LogLine
+	97,  // 29: weir.v1.ReadFileRequest.since:type_name -> google.protobuf.Timestamp
+	98,  // 30: weir.v1.ListCheckpointsResponse.checkpoints:type_name -> weir.v1.Checkpoint
+	99,  // 31: weir.v1.ListModelsResponse.versions:type_name -> weir.v1.ModelVersion
+	30,  // 32: weir.v1.ListModelsResponse.summaries:type_name -> weir.v1.ModelSummary
+	99,  // 33: weir.v1.ModelSummary.newest:type_name -> weir.v1.ModelVersion
+	100, // 34: weir.v1.ListDeploymentsResponse.deployments:type_name -> weir.v1.Deployment
+	40,  // 35: weir.v1.ListDeploymentsResponse.shown:type_name -> weir.v1.ShowDeploymentResponse
+	0,   // 36: weir.v1.ChangeDeploymentRequest.action:type_name -> weir.v1.DeploymentAction
+	100, // 37: weir.v1.ChangeDeploymentResponse.deployment:type_name -> weir.v1.Deployment
+	100, // 38: weir.v1.ShowDeploymentResponse.deployment:type_name -> weir.v1.Deployment
+	41,  // 39: weir.v1.ShowDeploymentResponse.versions:type_name -> weir.v1.VersionFigures
+	101, // 40: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
+	102, // 41: weir.v1.ShowDeploymentResponse.feedback:type_name -> weir.v1.LiveFeedback
+	103, // 42: weir.v1.ShowDeploymentResponse.labels:type_name -> weir.v1.LabelStatus
+	104, // 43: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
+	105, // 44: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
+	106, // 45: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
+	106, // 46: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
+	107, // 47: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
+	107, // 48: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
+	107, // 49: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
+	3,   // 50: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
+	60,  // 51: weir.v1.Schedule.starts:type_name -> weir.v1.Start
+	97,  // 52: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
+	97,  // 53: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
+	61,  // 54: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
+	97,  // 55: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
+	97,  // 56: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
+	108, // 57: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
+	109, // 58: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
+	110, // 59: weir.v1.Schedule.backfill:type_name -> weir.v1.Backfill
+	111, // 60: weir.v1.Schedule.notify:type_name -> weir.v1.Subscription
+	112, // 61: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
+	113, // 62: weir.v1.Schedule.drops:type_name -> weir.v1.Drop
+	113, // 63: weir.v1.Schedule.unreported:type_name -> weir.v1.Drop
+	97,  // 64: weir.v1.Schedule.restored_at:type_name -> google.protobuf.Timestamp
+	97,  // 65: weir.v1.Schedule.since:type_name -> google.protobuf.Timestamp
+	59,  // 66: weir.v1.Schedule.earlier:type_name -> weir.v1.EarlierTriggers
+	60,  // 67: weir.v1.EarlierTriggers.starts:type_name -> weir.v1.Start
+	97,  // 68: weir.v1.EarlierTriggers.since:type_name -> google.protobuf.Timestamp
+	97,  // 69: weir.v1.EarlierTriggers.until:type_name -> google.protobuf.Timestamp
+	97,  // 70: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
+	112, // 71: weir.v1.Firing.version:type_name -> weir.v1.NameUse
+	114, // 72: weir.v1.Firing.logical_time:type_name -> weir.v1.LogicalTime
+	97,  // 73: weir.v1.Firing.deadline_at:type_name -> google.protobuf.Timestamp
+	3,   // 74: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
+	58,  // 75: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
+	114, // 76: weir.v1.PutScheduleResponse.transition:type_name -> weir.v1.LogicalTime
+	58,  // 77: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
+	1,   // 78: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
+	88,  // 79: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
+	71,  // 80: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
+	115, // 81: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
+	77,  // 82: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
+	78,  // 83: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
+	116, // 84: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
+	97,  // 85: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
+	78,  // 86: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
+	3,   // 87: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
+	117, // 88: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
+	7,   // 89: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
+	9,   // 90: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
+	118, // 91: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
+	119, // 92: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
+	11,  // 93: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
+	13,  // 94: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
+	15,  // 95: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
+	120, // 96: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
+	121, // 97: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
+	17,  // 98: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
+	122, // 99: weir.v1.Control.GetProfile:input_type -> weir.v1.GetProfileRequest
+	123, // 100: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
+	124, // 101: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
+	125, // 102: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
+	19,  // 103: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
+	126, // 104: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
+	127, // 105: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
+	128, // 106: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
+	129, // 107: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
+	130, // 108: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
+	131, // 109: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
+	132, // 110: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
+	133, // 111: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
+	134, // 112: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
+	135, // 113: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
+	21,  // 114: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
+	136, // 115: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
+	137, // 116: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
+	138, // 117: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
+	24,  // 118: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
+	139, // 119: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
+	140, // 120: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	141, // 121: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	142, // 122: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
+	143, // 123: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	144, // 124: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	145, // 125: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	26,  // 126: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	28,  // 127: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	146, // 128: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
+	31,  // 129: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	33,  // 130: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	35,  // 131: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	37,  // 132: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	39,  // 133: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	147, // 134: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	148, // 135: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	149, // 136: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	150, // 137: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	151, // 138: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
+	152, // 139: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	153, // 140: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	154, // 141: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	155, // 142: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	42,  // 143: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	156, // 144: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	157, // 145: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	158, // 146: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	159, // 147: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	160, // 148: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	161, // 149: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	44,  // 150: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	162, // 151: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	46,  // 152: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	48,  // 153: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	163, // 154: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	164, // 155: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	165, // 156: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	166, // 157: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	50,  // 158: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	52,  // 159: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	54,  // 160: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	56,  // 161: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	167, // 162: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	62,  // 163: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	64,  // 164: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	66,  // 165: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	168, // 166: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
+	169, // 167: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
+	170, // 168: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
+	171, // 169: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	172, // 170: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	173, // 171: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	68,  // 172: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	70,  // 173: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	73,  // 174: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	75,  // 175: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	79,  // 176: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	174, // 177: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	175, // 178: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	176, // 179: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	177, // 180: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	178, // 181: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	179, // 182: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	180, // 183: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	181, // 184: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	182, // 185: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	183, // 186: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	184, // 187: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	185, // 188: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	186, // 189: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	187, // 190: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	188, // 191: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	189, // 192: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	190, // 193: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	191, // 194: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	192, // 195: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	193, // 196: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	194, // 197: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	195, // 198: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
+	196, // 199: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
+	197, // 200: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
+	198, // 201: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
+	199, // 202: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
+	200, // 203: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	6,   // 204: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	201, // 205: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	8,   // 206: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	10,  // 207: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	202, // 208: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	203, // 209: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	12,  // 210: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	14,  // 211: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	16,  // 212: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	204, // 213: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	205, // 214: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	18,  // 215: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	206, // 216: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
+	207, // 217: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	208, // 218: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	209, // 219: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	20,  // 220: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	210, // 221: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	211, // 222: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
+	212, // 223: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
+	213, // 224: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
+	214, // 225: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
+	215, // 226: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
+	216, // 227: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	217, // 228: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	218, // 229: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	219, // 230: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	23,  // 231: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	220, // 232: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	221, // 233: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	222, // 234: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	25,  // 235: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	223, // 236: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	224, // 237: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	225, // 238: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	226, // 239: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
+	227, // 240: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	228, // 241: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	229, // 242: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	27,  // 243: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	29,  // 244: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	230, // 245: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	32,  // 246: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	34,  // 247: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	36,  // 248: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	38,  // 249: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	40,  // 250: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	231, // 251: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	232, // 252: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	233, // 253: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	234, // 254: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	235, // 255: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
+	236, // 256: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	237, // 257: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	238, // 258: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	239, // 259: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	43,  // 260: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	240, // 261: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	241, // 262: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	242, // 263: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	243, // 264: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	244, // 265: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	245, // 266: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	45,  // 267: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	246, // 268: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	47,  // 269: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	49,  // 270: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	247, // 271: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	248, // 272: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	249, // 273: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	250, // 274: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	51,  // 275: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	53,  // 276: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	55,  // 277: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	57,  // 278: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	251, // 279: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	63,  // 280: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	65,  // 281: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	67,  // 282: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	252, // 283: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	253, // 284: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	254, // 285: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	255, // 286: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	256, // 287: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	257, // 288: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	69,  // 289: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	72,  // 290: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	74,  // 291: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	76,  // 292: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	80,  // 293: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	258, // 294: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	259, // 295: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	260, // 296: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	261, // 297: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	262, // 298: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	263, // 299: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	264, // 300: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	265, // 301: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	266, // 302: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	267, // 303: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	268, // 304: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	269, // 305: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	270, // 306: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	271, // 307: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	272, // 308: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	273, // 309: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	274, // 310: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	275, // 311: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	276, // 312: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	277, // 313: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	278, // 314: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	279, // 315: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
+	280, // 316: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
+	281, // 317: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
+	282, // 318: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
+	283, // 319: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
+	284, // 320: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	204, // [204:321] is the sub-list for method output_type
+	87,  // [87:204] is the sub-list for method input_type
+	87,  // [87:87] is the sub-list for extension type_name
+	87,  // [87:87] is the sub-list for extension extendee
+	0,   // [0:87] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_control_proto_init() }
@@ -6621,14 +6791,14 @@ func file_weir_v1_control_proto_init() {
 	file_weir_v1_trust_proto_init()
 	file_weir_v1_usage_proto_init()
 	file_weir_v1_stream_proto_init()
-	file_weir_v1_control_proto_msgTypes[15].OneofWrappers = []any{}
+	file_weir_v1_control_proto_msgTypes[17].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_control_proto_rawDesc), len(file_weir_v1_control_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   84,
+			NumMessages:   86,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -3145,7 +3145,9 @@ type Run struct {
 	// Why a search stopped this trial early; empty if it did not. Since log format 6, as is the next field.
 	Pruned string `protobuf:"bytes,950,opt,name=pruned,proto3" json:"pruned,omitempty"`
 	// Id of the run that this one reproduces, whose searches it replays.
-	Replays       string `protobuf:"bytes,951,opt,name=replays,proto3" json:"replays,omitempty"`
+	Replays string `protobuf:"bytes,951,opt,name=replays,proto3" json:"replays,omitempty"`
+	// Set if the run continues a training job of another run.
+	Fork          *Fork `protobuf:"bytes,1200,opt,name=fork,proto3" json:"fork,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3593,6 +3595,112 @@ func (x *Run) GetReplays() string {
 	return ""
 }
 
+func (x *Run) GetFork() *Fork {
+	if x != nil {
+		return x.Fork
+	}
+	return nil
+}
+
+// Where a run leaves its parent. The changes are in the run's spec.
+type Fork struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Id and number of the parent.
+	Run    string `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
+	Number uint64 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`
+	// The workflow step that trains.
+	Step string `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`
+	// The last training step that both runs share.
+	At uint64 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`
+	// The checkpoint from which the run replays the steps up to at; unset if it starts at step 0.
+	Checkpoint *Checkpoint `protobuf:"bytes,5,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	// The checkpoint with the best validation score up to that one, if any.
+	Best *Checkpoint `protobuf:"bytes,6,opt,name=best,proto3" json:"best,omitempty"`
+	// Whether the run has its export, deploy and alias steps, and triggers other runs.
+	Publishes     bool `protobuf:"varint,7,opt,name=publishes,proto3" json:"publishes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fork) Reset() {
+	*x = Fork{}
+	mi := &file_weir_v1_run_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fork) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fork) ProtoMessage() {}
+
+func (x *Fork) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fork.ProtoReflect.Descriptor instead.
+func (*Fork) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Fork) GetRun() string {
+	if x != nil {
+		return x.Run
+	}
+	return ""
+}
+
+func (x *Fork) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *Fork) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *Fork) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Fork) GetCheckpoint() *Checkpoint {
+	if x != nil {
+		return x.Checkpoint
+	}
+	return nil
+}
+
+func (x *Fork) GetBest() *Checkpoint {
+	if x != nil {
+		return x.Best
+	}
+	return nil
+}
+
+func (x *Fork) GetPublishes() bool {
+	if x != nil {
+		return x.Publishes
+	}
+	return false
+}
+
 // NameUse records the version to which a name in a spec resolved when the run started.
 type NameUse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3611,7 +3719,7 @@ type NameUse struct {
 
 func (x *NameUse) Reset() {
 	*x = NameUse{}
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3623,7 +3731,7 @@ func (x *NameUse) String() string {
 func (*NameUse) ProtoMessage() {}
 
 func (x *NameUse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3636,7 +3744,7 @@ func (x *NameUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameUse.ProtoReflect.Descriptor instead.
 func (*NameUse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NameUse) GetKind() string {
@@ -3689,7 +3797,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3701,7 +3809,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3714,7 +3822,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Lineage) GetMadeFrom() []*NameUse {
@@ -3763,7 +3871,7 @@ type NamedVersion struct {
 
 func (x *NamedVersion) Reset() {
 	*x = NamedVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3775,7 +3883,7 @@ func (x *NamedVersion) String() string {
 func (*NamedVersion) ProtoMessage() {}
 
 func (x *NamedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3788,7 +3896,7 @@ func (x *NamedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedVersion.ProtoReflect.Descriptor instead.
 func (*NamedVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NamedVersion) GetKind() string {
@@ -3896,7 +4004,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3908,7 +4016,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3921,7 +4029,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Progress) GetStep() string {
@@ -4061,7 +4169,7 @@ type ModelVersion struct {
 
 func (x *ModelVersion) Reset() {
 	*x = ModelVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4073,7 +4181,7 @@ func (x *ModelVersion) String() string {
 func (*ModelVersion) ProtoMessage() {}
 
 func (x *ModelVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4086,7 +4194,7 @@ func (x *ModelVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelVersion.ProtoReflect.Descriptor instead.
 func (*ModelVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ModelVersion) GetModel() string {
@@ -4278,7 +4386,7 @@ type Deployment struct {
 
 func (x *Deployment) Reset() {
 	*x = Deployment{}
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4290,7 +4398,7 @@ func (x *Deployment) String() string {
 func (*Deployment) ProtoMessage() {}
 
 func (x *Deployment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4303,7 +4411,7 @@ func (x *Deployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deployment.ProtoReflect.Descriptor instead.
 func (*Deployment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Deployment) GetName() string {
@@ -4560,7 +4668,7 @@ type DeploymentSettings struct {
 
 func (x *DeploymentSettings) Reset() {
 	*x = DeploymentSettings{}
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4572,7 +4680,7 @@ func (x *DeploymentSettings) String() string {
 func (*DeploymentSettings) ProtoMessage() {}
 
 func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4585,7 +4693,7 @@ func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentSettings.ProtoReflect.Descriptor instead.
 func (*DeploymentSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DeploymentSettings) GetLog() float64 {
@@ -4711,7 +4819,7 @@ type DeploymentNote struct {
 
 func (x *DeploymentNote) Reset() {
 	*x = DeploymentNote{}
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4723,7 +4831,7 @@ func (x *DeploymentNote) String() string {
 func (*DeploymentNote) ProtoMessage() {}
 
 func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4736,7 +4844,7 @@ func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentNote.ProtoReflect.Descriptor instead.
 func (*DeploymentNote) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DeploymentNote) GetTime() *timestamppb.Timestamp {
@@ -4832,7 +4940,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4844,7 +4952,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4857,7 +4965,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Exchange) GetVersion() *ServedVersion {
@@ -5008,7 +5116,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5020,7 +5128,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5033,7 +5141,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Node) GetName() string {
@@ -5227,7 +5335,7 @@ type NodeFault struct {
 
 func (x *NodeFault) Reset() {
 	*x = NodeFault{}
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5239,7 +5347,7 @@ func (x *NodeFault) String() string {
 func (*NodeFault) ProtoMessage() {}
 
 func (x *NodeFault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5252,7 +5360,7 @@ func (x *NodeFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFault.ProtoReflect.Descriptor instead.
 func (*NodeFault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NodeFault) GetProbe() string {
@@ -5294,7 +5402,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5306,7 +5414,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5319,7 +5427,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NodeHealth) GetFault() *NodeFault {
@@ -5348,7 +5456,7 @@ type Coordinator struct {
 
 func (x *Coordinator) Reset() {
 	*x = Coordinator{}
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5360,7 +5468,7 @@ func (x *Coordinator) String() string {
 func (*Coordinator) ProtoMessage() {}
 
 func (x *Coordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5373,7 +5481,7 @@ func (x *Coordinator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coordinator.ProtoReflect.Descriptor instead.
 func (*Coordinator) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Coordinator) GetId() string {
@@ -5429,7 +5537,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5441,7 +5549,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5454,7 +5562,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RunRecord) GetRun() *Run {
@@ -5487,7 +5595,7 @@ type RunBatch struct {
 
 func (x *RunBatch) Reset() {
 	*x = RunBatch{}
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5499,7 +5607,7 @@ func (x *RunBatch) String() string {
 func (*RunBatch) ProtoMessage() {}
 
 func (x *RunBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5512,7 +5620,7 @@ func (x *RunBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBatch.ProtoReflect.Descriptor instead.
 func (*RunBatch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RunBatch) GetNumber() uint64 {
@@ -5598,7 +5706,7 @@ type RunSummary struct {
 
 func (x *RunSummary) Reset() {
 	*x = RunSummary{}
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5610,7 +5718,7 @@ func (x *RunSummary) String() string {
 func (*RunSummary) ProtoMessage() {}
 
 func (x *RunSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5623,7 +5731,7 @@ func (x *RunSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunSummary.ProtoReflect.Descriptor instead.
 func (*RunSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RunSummary) GetId() string {
@@ -6132,7 +6240,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
-	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xab\x13\n" +
+	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\"\xcf\x13\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -6204,7 +6312,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\vstart_error\x18\x89\x04 \x01(\tR\n" +
 	"startError\x12\x17\n" +
 	"\x06pruned\x18\xb6\a \x01(\tR\x06pruned\x12\x19\n" +
-	"\areplays\x18\xb7\a \x01(\tR\areplays\x1a9\n" +
+	"\areplays\x18\xb7\a \x01(\tR\areplays\x12\"\n" +
+	"\x04fork\x18\xb0\t \x01(\v2\r.weir.v1.ForkR\x04fork\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -6222,7 +6331,17 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"{\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x01\n" +
+	"\x04Fork\x12\x10\n" +
+	"\x03run\x18\x01 \x01(\tR\x03run\x12\x16\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
+	"\x04step\x18\x03 \x01(\tR\x04step\x12\x0e\n" +
+	"\x02at\x18\x04 \x01(\x04R\x02at\x123\n" +
+	"\n" +
+	"checkpoint\x18\x05 \x01(\v2\x13.weir.v1.CheckpointR\n" +
+	"checkpoint\x12'\n" +
+	"\x04best\x18\x06 \x01(\v2\x13.weir.v1.CheckpointR\x04best\x12\x1c\n" +
+	"\tpublishes\x18\a \x01(\bR\tpublishes\"{\n" +
 	"\aNameUse\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -6533,7 +6652,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -6561,227 +6680,231 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Content)(nil),               // 23: weir.v1.Content
 	(*CodeFolder)(nil),            // 24: weir.v1.CodeFolder
 	(*Run)(nil),                   // 25: weir.v1.Run
-	(*NameUse)(nil),               // 26: weir.v1.NameUse
-	(*Lineage)(nil),               // 27: weir.v1.Lineage
-	(*NamedVersion)(nil),          // 28: weir.v1.NamedVersion
-	(*Progress)(nil),              // 29: weir.v1.Progress
-	(*ModelVersion)(nil),          // 30: weir.v1.ModelVersion
-	(*Deployment)(nil),            // 31: weir.v1.Deployment
-	(*DeploymentSettings)(nil),    // 32: weir.v1.DeploymentSettings
-	(*DeploymentNote)(nil),        // 33: weir.v1.DeploymentNote
-	(*Exchange)(nil),              // 34: weir.v1.Exchange
-	(*Node)(nil),                  // 35: weir.v1.Node
-	(*NodeFault)(nil),             // 36: weir.v1.NodeFault
-	(*NodeHealth)(nil),            // 37: weir.v1.NodeHealth
-	(*Coordinator)(nil),           // 38: weir.v1.Coordinator
-	(*RunRecord)(nil),             // 39: weir.v1.RunRecord
-	(*RunBatch)(nil),              // 40: weir.v1.RunBatch
-	(*RunSummary)(nil),            // 41: weir.v1.RunSummary
-	nil,                           // 42: weir.v1.Resources.DevicesEntry
-	nil,                           // 43: weir.v1.Task.OutputsEntry
-	nil,                           // 44: weir.v1.Step.OutputsEntry
-	nil,                           // 45: weir.v1.Child.OutputsEntry
-	nil,                           // 46: weir.v1.Run.InputsEntry
-	nil,                           // 47: weir.v1.Run.WorkflowsEntry
-	nil,                           // 48: weir.v1.Run.AroundEntry
-	nil,                           // 49: weir.v1.Run.ResultsEntry
-	nil,                           // 50: weir.v1.Run.OutputsEntry
-	nil,                           // 51: weir.v1.Run.TagsEntry
-	nil,                           // 52: weir.v1.Progress.ContributionsEntry
-	nil,                           // 53: weir.v1.Node.LabelsEntry
-	nil,                           // 54: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 55: weir.v1.RunSummary.TagsEntry
-	nil,                           // 56: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 57: weir.v1.RunSummary.MetricsEntry
-	(*timestamppb.Timestamp)(nil), // 58: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 59: weir.v1.Idle
-	(*Straggler)(nil),             // 60: weir.v1.Straggler
-	(*Where)(nil),                 // 61: weir.v1.Where
-	(*SecretUse)(nil),             // 62: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 63: weir.v1.CommandGang
-	(*Ledger)(nil),                // 64: weir.v1.Ledger
-	(*JobSpec)(nil),               // 65: weir.v1.JobSpec
-	(*Yield)(nil),                 // 66: weir.v1.Yield
-	(*Software)(nil),              // 67: weir.v1.Software
-	(*CachedResult)(nil),          // 68: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 69: weir.v1.CommandProgress
-	(*Approval)(nil),              // 70: weir.v1.Approval
-	(*Verdict)(nil),               // 71: weir.v1.Verdict
-	(*Footprint)(nil),             // 72: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 73: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 74: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 75: weir.v1.Stream
-	(*LoopPages)(nil),             // 76: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 77: weir.v1.FailureLimit
-	(*Search)(nil),                // 78: weir.v1.Search
-	(*SegmentLosses)(nil),         // 79: weir.v1.SegmentLosses
-	(*LogicalTime)(nil),           // 80: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 81: weir.v1.Subscription
-	(*Logged)(nil),                // 82: weir.v1.Logged
-	(*JobControl)(nil),            // 83: weir.v1.JobControl
-	(*Trial)(nil),                 // 84: weir.v1.Trial
-	(*ServedVersion)(nil),         // 85: weir.v1.ServedVersion
-	(*Layout)(nil),                // 86: weir.v1.Layout
-	(*Measures)(nil),              // 87: weir.v1.Measures
-	(*LabelWindow)(nil),           // 88: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 89: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 90: weir.v1.DriftSettings
-	(*RemovedRun)(nil),            // 91: weir.v1.RemovedRun
+	(*Fork)(nil),                  // 26: weir.v1.Fork
+	(*NameUse)(nil),               // 27: weir.v1.NameUse
+	(*Lineage)(nil),               // 28: weir.v1.Lineage
+	(*NamedVersion)(nil),          // 29: weir.v1.NamedVersion
+	(*Progress)(nil),              // 30: weir.v1.Progress
+	(*ModelVersion)(nil),          // 31: weir.v1.ModelVersion
+	(*Deployment)(nil),            // 32: weir.v1.Deployment
+	(*DeploymentSettings)(nil),    // 33: weir.v1.DeploymentSettings
+	(*DeploymentNote)(nil),        // 34: weir.v1.DeploymentNote
+	(*Exchange)(nil),              // 35: weir.v1.Exchange
+	(*Node)(nil),                  // 36: weir.v1.Node
+	(*NodeFault)(nil),             // 37: weir.v1.NodeFault
+	(*NodeHealth)(nil),            // 38: weir.v1.NodeHealth
+	(*Coordinator)(nil),           // 39: weir.v1.Coordinator
+	(*RunRecord)(nil),             // 40: weir.v1.RunRecord
+	(*RunBatch)(nil),              // 41: weir.v1.RunBatch
+	(*RunSummary)(nil),            // 42: weir.v1.RunSummary
+	nil,                           // 43: weir.v1.Resources.DevicesEntry
+	nil,                           // 44: weir.v1.Task.OutputsEntry
+	nil,                           // 45: weir.v1.Step.OutputsEntry
+	nil,                           // 46: weir.v1.Child.OutputsEntry
+	nil,                           // 47: weir.v1.Run.InputsEntry
+	nil,                           // 48: weir.v1.Run.WorkflowsEntry
+	nil,                           // 49: weir.v1.Run.AroundEntry
+	nil,                           // 50: weir.v1.Run.ResultsEntry
+	nil,                           // 51: weir.v1.Run.OutputsEntry
+	nil,                           // 52: weir.v1.Run.TagsEntry
+	nil,                           // 53: weir.v1.Progress.ContributionsEntry
+	nil,                           // 54: weir.v1.Node.LabelsEntry
+	nil,                           // 55: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 56: weir.v1.RunSummary.TagsEntry
+	nil,                           // 57: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 58: weir.v1.RunSummary.MetricsEntry
+	(*timestamppb.Timestamp)(nil), // 59: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 60: weir.v1.Idle
+	(*Straggler)(nil),             // 61: weir.v1.Straggler
+	(*Where)(nil),                 // 62: weir.v1.Where
+	(*SecretUse)(nil),             // 63: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 64: weir.v1.CommandGang
+	(*Ledger)(nil),                // 65: weir.v1.Ledger
+	(*JobSpec)(nil),               // 66: weir.v1.JobSpec
+	(*Yield)(nil),                 // 67: weir.v1.Yield
+	(*Software)(nil),              // 68: weir.v1.Software
+	(*CachedResult)(nil),          // 69: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 70: weir.v1.CommandProgress
+	(*Approval)(nil),              // 71: weir.v1.Approval
+	(*Verdict)(nil),               // 72: weir.v1.Verdict
+	(*Footprint)(nil),             // 73: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 74: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 75: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 76: weir.v1.Stream
+	(*LoopPages)(nil),             // 77: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 78: weir.v1.FailureLimit
+	(*Search)(nil),                // 79: weir.v1.Search
+	(*SegmentLosses)(nil),         // 80: weir.v1.SegmentLosses
+	(*LogicalTime)(nil),           // 81: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 82: weir.v1.Subscription
+	(*Logged)(nil),                // 83: weir.v1.Logged
+	(*JobControl)(nil),            // 84: weir.v1.JobControl
+	(*Trial)(nil),                 // 85: weir.v1.Trial
+	(*ServedVersion)(nil),         // 86: weir.v1.ServedVersion
+	(*Layout)(nil),                // 87: weir.v1.Layout
+	(*Measures)(nil),              // 88: weir.v1.Measures
+	(*LabelWindow)(nil),           // 89: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 90: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 91: weir.v1.DriftSettings
+	(*RemovedRun)(nil),            // 92: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
-	42,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
+	43,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
 	3,   // 1: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 2: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	8,   // 3: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	58,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	58,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	59,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	59,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	59,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	7,   // 7: weir.v1.Task.resources:type_name -> weir.v1.Resources
-	43,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	58,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	59,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	60,  // 11: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	44,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
+	59,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	60,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	61,  // 11: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
 	9,   // 12: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 13: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	7,   // 14: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	61,  // 15: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	62,  // 15: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
 	11,  // 16: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 17: weir.v1.Step.state:type_name -> weir.v1.StepState
 	9,   // 18: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	44,  // 19: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	45,  // 19: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
 	16,  // 20: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	58,  // 21: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	58,  // 22: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 23: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	59,  // 21: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	59,  // 22: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	59,  // 23: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
 	19,  // 24: weir.v1.Step.faults:type_name -> weir.v1.Fault
 	18,  // 25: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	58,  // 26: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	59,  // 26: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
 	13,  // 27: weir.v1.Step.children:type_name -> weir.v1.Children
-	62,  // 28: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	61,  // 29: weir.v1.Step.where:type_name -> weir.v1.Where
-	63,  // 30: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	64,  // 31: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	65,  // 32: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	66,  // 33: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	67,  // 34: weir.v1.Step.software:type_name -> weir.v1.Software
-	68,  // 35: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	69,  // 36: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	70,  // 37: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	71,  // 38: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	72,  // 39: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	58,  // 40: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	73,  // 41: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	74,  // 42: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	75,  // 43: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	63,  // 28: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	62,  // 29: weir.v1.Step.where:type_name -> weir.v1.Where
+	64,  // 30: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	65,  // 31: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	66,  // 32: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	67,  // 33: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	68,  // 34: weir.v1.Step.software:type_name -> weir.v1.Software
+	69,  // 35: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	70,  // 36: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	71,  // 37: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	72,  // 38: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	73,  // 39: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	59,  // 40: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	74,  // 41: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	75,  // 42: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	76,  // 43: weir.v1.Step.stream:type_name -> weir.v1.Stream
 	14,  // 44: weir.v1.Children.list:type_name -> weir.v1.Child
-	76,  // 45: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	77,  // 46: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	78,  // 47: weir.v1.Children.search:type_name -> weir.v1.Search
+	77,  // 45: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	78,  // 46: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	79,  // 47: weir.v1.Children.search:type_name -> weir.v1.Search
 	0,   // 48: weir.v1.Child.state:type_name -> weir.v1.RunState
-	45,  // 49: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	46,  // 49: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
 	6,   // 50: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
 	15,  // 51: weir.v1.Assignment.workers:type_name -> weir.v1.Member
 	15,  // 52: weir.v1.Assignment.servers:type_name -> weir.v1.Member
 	18,  // 53: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
 	17,  // 54: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	58,  // 55: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	59,  // 55: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
 	6,   // 56: weir.v1.Copies.fence:type_name -> weir.v1.Fence
 	6,   // 57: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
 	6,   // 58: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	58,  // 59: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	79,  // 60: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	59,  // 59: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	80,  // 60: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
 	3,   // 61: weir.v1.Fault.role:type_name -> weir.v1.Role
-	58,  // 62: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	59,  // 62: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
 	5,   // 63: weir.v1.Event.kind:type_name -> weir.v1.EventKind
 	8,   // 64: weir.v1.Event.exit:type_name -> weir.v1.Exit
 	6,   // 65: weir.v1.Event.fence:type_name -> weir.v1.Fence
 	21,  // 66: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
 	23,  // 67: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	46,  // 68: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	47,  // 68: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
 	21,  // 69: weir.v1.Run.files:type_name -> weir.v1.InputFile
 	0,   // 70: weir.v1.Run.state:type_name -> weir.v1.RunState
 	12,  // 71: weir.v1.Run.steps:type_name -> weir.v1.Step
 	10,  // 72: weir.v1.Run.failure:type_name -> weir.v1.Failure
 	20,  // 73: weir.v1.Run.events:type_name -> weir.v1.Event
-	58,  // 74: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 75: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 76: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	47,  // 77: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	48,  // 78: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	49,  // 79: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	50,  // 80: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	51,  // 81: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	26,  // 82: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	58,  // 83: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	80,  // 84: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	58,  // 85: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	59,  // 74: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	59,  // 75: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	59,  // 76: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	48,  // 77: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	49,  // 78: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	50,  // 79: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	51,  // 80: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	52,  // 81: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	27,  // 82: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	59,  // 83: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	81,  // 84: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	59,  // 85: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
 	23,  // 86: weir.v1.Run.file_list:type_name -> weir.v1.Content
 	24,  // 87: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	81,  // 88: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	82,  // 89: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	82,  // 88: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	83,  // 89: weir.v1.Run.logged:type_name -> weir.v1.Logged
 	4,   // 90: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	83,  // 91: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 92: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	58,  // 93: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 94: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	52,  // 95: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 96: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	64,  // 97: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	58,  // 98: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	27,  // 99: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 100: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	58,  // 101: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	58,  // 102: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 103: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	34,  // 104: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	84,  // 105: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	85,  // 106: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	33,  // 107: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	32,  // 108: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	86,  // 109: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	61,  // 110: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	87,  // 111: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	88,  // 112: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	81,  // 113: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	89,  // 114: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	90,  // 115: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	58,  // 116: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	85,  // 117: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 118: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	58,  // 119: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 120: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 121: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 122: weir.v1.Node.used:type_name -> weir.v1.Resources
-	58,  // 123: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	58,  // 124: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	58,  // 125: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	58,  // 126: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	53,  // 127: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	54,  // 128: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 129: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	36,  // 130: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	58,  // 131: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	58,  // 132: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	36,  // 133: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 134: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 135: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	39,  // 136: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	91,  // 137: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 138: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	58,  // 139: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	58,  // 140: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	58,  // 141: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	55,  // 142: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	56,  // 143: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	57,  // 144: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	80,  // 145: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 146: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	26,  // 147: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	148, // [148:148] is the sub-list for method output_type
-	148, // [148:148] is the sub-list for method input_type
-	148, // [148:148] is the sub-list for extension type_name
-	148, // [148:148] is the sub-list for extension extendee
-	0,   // [0:148] is the sub-list for field type_name
+	84,  // 91: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	26,  // 92: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	18,  // 93: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	18,  // 94: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	27,  // 95: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	59,  // 96: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	28,  // 97: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	53,  // 98: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 99: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	65,  // 100: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	59,  // 101: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	28,  // 102: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 103: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	59,  // 104: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	59,  // 105: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 106: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	35,  // 107: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	85,  // 108: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	86,  // 109: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	34,  // 110: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	33,  // 111: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	87,  // 112: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	62,  // 113: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	88,  // 114: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	89,  // 115: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	82,  // 116: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	90,  // 117: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	91,  // 118: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	59,  // 119: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	86,  // 120: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 121: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	59,  // 122: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	62,  // 123: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 124: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 125: weir.v1.Node.used:type_name -> weir.v1.Resources
+	59,  // 126: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	59,  // 127: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	59,  // 128: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	59,  // 129: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	54,  // 130: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	55,  // 131: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 132: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	37,  // 133: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	59,  // 134: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	59,  // 135: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	37,  // 136: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	25,  // 137: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	18,  // 138: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	40,  // 139: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	92,  // 140: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 141: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	59,  // 142: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	59,  // 143: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	59,  // 144: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	56,  // 145: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	57,  // 146: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	58,  // 147: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	81,  // 148: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 149: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	27,  // 150: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	151, // [151:151] is the sub-list for method output_type
+	151, // [151:151] is the sub-list for method input_type
+	151, // [151:151] is the sub-list for extension type_name
+	151, // [151:151] is the sub-list for extension extendee
+	0,   // [0:151] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -6817,7 +6940,7 @@ func file_weir_v1_run_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   52,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

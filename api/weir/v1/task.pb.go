@@ -986,8 +986,10 @@ type TaskSpec struct {
 	ReportsTiming bool `protobuf:"varint,1000,opt,name=reports_timing,json=reportsTiming,proto3" json:"reports_timing,omitempty"`
 	// The leader accepts TaskReport.footprint.
 	ReportsFootprint bool `protobuf:"varint,1001,opt,name=reports_footprint,json=reportsFootprint,proto3" json:"reports_footprint,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// For a fork, the best checkpoint by validation among the steps that it has from its parent; see Fork.best.
+	InheritedBest *Checkpoint `protobuf:"bytes,1200,opt,name=inherited_best,json=inheritedBest,proto3" json:"inherited_best,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskSpec) Reset() {
@@ -1326,6 +1328,13 @@ func (x *TaskSpec) GetReportsFootprint() bool {
 		return x.ReportsFootprint
 	}
 	return false
+}
+
+func (x *TaskSpec) GetInheritedBest() *Checkpoint {
+	if x != nil {
+		return x.InheritedBest
+	}
+	return nil
 }
 
 // TaskFolder describes the work directory of a command.
@@ -2912,7 +2921,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05fault\x18\xed\x04 \x01(\v2\x15.weir.v1.CommandFaultR\x05fault\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xb5\r\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xf2\r\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -2963,7 +2972,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\vstall_check\x18\xec\x04 \x01(\v2\x13.weir.v1.StallCheckR\n" +
 	"stallCheck\x12&\n" +
 	"\x0ereports_timing\x18\xe8\a \x01(\bR\rreportsTiming\x12,\n" +
-	"\x11reports_footprint\x18\xe9\a \x01(\bR\x10reportsFootprint\x1a>\n" +
+	"\x11reports_footprint\x18\xe9\a \x01(\bR\x10reportsFootprint\x12;\n" +
+	"\x0einherited_best\x18\xb0\t \x01(\v2\x13.weir.v1.CheckpointR\rinheritedBest\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
@@ -3226,47 +3236,48 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	57, // 44: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
 	51, // 45: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
 	58, // 46: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
-	51, // 47: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
-	14, // 48: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
-	59, // 49: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
-	15, // 50: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
-	17, // 51: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
-	18, // 52: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
-	19, // 53: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
-	21, // 54: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
-	22, // 55: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
-	16, // 56: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
-	20, // 57: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
-	13, // 58: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	60, // 59: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
-	61, // 60: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
-	62, // 61: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
-	63, // 62: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	64, // 63: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
-	27, // 64: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	63, // 65: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	63, // 66: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	65, // 67: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 68: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	66, // 69: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	39, // 70: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	67, // 71: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	24, // 72: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	68, // 73: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	69, // 74: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	70, // 75: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	71, // 76: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	0,  // 77: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	12, // 78: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	11, // 79: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
-	7,  // 80: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	23, // 81: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	53, // 82: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
-	80, // [80:83] is the sub-list for method output_type
-	77, // [77:80] is the sub-list for method input_type
-	77, // [77:77] is the sub-list for extension type_name
-	77, // [77:77] is the sub-list for extension extendee
-	0,  // [0:77] is the sub-list for field type_name
+	39, // 47: weir.v1.TaskSpec.inherited_best:type_name -> weir.v1.Checkpoint
+	51, // 48: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
+	14, // 49: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
+	59, // 50: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
+	15, // 51: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
+	17, // 52: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
+	18, // 53: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
+	19, // 54: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
+	21, // 55: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
+	22, // 56: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
+	16, // 57: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
+	20, // 58: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
+	13, // 59: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
+	60, // 60: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
+	61, // 61: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
+	62, // 62: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
+	63, // 63: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	64, // 64: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	27, // 65: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	63, // 66: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	63, // 67: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	65, // 68: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 69: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	66, // 70: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	39, // 71: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	67, // 72: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	24, // 73: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	68, // 74: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	69, // 75: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	70, // 76: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	71, // 77: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	0,  // 78: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	12, // 79: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	11, // 80: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
+	7,  // 81: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	23, // 82: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	53, // 83: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
+	81, // [81:84] is the sub-list for method output_type
+	78, // [78:81] is the sub-list for method input_type
+	78, // [78:78] is the sub-list for extension type_name
+	78, // [78:78] is the sub-list for extension extendee
+	0,  // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }

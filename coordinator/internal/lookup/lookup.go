@@ -173,6 +173,18 @@ func (v View) WithReasons(m *state.Machine, id string) (*weirv1.Run, error) {
 	return run, err
 }
 
+// Checkpoints returns the checkpoints of a live or archived run, or those of all live runs if id is empty.
+func (v View) Checkpoints(ctx context.Context, id string) (checkpoints []*weirv1.Checkpoint, err error) {
+	if err := v.term.Read(ctx, func(m *state.Machine) { checkpoints = m.Checkpoints(id) }); err != nil || id == "" || len(checkpoints) > 0 {
+		return checkpoints, err
+	}
+	if _, head, err := v.Live(id); errors.Is(err, rules.ErrNotFound) {
+		record, err := v.Record(ctx, head, id)
+		return record.GetCheckpoints(), err
+	}
+	return nil, nil
+}
+
 // Record returns the record of an archived run.
 func (v View) Record(ctx context.Context, head runs.Head, id string) (*weirv1.RunRecord, error) {
 	if err := v.AwaitIndex(ctx, head); err != nil {

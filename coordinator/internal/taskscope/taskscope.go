@@ -71,6 +71,9 @@ func (r Resolver) Resolve(ctx context.Context, task stateview.Task) (*weirv1.Tas
 			}
 		}
 	}
+	if err := g.allowCheckpoint(ctx, task.Spec.GetInheritedBest().GetManifest(), scope.Team); err != nil {
+		return nil, err
+	}
 	return scope, g.allowCheckpoint(ctx, task.Checkpoint.GetManifest(), scope.Team)
 }
 

@@ -11,9 +11,12 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// ReusedRuns returns the numbers of the runs whose steps a run reuses. CheckpointOwners does not suffice, because it
+// ReusedRuns returns the numbers of the runs whose steps a run reuses or forks. CheckpointOwners does not suffice, because it
 // cannot see a checkpoint inside a large output in the blob store.
 func ReusedRuns(run *weirv1.Run) (numbers []uint64) {
+	if run.Fork.GetCheckpoint() != nil {
+		numbers = append(numbers, run.Fork.Number)
+	}
 	for _, step := range run.Steps {
 		sources := []string{step.ReusedFrom}
 		for _, cached := range step.Cached { // The step may still use one of these.

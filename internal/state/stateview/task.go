@@ -163,6 +163,9 @@ func specOf(o proc.Ref) *weirv1.TaskSpec {
 			spec.InputPaths = inputPaths(o.Run)
 		}
 	}
+	if o.Run.Fork.GetStep() == o.Step.Name {
+		spec.InheritedBest = proto.CloneOf(o.Run.Fork.Best)
+	}
 	if traits := workflow.TraitsOf(o.Step.Operator); traits.RunsCommand || traits.CustomLoop {
 		spec.Environment = workflow.WithTimeVariables(spec.Environment, o.Run, o.Step)
 	}

@@ -58,7 +58,7 @@ type Spec struct {
 func New(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 	s := &Spec{
 		Config: config, Seed: seed, PointEvery: config.PointEvery(),
-		Guard: shard.Guard{ClipNorm: config.ClipNorm, SkipNonFinite: config.NonFinite == "skip"},
+		Guard: config.Guard(),
 	}
 	var err error
 	if config.Model.Trees != nil {

@@ -163,7 +163,7 @@ func (w *Model) continueCounters(config *workflow.TrainConfig) {
 	cur.Schedule = string(text)
 	ends := func(s *optim.Schedule) bool {
 		end, ends := s.End()
-		return ends && end < prev.ScheduleSteps+config.Plan(0).Steps()
+		return ends && end < prev.ScheduleSteps+config.ScheduleSteps()
 	}
 	if !w.keepsState || cur.Schedule != prev.Schedule || slices.ContainsFunc(schedules[:], ends) {
 		return

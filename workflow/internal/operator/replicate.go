@@ -34,6 +34,8 @@ type ReplicateConfig struct {
 
 	CheckpointEveryWritten bool  `json:"checkpoint_every_written,omitempty"`
 	CheckpointIntervalMS   int64 `json:"checkpoint_interval,omitempty"`
+	// A skipped step of a Fork runs and keeps its number, but its gradient is discarded.
+	Fork *Fork `json:"fork,omitempty"`
 }
 
 // Loop is the part of a training job's settings that the script declares.
@@ -67,7 +69,14 @@ func (c *ReplicateConfig) Training(l Loop, layout *model.Layout, by edition.Edit
 		CheckpointEveryWritten: c.CheckpointEveryWritten, CheckpointIntervalMS: c.CheckpointIntervalMS,
 	}
 	config.Optimizer.Schedule = config.Optimizer.Schedule.Over(uint64(l.Steps))
-	return config, nil
+	if c.Fork == nil {
+		return config, nil
+	}
+	if len(c.Fork.Records) > 0 {
+		return config, errors.New("fork: a custom loop loads its own records, so they cannot be skipped; skip their steps instead")
+	}
+	config.Fork = &Fork{Earlier: c.Fork.Earlier}
+	return config, c.Fork.normalize()
 }
 
 var _ = register(Operator{
@@ -85,7 +94,7 @@ var _ = register(Operator{
 		Setting{Name: "code", Type: Type{Kind: Text}, Doc: "Directory to copy into the script's work directory, relative to the workflow file. It works like the 'code' setting of the command operator. Default: the workflow's directory."},
 		gangSetting("replicas"), gangSetting("partitions"), gangSetting("workers"), gangSetting("servers"), gangSetting("copies"), gangSetting("rebalance"),
 		gangSetting("checkpoint_every"), gangSetting("checkpoint_interval"), gangSetting("checkpoint_keep"),
-		gangSetting("clip_norm"), gangSetting("non_finite"),
+		gangSetting("clip_norm"), gangSetting("non_finite"), forkSetting,
 	),
 	Outputs: []Output{
 		{Name: "model", Kind: Trained, Doc: "Trained parameters."},

@@ -43,6 +43,7 @@ var _ = register(Operator{
 		Setting{Name: "batch", Default: 32, Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "Batch size per replica: the number of records that one replica processes in one training step."},
 		Setting{Name: "accumulate", Since: edition.LanguageModels, Type: Type{Kind: Integer, Range: Between(1, 1<<10)}, Doc: "Gradient accumulation for a PyTorch module: number of micro-batches of 'batch' records that a replica computes in one training step. A step then covers batch × accumulate × replicas records, and needs the memory of one micro-batch. Default: 1."},
 		Setting{Name: "epochs", Default: 10, Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "Number of passes over the training set."},
+		stopAfterSetting,
 		Setting{Name: "order", Default: "shuffled", Type: OneOf("shuffled", "file"), Doc: "Order of the records in an epoch: reshuffled for every epoch, or file order."},
 		gangSetting("checkpoint_every"),
 		gangSetting("checkpoint_interval"),
@@ -62,6 +63,7 @@ var _ = register(Operator{
 		Setting{Name: "double_after", Alias: "speculate_after", Type: Type{Kind: Number, Range: AtLeast(1)}, Doc: "Speculative execution for stragglers. When a replica's training step takes this many times as long as those of an idle worker, the idle worker computes the same step too, and the first result is used. Use it on machines of different or varying speed. Default: off."},
 		Setting{Name: "codec", Default: "none", Type: OneOf("none", "fp16", "bf16", "int8", "topk"), Doc: "Gradient compression. 'fp16' and 'bf16' halve the bytes sent, and 'int8' reduces them to a quarter. Their rounding changes the result, but training remains deterministic. 'topk' sends the largest 1% of the values and carries the rest over to later steps; it requires mode 'ssp' or 'async'."},
 		Setting{Name: "verify_versions", Type: Type{Kind: Boolean}, Doc: "Update a running digest of the parameters after every training step, and store it in the checkpoints."},
+		forkSetting,
 	),
 	Outputs: []Output{
 		{Name: "model", Kind: Trained, Doc: "Trained model."},

@@ -89,6 +89,10 @@ type TrainConfig struct {
 	Again bool `json:"again,omitempty"`
 	// Refit is the model that this job repeats on more data, or nil.
 	Refit *model.Trained `json:"refit,omitempty"`
+	// Fork is nil unless the job has left another one with a change.
+	Fork *Fork `json:"fork,omitempty"`
+	// StopAfter, if not 0, is the last training step.
+	StopAfter uint64 `json:"stop_after,omitempty"`
 	// VerifyVersions keeps a running digest of every version in the checkpoints.
 	VerifyVersions bool `json:"verify_versions,omitempty"`
 	// EarlierEpochs is dataloader.Plan.EarlierEpochs. A warm start sets it.
@@ -123,20 +127,21 @@ func DecodeTrain(settings string) (TrainConfig, error) {
 	}
 	if plan := c.Plan(0); plan.Validate() == nil {
 		for _, o := range []*optim.Spec{&c.Optimizer, &c.Table.Optimizer} {
-			o.Schedule = o.Schedule.Over(plan.Steps())
+			o.Schedule = o.Schedule.Over(c.ScheduleSteps())
 		}
 	}
-	return c, nil
+	err := c.applyFork()
+	return c, err
 }
 
 // SetData replaces the dataset of decoded settings. A schedule that spans the job is fitted to its new length.
 func (c *TrainConfig) SetData(data dataloader.Dataset) {
-	steps := c.Plan(0).Steps()
+	steps := c.ScheduleSteps()
 	c.Data = data
 	for _, o := range []*optim.Spec{&c.Optimizer, &c.Table.Optimizer} {
 		open := o.Schedule
 		if open.Steps = 0; open.Over(steps) == o.Schedule {
-			o.Schedule = open.Over(c.Plan(0).Steps())
+			o.Schedule = open.Over(c.ScheduleSteps())
 		}
 	}
 }
@@ -149,7 +154,7 @@ func (c *TrainConfig) Plan(seed uint64) dataloader.Plan {
 	}
 	return dataloader.Plan{
 		Records: c.Data.Records, Replicas: c.Replicas, Batch: batch, Epochs: c.Epochs,
-		Seed: seed, InOrder: c.Order == "file", Chunk: c.Data.Chunk(), EarlierEpochs: c.EarlierEpochs,
+		Seed: seed, InOrder: c.Order == "file", Chunk: c.Data.Chunk(), EarlierEpochs: c.EarlierEpochs, Skips: c.Fork.skips(),
 	}
 }
 

@@ -396,14 +396,6 @@ func (h Handler) ListCheckpoints(ctx context.Context, request *weirv1.ListCheckp
 		}
 		id = run.Id
 	}
-	response := new(weirv1.ListCheckpointsResponse)
-	if err := c.Read(ctx, func(m *state.Machine) { response.Checkpoints = m.Checkpoints(id) }); err != nil || id == "" || len(response.Checkpoints) > 0 {
-		return response, err
-	}
-	if _, head, err := c.runs().Live(id); errors.Is(err, rules.ErrNotFound) {
-		record, err := c.runs().Record(ctx, head, id)
-		response.Checkpoints = record.GetCheckpoints()
-		return response, err
-	}
-	return response, nil
+	checkpoints, err := c.runs().Checkpoints(ctx, id)
+	return &weirv1.ListCheckpointsResponse{Checkpoints: checkpoints}, err
 }

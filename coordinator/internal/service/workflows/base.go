@@ -220,8 +220,8 @@ func (c *call) inheritInputs(ctx context.Context, request *weirv1.SubmitRunReque
 }
 
 // reuseOutputs copies into run the outputs of the source run's unchanged steps. If rerun is set, it copies only those
-// of exports and deployments.
-func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool) error {
+// of exports and deployments. The steps in changed count as changed in any case.
+func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool, changed ...string) error {
 	if !c.AwaitRule(c.Context(), rules.Children) {
 		return errors.New("reusing the results of another run is not supported until all coordinators are upgraded")
 	}
@@ -240,8 +240,7 @@ func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool) error {
 	if err != nil {
 		return err
 	}
-	otherTeam := access.TeamName(fromRun.Team) != cmp.Or(c.Team(), rbac.DefaultTeam) // Its outputs are out of scope.
-	if otherTeam || fromRun.Edition != run.Edition || fromRun.Numerics != run.Numerics {
+	if !c.isOwnTeam(fromRun) || fromRun.Edition != run.Edition || fromRun.Numerics != run.Numerics {
 		return nil
 	}
 	oldFiles, err := cas.New(c.Blobs()).Files(c.Context(), fromRun)
@@ -252,7 +251,7 @@ func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool) error {
 	if err != nil {
 		return err
 	}
-	changed := append(workflow.Changed(oldWorkflow, newWorkflow, oldFiles, newFiles), workflow.ChangedCode(run, fromRun)...)
+	changed = slices.Concat(changed, workflow.Changed(oldWorkflow, newWorkflow, oldFiles, newFiles), workflow.ChangedCode(run, fromRun))
 	for _, step := range unverifiedReaders(newWorkflow, newFiles) { // Their data may have changed.
 		changed = append(changed, step.Name)
 	}
@@ -265,6 +264,11 @@ func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool) error {
 		}
 		changed = append(changed, lost...)
 	}
+}
+
+// isOwnTeam reports whether a run belongs to the team of the call. The outputs of any other are out of scope.
+func (c *call) isOwnTeam(run *weirv1.Run) bool {
+	return access.TeamName(run.Team) == cmp.Or(c.Team(), rbac.DefaultTeam)
 }
 
 // mergeFiles returns the input files of a derived run: the new files, and the earlier ones except those that are

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -45,6 +46,9 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err := c.retention.CheckQuota(ctx, c.Team(), request.GetRequestId()); err != nil {
 		return nil, err
 	}
+	if err := c.beginFork(ctx, request); err != nil {
+		return nil, err
+	}
 	inherited, err := c.applyBase(ctx, request)
 	if err != nil {
 		return nil, err
@@ -63,16 +67,13 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err == nil {
 		err = applySettings(request)
 	}
-	if err == nil {
+	if err == nil && (request.Fork == nil || request.Fork.Publish) {
 		err = c.checkDeployPermission(request)
 	}
 	if err != nil {
 		return nil, err
 	}
-	run, err := c.compile(ctx, request)
-	if err == nil && fromRun != nil && !inheritTime(run, fromRun, request) && (request.GetAnew() || !request.GetFresh()) {
-		err = c.reuseOutputs(run, fromRun, request.GetAnew())
-	}
+	run, err := c.compileFrom(ctx, request, fromRun)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -104,6 +105,25 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 		err = errRequestIDReused(created)
 	}
 	return &weirv1.SubmitRunResponse{Run: created, Warnings: warnings}, err
+}
+
+// compileFrom builds the run for a request, with what it takes over from fromRun, which may be nil.
+func (c *call) compileFrom(ctx context.Context, request *weirv1.SubmitRunRequest, fromRun *weirv1.Run) (*weirv1.Run, error) {
+	if request.Fork != nil {
+		return c.compileFork(ctx, request, fromRun)
+	}
+	run, err := c.compile(ctx, request)
+	if err != nil || fromRun == nil {
+		return run, err
+	}
+	if parent := fromRun.Fork; request.GetAnew() && parent != nil { // It reaches the fork's step from step 0.
+		run.Fork = &weirv1.Fork{Run: parent.Run, Number: parent.Number, Step: parent.Step, At: parent.At, Publishes: parent.Publishes}
+		workflow.OmitSteps(run, func(step *weirv1.Step) bool { return runview.Step(fromRun, step.Name) == nil })
+	}
+	if !inheritTime(run, fromRun, request) && (request.GetAnew() || !request.GetFresh()) {
+		err = c.reuseOutputs(run, fromRun, request.GetAnew())
+	}
+	return run, err
 }
 
 // checkDeployPermission rejects a workflow with a deploy or alias step, directly or nested, unless the caller has the

@@ -39,7 +39,7 @@ func NewRunCommand() *cobra.Command {
 		newRunMetricsCommand(), newRunTensorBoardCommand(), newRunFetchCommand(),
 		newRunDebugCommand(), newRunTagCommand(), newRunNoteCommand(), newRunRemoveCommand(),
 		newRunApprovalsCommand(), newRunApproveCommand(), newRunRejectCommand(),
-		newRunCancelCommand(), newRunRetryCommand(), newRunReproduceCommand(), newRunScaleCommand(),
+		newRunCancelCommand(), newRunRetryCommand(), newRunReproduceCommand(), newRunForkCommand(), newRunScaleCommand(),
 		newRunItemsCommand(), newRunProfileCommand(), newRunSegmentsCommand(), newRunEndCommand())
 }
 

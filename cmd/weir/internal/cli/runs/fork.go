@@ -1,0 +1,105 @@
+package runs
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/host/exitcode"
+	"github.com/weir-ml/weir/internal/run/explain"
+	"github.com/weir-ml/weir/internal/training/fork"
+)
+
+func newRunForkCommand() *cobra.Command {
+	opts := forkOptions{request: new(weirv1.ForkRequest)}
+	cmd := &cobra.Command{
+		Use:   "fork [RUN] --at STEP",
+		Short: "Continue a training job from any of its steps, in a new run",
+		Long: `Start a new run that keeps the training steps of RUN up to STEP, and continues with other
+settings or without some steps or records. RUN may be running, failed or finished. The fork
+restores the newest checkpoint up to STEP and replays the rest exactly, with the optimizer's
+state and the position in the schedule and the data.
+
+A fork can change the learning rate, its schedule, clip_norm, non_finite, epochs, stop_after,
+how the job is run, and the steps after training. It refuses a change that would alter the
+past. Without --publish, it runs no export, deploy or alias step, and triggers no other run.
+
+` + cmdline.RunHelp,
+		Example: `  weir run fork 12 --at 102 --skip-records 1337 --watch
+  weir run fork 12 --at 4000 --skip-steps 4001..4200
+  weir run fork 12 --at 4000 --set train.optimizer.learning_rate=0.001
+  weir run fork 12 --at 5000 --set train.epochs=20 --publish`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: cmdline.Connected(opts.run),
+	}
+	flags := cmd.Flags()
+	flags.Uint64Var(&opts.request.At, "at", 0, "the last training `STEP` to keep (required)")
+	flags.StringVar(&opts.request.Step, "step", "", "the workflow step to fork, if the run trains several models")
+	flags.StringSliceVar(&opts.steps, "skip-steps", nil, "leave out the records of these `STEPS` of RUN, such as 103 or 103..110 (repeatable)")
+	flags.StringSliceVar(&opts.records, "skip-records", nil, "leave out these `RECORDS`, by their numbers in 'weir run records' (repeatable)")
+	flags.StringArrayVar(&opts.settings, "set", nil, "override a setting, as `STEP.SETTING=VALUE` (repeatable)")
+	flags.BoolVar(&opts.request.Publish, "publish", false, "also run the export, deploy and alias steps")
+	flags.BoolVarP(&opts.watch, "watch", "w", false, "show progress until the run finishes, and exit with its status")
+	return cmd
+}
+
+type forkOptions struct {
+	request                  *weirv1.ForkRequest
+	steps, records, settings []string
+	watch                    bool
+}
+
+// parse returns the request that the flags describe.
+func (opts *forkOptions) parse(cmd *cobra.Command) (*weirv1.SubmitRunRequest, error) {
+	if !cmd.Flags().Changed("at") {
+		return nil, exitcode.Usagef("--at is missing; give the last training step to keep, such as --at 100")
+	}
+	for _, text := range opts.steps {
+		steps, err := fork.ParseSteps(text)
+		if err != nil {
+			return nil, exitcode.Usagef("--skip-steps: %v", err)
+		}
+		opts.request.SkipSteps = append(opts.request.SkipSteps, steps)
+	}
+	for _, text := range opts.records {
+		record, err := strconv.ParseUint(text, 10, 64)
+		if err != nil {
+			return nil, exitcode.Usagef("--skip-records: %q is not the number of a record; see 'weir run records'", text)
+		}
+		opts.request.SkipRecords = append(opts.request.SkipRecords, record)
+	}
+	settings, err := parseSettings(opts.settings)
+	return &weirv1.SubmitRunRequest{RequestId: cmdline.NewRequestID(), Fork: opts.request, Settings: settings}, err
+}
+
+func (opts *forkOptions) run(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+	request, err := opts.parse(cmd)
+	if err != nil {
+		return err
+	}
+	parent, err := client.GetRun(ctx, &weirv1.GetRunRequest{Run: cmdline.RunOrLast(args)})
+	if err != nil {
+		return err
+	}
+	request.Fork.Run = parent.GetRun().GetId()
+	if ctx, err = withTeamOfRun(ctx, cmd, client, request.Fork.Run); err != nil {
+		return err
+	}
+	response, err := client.SubmitRun(ctx, request)
+	if err != nil {
+		return err
+	}
+	for _, warning := range response.GetWarnings() {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n", warning)
+	}
+	run := response.GetRun()
+	if err := output.Printf(cmd.OutOrStdout(), "run %d %s\n", run.GetNumber(), explain.Fork(run.GetFork())); err != nil || !opts.watch {
+		return err
+	}
+	return watchToEnd(ctx, cmd, client, run.GetId())
+}

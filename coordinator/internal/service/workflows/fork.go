@@ -1,0 +1,193 @@
+package workflows
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/training/fork"
+	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+)
+
+// beginFork makes a request for a fork one that derives from its parent, like --from-run.
+func (c *call) beginFork(ctx context.Context, request *weirv1.SubmitRunRequest) error {
+	r := request.GetFork()
+	if r == nil {
+		return nil
+	}
+	hasSource := request.Spec+request.Like+request.Base != "" || len(request.Files)+len(request.Code)+len(request.Workflows) > 0
+	if r.GetRun() == "" || hasSource || request.Anew || request.Fresh || request.Drill+request.Time != "" {
+		return status.Error(codes.InvalidArgument,
+			"fork: the workflow, files, code and time come from the parent in fork.run; besides it, pass only settings, inputs, faults and labels")
+	}
+	request.Like = r.GetRun()
+	return c.RequireFeature(ctx, "a fork", rules.Forks, edition.Forks)
+}
+
+// compileFork builds the run of a fork. request has the parent's spec with the caller's changes.
+func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest, parent *weirv1.Run) (*weirv1.Run, error) {
+	trunk, err := forkedStep(parent, request.Fork.GetStep())
+	if err != nil {
+		return nil, err
+	}
+	if request.Settings, err = c.planFork(ctx, request, parent, trunk); err != nil {
+		return nil, fmt.Errorf("cannot fork step %s of run %d: %w", trunk.Name, parent.Number, err)
+	}
+	if err := applySettings(request); err != nil {
+		return nil, err
+	}
+	run, err := c.compile(ctx, request, parent.Names...)
+	if err != nil {
+		return nil, err
+	}
+	inheritTime(run, parent, request)
+	run.Fork = &weirv1.Fork{Run: parent.Id, Number: parent.Number, Step: trunk.Name, At: request.Fork.GetAt(), Publishes: request.Fork.GetPublish()}
+	if err := c.reuseOutputs(run, parent, false, trunk.Name); err != nil {
+		return nil, err
+	}
+	if !run.Fork.Publishes {
+		workflow.OmitSideEffects(run, trunk.Name, nestedSideEffects(request, &nameResolver{call: c.forTeam(c.Team()), known: parent.Names}))
+	}
+	branch := runview.Step(run, trunk.Name)
+	if branch == nil {
+		return nil, fmt.Errorf("step %s depends on a step that exports or deploys, and whose result cannot be reused; add --publish", trunk.Name)
+	}
+	branch.Reuse = branch.Reuse && run.Spec != parent.Spec // An unchanged fork is meant to compute the steps again.
+	return run, c.inheritCheckpoint(ctx, run, branch, parent, trunk)
+}
+
+// forkedStep returns the training step with the given name, or the only one.
+func forkedStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
+	var names []string
+	for _, step := range run.Steps {
+		if workflow.TraitsOf(step.Operator).Trains && step.Children == nil {
+			names = append(names, step.Name)
+		}
+	}
+	switch {
+	case len(names) == 0:
+		return nil, fmt.Errorf("run %d has no train or replicate step to fork; a command, such as a distributed script, "+
+			"keeps its own state, so Weir cannot reach one of its steps again", run.Number)
+	case name == "" && len(names) == 1:
+		name = names[0]
+	case !slices.Contains(names, name):
+		return nil, fmt.Errorf("specify the step of run %d to fork with --step: %s", run.Number, strings.Join(names, ", "))
+	}
+	step := runview.Step(run, name)
+	if step.Attempt == 0 && step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
+		return nil, fmt.Errorf("step %s of run %d has not started, so there is nothing to fork", name, run.Number)
+	}
+	return step, nil
+}
+
+// planFork returns the overrides that make the spec of a request describe the fork's whole history.
+func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, parent *weirv1.Run, trunk *weirv1.Step) (map[string]string, error) {
+	changed, err := c.compile(ctx, request, parent.Names...)
+	if err != nil {
+		return nil, err
+	}
+	if parent.Edition != changed.Edition || parent.Numerics != changed.Numerics {
+		return nil, fmt.Errorf("it followed the rules of an earlier release, so its steps cannot be reached again; "+
+			"fork a new run from 'weir submit --from-run %d'", parent.Number)
+	}
+	before, _, err := c.recompile(parent)
+	if err != nil {
+		return nil, err
+	}
+	after, _, err := c.recompile(changed)
+	if err != nil {
+		return nil, err
+	}
+	if before.Seed != after.Seed {
+		return nil, errors.New("changing the seed would alter the steps before the fork")
+	}
+	upstream := workflow.Upstream(changed.Steps, trunk.Name)
+	for _, name := range workflow.Changed(before, after, nil, nil) {
+		if upstream[name] {
+			return nil, fmt.Errorf("changing step %s would alter the steps before the fork; submit a new run with --from-run %d", name, parent.Number)
+		}
+	}
+	settings := fork.Settings{Before: runview.Step(&weirv1.Run{Steps: before.Steps()}, trunk.Name).GetConfig(), After: runview.Step(changed, trunk.Name).GetConfig()}
+	if settings.Resolved, err = cas.New(ownership.StoreOfRun(c.Term, parent)).Resolve(ctx, trunk.Config); err != nil {
+		return nil, err
+	}
+	added, err := fork.Plan(trunk.Operator, settings, request.Fork)
+	overrides := make(map[string]string)
+	for name, value := range added {
+		overrides[trunk.Name+"."+name] = value
+	}
+	return overrides, err
+}
+
+// nestedSideEffects returns the steps whose child runs export, deploy or move an alias.
+func nestedSideEffects(request *weirv1.SubmitRunRequest, names *nameResolver) (steps []string) {
+	draft := workflow.Check(request.GetSpecName(), request.GetSpec(), workflow.Options{Workflows: request.GetWorkflows(), Names: names.find})
+	for _, nested := range draft.Nested {
+		if workflow.TraitsOf(nested.Operator).SideEffects {
+			step, _, _ := strings.Cut(nested.Name, "/")
+			steps = append(steps, step)
+		}
+	}
+	return steps
+}
+
+// inheritCheckpoint lets a fork's training step start from a checkpoint of its parent, with the metrics up to it. Without
+// one, the step reaches the same state from step 0.
+func (c *call) inheritCheckpoint(ctx context.Context, run *weirv1.Run, branch *weirv1.Step, parent *weirv1.Run, trunk *weirv1.Step) error {
+	for name := range workflow.Upstream(run.Steps, branch.Name) {
+		if step := runview.Step(run, name); step.ReusedFrom == "" && !step.NeedsApproval && runview.Step(parent, name).GetOutputs() != nil {
+			return nil // It may produce other data this time.
+		}
+	}
+	if !c.isOwnTeam(parent) {
+		return nil
+	}
+	if number, step, isReused := strings.Cut(trunk.ReusedFrom, "/"); isReused { // Another run has the checkpoints and metrics.
+		source, err := c.runs().Find(ctx, number)
+		if err != nil || !c.isOwnTeam(source) {
+			return nil //nolint:nilerr // That run was removed.
+		}
+		parent, trunk = source, cmp.Or(runview.Step(source, step), trunk)
+	}
+	checkpoints, err := c.runs().Checkpoints(ctx, parent.Id)
+	if err != nil {
+		return err
+	}
+	checkpoints = slices.DeleteFunc(checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training != parent.Id+"/"+trunk.Name })
+	if from := parent.GetFork(); from.GetStep() == trunk.Name { // Its own checkpoints come last, so that its own best one wins.
+		checkpoints = append([]*weirv1.Checkpoint{from.Checkpoint, from.Best}, checkpoints...)
+	}
+	newest, best := fork.Start(checkpoints, run.Fork.At)
+	for _, needed := range []*weirv1.Checkpoint{newest, cmp.Or(best, newest)} {
+		if needed == nil {
+			return nil
+		}
+		if gone, err := c.isCheckpointGone(ctx, needed.Manifest); gone || err != nil {
+			return err
+		}
+	}
+	run.Fork.Checkpoint, run.Fork.Best = newest, best
+	branch.Checkpoint, branch.Software = proto.CloneOf(newest), trunk.Software
+	branch.Checkpoint.CommittedAt, branch.Checkpoint.Best = timestamppb.Now(), false
+	curve, err := series.Read(ctx, c.Blobs(), parent.Id, trunk.Name)
+	if err != nil {
+		return err
+	}
+	points, _ := curve.Points(0, 0)
+	points = slices.DeleteFunc(points, func(p series.Point) bool { return p.Step > newest.Version })
+	return series.Write(ctx, c.Blobs(), run.Id, branch.Name, series.Chunk{Points: points})
+}

@@ -1,0 +1,86 @@
+package dataloader
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Skips is the data that a forked training job leaves out.
+type Skips struct {
+	// Steps are disjoint and ascending. The job continues with the records of the following steps, and becomes shorter.
+	Steps []StepRange `json:"skip_steps,omitempty"`
+	// Records leave gaps in their batches, so that all others stay in their places.
+	Records []SkippedRecord `json:"skip_records,omitempty"`
+}
+
+// StepRange holds the training steps from First to Last of a job that skips nothing, counted from 1.
+type StepRange struct {
+	First uint64 `json:"first"`
+	Last  uint64 `json:"last"`
+}
+
+// SkippedRecord is a record of the training set that no step after a given one uses.
+type SkippedRecord struct {
+	// Record counts from 1.
+	Record int    `json:"record"`
+	After  uint64 `json:"after"`
+}
+
+// Position returns the step of a job without skips that has the records of training step t. Both count from 0. s may be nil.
+func (s *Skips) Position(t uint64) uint64 {
+	if s == nil {
+		return t
+	}
+	for _, r := range s.Steps {
+		if t+1 < r.First {
+			break
+		}
+		t += r.Last - r.First + 1
+	}
+	return t
+}
+
+// HasStep reports whether a training step, counted from 1, is among Steps. s may be nil.
+func (s *Skips) HasStep(step uint64) bool {
+	return s != nil && slices.ContainsFunc(s.Steps, func(r StepRange) bool { return r.First <= step && step <= r.Last })
+}
+
+// AddSteps adds ranges to Steps, and merges those that overlap.
+func (s *Skips) AddSteps(ranges ...StepRange) {
+	all := slices.Concat(s.Steps, ranges)
+	slices.SortFunc(all, func(a, b StepRange) int { return cmp.Compare(a.First, b.First) })
+	s.Steps = nil
+	for _, r := range all {
+		if n := len(s.Steps); n > 0 && r.First <= s.Steps[n-1].Last+1 {
+			s.Steps[n-1].Last = max(s.Steps[n-1].Last, r.Last)
+		} else {
+			s.Steps = append(s.Steps, r)
+		}
+	}
+}
+
+// remaining returns how many of a job's steps are not skipped. s may be nil.
+func (s *Skips) remaining(steps uint64) uint64 {
+	if s == nil {
+		return steps
+	}
+	left := steps
+	for _, r := range s.Steps {
+		if r.First <= steps {
+			left -= min(r.Last, steps) - r.First + 1
+		}
+	}
+	return left
+}
+
+func (s *Skips) hasRecords() bool { return s != nil && len(s.Records) > 0 }
+
+// without removes the skipped records from those of training step t. s may be nil.
+func (s *Skips) without(records []int, t uint64) []int {
+	if !s.hasRecords() {
+		return records
+	}
+	return slices.DeleteFunc(records, func(index int) bool {
+		return slices.ContainsFunc(s.Records, func(r SkippedRecord) bool { return r.Record == index+1 && t >= r.After })
+	})
+}

@@ -1,0 +1,24 @@
+package explain
+
+import (
+	"fmt"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
+)
+
+// Fork says where a run leaves its parent, and what it replays to get there.
+func Fork(f *weirv1.Fork) string {
+	text := fmt.Sprintf("forks %s of run %d at step %d", f.GetStep(), f.GetNumber(), f.GetAt())
+	restored := f.GetCheckpoint().GetVersion()
+	replayed := humanize.Plural(int(f.GetAt()-restored), "step", "steps")
+	switch {
+	case f.GetAt() == 0:
+		return text
+	case restored == f.GetAt():
+		return text + ", from its checkpoint"
+	case restored == 0:
+		return text + ", and first replays " + replayed + " from the start"
+	}
+	return fmt.Sprintf("%s, and first replays %s from the checkpoint of step %d", text, replayed, restored)
+}

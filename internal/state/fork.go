@@ -1,0 +1,41 @@
+package state
+
+import (
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// A fork restores a checkpoint of its parent until it has committed its own, which shares no chunks with it.
+
+// forkedCheckpoints returns the versions of a training job's checkpoints that unfinished forks need.
+func (m *Machine) forkedCheckpoints(trainingID string) map[uint64]bool {
+	needed := make(map[uint64]bool)
+	for _, run := range m.state.Runs {
+		if run.Fork == nil || workflow.RunEnded(run.State) {
+			continue
+		}
+		for _, c := range []*weirv1.Checkpoint{proc.FindStep(run, run.Fork.Step).GetCheckpoint(), run.Fork.Best} {
+			if c.GetTraining() == trainingID {
+				needed[c.Version] = true
+			}
+		}
+	}
+	return needed
+}
+
+// dropInherited makes a fork start at step 0, because the checkpoint of its parent is corrupt or gone. The result is the same.
+func (c change) dropInherited(run *weirv1.Run, step *weirv1.Step, reason string) error {
+	version := step.Checkpoint.Version
+	step.Checkpoint = nil
+	return c.update(run, func() error {
+		c.emit(run, &weirv1.Event{
+			Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: step.Name, Message: c.phrase(wording.CheckpointCorrupt, version, step.Name, uint64(0), reason),
+		})
+		if proc.IsActive(step) {
+			return c.rollBack(run, step)
+		}
+		return nil
+	})
+}

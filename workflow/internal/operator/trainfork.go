@@ -1,0 +1,169 @@
+package operator
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/training/shard"
+)
+
+// Fork is all that distinguishes a forked training job from one that had its settings from the start. The result follows
+// from it alone: the parent's checkpoint is only a shortcut.
+type Fork struct {
+	// Earlier ascends by Until. The steps after the last one have the job's own settings.
+	Earlier []Phase `json:"earlier,omitempty"`
+	dataloader.Skips
+	// Scored are steps that were validated because a job ended with them.
+	Scored []uint64 `json:"scored,omitempty"`
+}
+
+// Phase holds the settings that a fork may change, as they were up to a training step.
+type Phase struct {
+	Until uint64 `json:"until"`
+	// Rate is 0 for a custom loop. Schedule is nil if it is the job's own.
+	Rate      float32         `json:"rate,omitempty"`
+	Schedule  *optim.Schedule `json:"schedule,omitempty"`
+	ClipNorm  float64         `json:"clip_norm,omitempty"`
+	NonFinite string          `json:"non_finite,omitempty"`
+}
+
+// MaxForkItems limits each list of a Fork.
+const MaxForkItems = 1000
+
+var forkSetting = func() Setting {
+	step := Type{Kind: Integer, Range: Between(1, MaxLoopSteps)}
+	listOf := func(t Type) Type { return Type{Kind: List, Items: &t, AtMost: MaxForkItems} }
+	return Setting{
+		Name: "fork", Since: edition.Forks, Optional: true,
+		Doc: "The history of a forked job. 'weir run fork' writes it, so that the workflow alone reproduces the result.",
+		Type: ObjectOf(
+			Setting{Name: "earlier", Doc: "The settings of the steps before each fork, in ascending order.", Type: listOf(ObjectOf(
+				Setting{Name: "until", Required: true, Type: step, Doc: "Last training step with these settings."},
+				Setting{Name: "rate", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Learning rate."},
+				Setting{Name: "schedule", Optional: true, Type: scheduleType, Doc: "Learning rate schedule. Default: the job's own."},
+				gangSetting("clip_norm"), gangSetting("non_finite"),
+			))},
+			Setting{Name: "skip_steps", Doc: "Training steps whose records are left out, numbered as if none were.", Type: listOf(ObjectOf(
+				Setting{Name: "first", Required: true, Type: step, Doc: "First step."},
+				Setting{Name: "last", Required: true, Type: step, Doc: "Last step."},
+			))},
+			Setting{Name: "skip_records", Doc: "Records that are left out of their batches.", Type: listOf(ObjectOf(
+				Setting{Name: "record", Required: true, Type: Type{Kind: Integer, Range: AtLeast(1)}, Doc: "Number of the record in the training set."},
+				Setting{Name: "after", Type: Type{Kind: Integer, Range: Between(0, MaxLoopSteps)}, Doc: "Last training step that may use it. Default: 0."},
+			))},
+			Setting{Name: "scored", Type: listOf(step), Doc: "Training steps to validate besides the regular ones."},
+		),
+	}
+}()
+
+var stopAfterSetting = Setting{
+	Name: "stop_after", Since: edition.Forks, Type: Type{Kind: Integer, Range: Between(1, MaxLoopSteps)},
+	Doc: "End the job after this training step, if its epochs last longer. The learning rate schedule stays the same. Requires mode 'sync'.",
+}
+
+// WhyNoFork returns why a job cannot be forked exactly, or "".
+func (c *TrainConfig) WhyNoFork() string {
+	switch {
+	case c.Model.Trees != nil:
+		return "trees have no steps with records of their own; set the rounds in a new run instead"
+	case c.Data.Stream != nil:
+		return "a stream has no fixed order of steps; remove a bad file with 'weir run retry --without'"
+	case c.Mode == ModeLocal:
+		return "in mode 'local', the replicas have separate models between averages; use mode 'sync'"
+	case c.Mode == ModeSSP || c.Mode == ModeAsync:
+		return fmt.Sprintf("in mode '%s', a step depends on timing and cannot be reached again; use mode 'sync'", c.Mode)
+	}
+	return ""
+}
+
+// applyFork validates c.Fork and c.StopAfter, and gives the optimizer its earlier rates.
+func (c *TrainConfig) applyFork() error {
+	if c.Fork == nil && c.StopAfter == 0 {
+		return nil
+	}
+	if reason := c.WhyNoFork(); reason != "" {
+		return errors.New("'fork' and 'stop_after' do not apply: " + reason)
+	}
+	if c.Fork == nil {
+		return nil
+	}
+	if err := c.Fork.normalize(); err != nil {
+		return fmt.Errorf("fork: %w", err)
+	}
+	for _, r := range c.Fork.Records {
+		if r.Record > c.Data.Records {
+			return fmt.Errorf("fork: cannot skip record %d, because the training set has %d; see 'weir run records'", r.Record, c.Data.Records)
+		}
+	}
+	if plan := c.Plan(0); plan.Validate() == nil && plan.Steps() == 0 {
+		return errors.New("fork: all training steps are skipped")
+	}
+	for _, phase := range slices.Backward(c.Fork.Earlier) {
+		spec := c.Optimizer
+		if spec.Rate = phase.Rate; phase.Schedule != nil {
+			spec.Schedule = *phase.Schedule
+		}
+		if _, err := optim.New(spec); err != nil {
+			return fmt.Errorf("fork: until step %d: %w", phase.Until, err)
+		}
+		c.Optimizer.Earlier = &optim.Earlier{Until: phase.Until, Rate: phase.Rate, Schedule: phase.Schedule, Next: c.Optimizer.Earlier}
+	}
+	return nil
+}
+
+// normalize checks the order of a fork that may have been edited, and sorts its skipped steps.
+func (f *Fork) normalize() error {
+	for i := 1; i < len(f.Earlier); i++ {
+		if f.Earlier[i].Until <= f.Earlier[i-1].Until {
+			return fmt.Errorf("earlier: step %d follows step %d; sort the list by 'until'", f.Earlier[i].Until, f.Earlier[i-1].Until)
+		}
+	}
+	for _, r := range f.Steps {
+		if r.First < 1 || r.Last < r.First {
+			return fmt.Errorf("skip_steps: %d..%d is not a range of steps, which count from 1", r.First, r.Last)
+		}
+	}
+	f.AddSteps()
+	return nil
+}
+
+// skips returns what a job leaves out. f may be nil.
+func (f *Fork) skips() *dataloader.Skips {
+	if f == nil || len(f.Steps)+len(f.Records) == 0 {
+		return nil
+	}
+	return &f.Skips
+}
+
+// Guard returns how the job clips gradients, and handles those that are not finite.
+func (c *TrainConfig) Guard() shard.Guard {
+	guard := shard.Guard{ClipNorm: c.ClipNorm, SkipNonFinite: c.NonFinite == "skip"}
+	if c.Fork == nil {
+		return guard
+	}
+	for _, phase := range slices.Backward(c.Fork.Earlier) {
+		next := guard
+		guard = shard.Guard{ClipNorm: phase.ClipNorm, SkipNonFinite: phase.NonFinite == "skip", Until: phase.Until, Next: &next}
+	}
+	return guard
+}
+
+// ScheduleSteps returns the length that a learning rate schedule spans by default. Skipped steps count, so that skipping
+// changes no rate.
+func (c *TrainConfig) ScheduleSteps() uint64 {
+	plan := c.Plan(0)
+	plan.Skips = nil
+	return plan.Steps()
+}
+
+// LastVersion is Versions, but at most StopAfter.
+func (c *TrainConfig) LastVersion() uint64 {
+	if c.StopAfter > 0 {
+		return min(c.Versions(), c.StopAfter)
+	}
+	return c.Versions()
+}
