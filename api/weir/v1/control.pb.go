@@ -442,7 +442,9 @@ type ForkRequest struct {
 	// Records that are left out, by their number in the training set, from 1.
 	SkipRecords []uint64 `protobuf:"varint,5,rep,packed,name=skip_records,json=skipRecords,proto3" json:"skip_records,omitempty"`
 	// Also runs the export, deploy and alias steps.
-	Publish       bool `protobuf:"varint,6,opt,name=publish,proto3" json:"publish,omitempty"`
+	Publish bool `protobuf:"varint,6,opt,name=publish,proto3" json:"publish,omitempty"`
+	// Trains no further, but examines the next training step: the run's step has the output "inspection".
+	Inspect       bool `protobuf:"varint,7,opt,name=inspect,proto3" json:"inspect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -515,6 +517,13 @@ func (x *ForkRequest) GetSkipRecords() []uint64 {
 func (x *ForkRequest) GetPublish() bool {
 	if x != nil {
 		return x.Publish
+	}
+	return false
+}
+
+func (x *ForkRequest) GetInspect() bool {
+	if x != nil {
+		return x.Inspect
 	}
 	return false
 }
@@ -5574,7 +5583,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb3\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcd\x01\n" +
 	"\vForkRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x0e\n" +
@@ -5582,7 +5591,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"skip_steps\x18\x04 \x03(\v2\x12.weir.v1.StepRangeR\tskipSteps\x12!\n" +
 	"\fskip_records\x18\x05 \x03(\x04R\vskipRecords\x12\x18\n" +
-	"\apublish\x18\x06 \x01(\bR\apublish\"5\n" +
+	"\apublish\x18\x06 \x01(\bR\apublish\x12\x18\n" +
+	"\ainspect\x18\a \x01(\bR\ainspect\"5\n" +
 	"\tStepRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\"P\n" +

@@ -3617,7 +3617,9 @@ type Fork struct {
 	// The checkpoint with the best validation score up to that one, if any.
 	Best *Checkpoint `protobuf:"bytes,6,opt,name=best,proto3" json:"best,omitempty"`
 	// Whether the run has its export, deploy and alias steps, and triggers other runs.
-	Publishes     bool `protobuf:"varint,7,opt,name=publishes,proto3" json:"publishes,omitempty"`
+	Publishes bool `protobuf:"varint,7,opt,name=publishes,proto3" json:"publishes,omitempty"`
+	// Whether the run only examines the training step after at.
+	Inspects      bool `protobuf:"varint,8,opt,name=inspects,proto3" json:"inspects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3697,6 +3699,13 @@ func (x *Fork) GetBest() *Checkpoint {
 func (x *Fork) GetPublishes() bool {
 	if x != nil {
 		return x.Publishes
+	}
+	return false
+}
+
+func (x *Fork) GetInspects() bool {
+	if x != nil {
+		return x.Inspects
 	}
 	return false
 }
@@ -6331,7 +6340,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xec\x01\n" +
 	"\x04Fork\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -6341,7 +6350,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"checkpoint\x18\x05 \x01(\v2\x13.weir.v1.CheckpointR\n" +
 	"checkpoint\x12'\n" +
 	"\x04best\x18\x06 \x01(\v2\x13.weir.v1.CheckpointR\x04best\x12\x1c\n" +
-	"\tpublishes\x18\a \x01(\bR\tpublishes\"{\n" +
+	"\tpublishes\x18\a \x01(\bR\tpublishes\x12\x1a\n" +
+	"\binspects\x18\b \x01(\bR\binspects\"{\n" +
 	"\aNameUse\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
