@@ -20,6 +20,6 @@ const (
 	ServerPlacement Edition = 5
 	// CheckpointInterval is the setting checkpoint_interval of train and replicate.
 	CheckpointInterval Edition = 5
-	// Forks is the settings fork and stop_after, and a job that starts from a checkpoint of another.
+	// Forks is the settings fork, stop_after and checkpoint_history, and a job that starts from a checkpoint of another.
 	Forks Edition = 5
 )

@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/internal/training/fork"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
@@ -293,6 +294,9 @@ func (c change) compareSettings(run *weirv1.Run) {
 			continue
 		}
 		changed := c.changedSettings(step.CheckpointConfig, step.Config)
+		if c.Has(rules.Forks) && proc.IsTraining(step) {
+			changed = fork.Affecting(step.Operator, step.CheckpointConfig, step.Config, step.Checkpoint.GetVersion())
+		}
 		step.CheckpointConfig = ""
 		if len(changed) == 0 {
 			continue

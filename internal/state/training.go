@@ -107,7 +107,8 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 // those that deployments or forks need. The leader deletes their files later.
 func (c change) dropCheckpoints(step *weirv1.Step, trainingID string) {
 	var config struct {
-		Keep int `json:"checkpoint_keep"`
+		Keep    int  `json:"checkpoint_keep"`
+		History bool `json:"checkpoint_history"`
 	}
 	if err := json.Unmarshal([]byte(step.Config), &config); err != nil || config.Keep <= 0 {
 		return
@@ -116,7 +117,7 @@ func (c change) dropCheckpoints(step *weirv1.Step, trainingID string) {
 	kept := retain.KeepCheckpoints(rules.CloneMatching(c.state.Checkpoints, ofTraining), config.Keep)
 	served := c.servedCheckpoints(trainingID)
 	maps.Copy(served, c.forkedCheckpoints(trainingID))
-	if step.Stream != nil {
+	if step.Stream != nil || config.History {
 		maps.Copy(served, retain.SpacedVersions(rules.CloneMatching(c.state.Checkpoints, ofTraining)))
 	}
 	c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool {

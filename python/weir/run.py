@@ -6,6 +6,7 @@ import contextlib
 import json
 import sys
 import time
+import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
@@ -340,8 +341,17 @@ class Run(Mapping[str, Any]):
         """Delete a finished run with its child runs, logs, checkpoints, metrics and files. This cannot be undone."""
         self.cluster.call("DELETE", f"/runs/{self.id}")
 
-    def retry(self, step: str = "", without: Sequence[int | str] = (), *, inputs: Mapping[str, Any] | None = None) -> Run:
+    def retry(
+        self,
+        step: str = "",
+        without: Sequence[int | str] = (),
+        *,
+        inputs: Mapping[str, Any] | None = None,
+        settings: Mapping[str, Any] | None = None,
+    ) -> Run:
         """Resume a failed or canceled run. Steps that succeeded keep their results.
+
+        A training job starts over, with a warning, if a change affects its earlier steps; `fork` keeps them.
 
         Args:
             step: A step to run again even if it succeeded, along with the steps that depend on it.
@@ -349,11 +359,12 @@ class Run(Mapping[str, Any]):
                 run may be active.
             inputs: New values of inputs, as in `Cluster.submit`. The steps that use a changed one run again. A name such
                 as `"clicks@latest"` is resolved again; without it, the run keeps its version.
+            settings: Overrides of step settings, such as `{"train.non_finite": "skip"}`.
 
         Returns:
             The run.
         """
-        request: dict[str, Any] = {"step": step}
+        request: dict[str, Any] = {"step": step, "settings": submission.settings(settings or {})}
         if inputs:
             request |= submission.changed_inputs(self.cluster, self.cluster.call("GET", f"/runs/{self.id}")["run"], inputs)
         if without:
@@ -362,8 +373,46 @@ class Run(Mapping[str, Any]):
             request["without"] = [number for name in names for number in _find_segments(segments, str(name))]
             if self.refresh().state not in TERMINAL_STATES:  # Only now, so that a mistyped name stops nothing.
                 self.cancel()
-        self._update(self.cluster.call("POST", f"/runs/{self.id}/retry", request)["run"])
+        response = self.cluster.call("POST", f"/runs/{self.id}/retry", request)
+        for warning in response.get("warnings", []):
+            warnings.warn(warning, stacklevel=2)
+        self._update(response["run"])
         return self
+
+    def fork(
+        self,
+        at: int,
+        *,
+        step: str = "",
+        skip_steps: Sequence[int | range] = (),
+        skip_records: Sequence[int] = (),
+        settings: Mapping[str, Any] | None = None,
+        inputs: Mapping[str, Any] | None = None,
+        publish: bool = False,
+    ) -> Run:
+        """Start a new run that keeps the training steps of this one up to `at`, and continues with changes.
+
+        Args:
+            at: The last training step to keep. Steps count from 1.
+            step: The workflow step to fork, if the run trains several models.
+            skip_steps: Training steps whose records are left out, such as `[103, range(200, 211)]`.
+            skip_records: Records to leave out, by their number in the training set.
+            settings: Overrides of step settings, such as `{"train.optimizer.learning_rate": 0.001}`.
+            inputs: New values of inputs other than files.
+            publish: Also run the export, deploy and alias steps.
+
+        Returns:
+            The new run.
+
+        Raises:
+            Refused: A change would alter the steps up to `at`.
+        """
+        ranges = [part for steps in skip_steps for part in _step_ranges(steps)]
+        fork = {"run": self.id, "step": step, "at": at, "skip_steps": ranges, "skip_records": list(skip_records), "publish": publish}
+        request = {"fork": fork, "settings": submission.settings(settings or {})}
+        if inputs:
+            request |= submission.changed_inputs(self.cluster, self.cluster.call("GET", f"/runs/{self.id}")["run"], inputs)
+        return Run(self.cluster, self.cluster.call("POST", "/runs", request)["run"])
 
     def loop_items(self, step: str = "", *, failed: bool = False) -> list[dict[str, Any]]:
         """Return the items of a loop in order, or only those that failed.
@@ -427,6 +476,13 @@ class Run(Mapping[str, Any]):
 def fetch(cluster: API, name: str | int) -> Run:
     """Look up a run by its number or ID."""
     return Run(cluster, cluster.call("GET", f"/runs/{quote(str(name), safe='')}")["run"])
+
+
+def _step_ranges(steps: int | range) -> list[dict[str, int]]:
+    """Convert a training step, or a range of them, for the API."""
+    if not isinstance(steps, range):
+        return [{"first": int(steps)}]
+    return [{"first": steps[0], "last": steps[-1]}] if steps and steps.step == 1 else [{"first": step} for step in steps]
 
 
 def _find_segments(segments: Sequence[Mapping[str, Any]], name: str) -> list[int]:

@@ -2,6 +2,8 @@ package cluster_test
 
 import (
 	"crypto/rand"
+	"fmt"
+	mathrand "math/rand/v2"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -101,6 +103,63 @@ func TestUnchangedForkEqualsItsParent(t *testing.T) {
 		}
 		if run := f.fork(f.trunk, &weirv1.ForkRequest{At: 36, Publish: true}); runview.Step(run, "export").GetOutputs() == nil {
 			t.Errorf("the fork did not publish: %s", describe(run))
+		}
+	})
+}
+
+func TestForksAtRandomStepsSurviveKills(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newForker(t, edit.First(trunkSpec, "checkpoint_every: 10", "checkpoint_every: 2\n      checkpoint_history: true"))
+		random, restored := mathrand.New(mathrand.NewPCG(1, 2)), make(map[uint64]bool)
+		for i := range 20 {
+			at, victim, isKilled := random.Uint64N(35), []string{"/worker/0/", "/ps/0/"}[i%2], false
+			run, err := f.start(f.trunk, &weirv1.ForkRequest{At: at}, "workers", fmt.Sprint(1+random.IntN(4)), "servers", fmt.Sprint(1+random.IntN(3)))
+			if err != nil {
+				t.Fatal(err)
+			}
+			run = f.watch(f.client, run.Id, func(update *weirv1.WatchRunResponse) {
+				if step := runview.Step(update.Run, "train"); !isKilled && step.GetAssignment() != nil {
+					time.Sleep(time.Duration(random.Int64N(int64(20 * time.Millisecond))))
+					killTask(t, f.nodes, victim)
+					isKilled = true
+				}
+			})
+			if !isKilled || trained(run, "digest") != trained(f.trunk, "digest") {
+				t.Errorf("at step %d: %s", at, describe(run))
+			}
+			restored[run.Fork.GetCheckpoint().GetVersion()] = true
+		}
+		if len(restored) < 4 { // Without a history, only the checkpoints of steps 32 and 34 could be used.
+			t.Errorf("the forks started from the steps %v", restored)
+		}
+	})
+}
+
+func TestRetryKeepsUnaffectedSteps(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newForker(t, trainingSpec)
+		retry := func(isDry bool, settings map[string]string) []string {
+			request := &weirv1.RetryRunRequest{RequestId: rand.Text(), Run: f.trunk.Id, Settings: settings, DryRun: isDry}
+			response, err := f.client.Control().RetryRun(t.Context(), request)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return response.Warnings
+		}
+		const want = "train starts over because of the change of clip_norm, which discards 36 training steps; " +
+			"to keep them and apply the change only from there on, run instead: weir run fork 1 --step train --at 36 --set train.clip_norm=1"
+		if got := retry(true, map[string]string{"train.clip_norm": "1"}); len(got) != 1 || got[0] != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		if got := retry(false, map[string]string{"train.epochs": "4", "train.non_finite": `"skip"`}); got != nil {
+			t.Errorf("got the warnings %q", got)
+		}
+		run := f.finish(f.trunk)
+		from := runview.Step(run, "train").Assignment.GetRestore().GetVersion()
+		if again := f.reproduce(run); from != 36 || trained(run, "versions") != "48" || trained(run, "digest") != trained(again, "digest") {
+			t.Errorf("resumed at step %d to %s, but the same settings give %s", from, trained(run, "digest"), trained(again, "digest"))
 		}
 	})
 }

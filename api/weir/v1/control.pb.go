@@ -1208,7 +1208,9 @@ type RetryRunRequest struct {
 	// even if they succeeded.
 	Settings map[string]string `protobuf:"bytes,50,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Numbers of segments to remove from the stream of step. Training returns to a checkpoint before them.
-	Without       []uint64 `protobuf:"varint,810,rep,packed,name=without,proto3" json:"without,omitempty"`
+	Without []uint64 `protobuf:"varint,810,rep,packed,name=without,proto3" json:"without,omitempty"`
+	// Changes nothing, and returns only the warnings.
+	DryRun        bool `protobuf:"varint,1200,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1292,9 +1294,19 @@ func (x *RetryRunRequest) GetWithout() []uint64 {
 	return nil
 }
 
+func (x *RetryRunRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
 type RetryRunResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Run           *Run                   `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unset in a dry run.
+	Run *Run `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
+	// The training steps that the retry discards, with the fork that would keep them.
+	Warnings      []string `protobuf:"bytes,1200,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1332,6 +1344,13 @@ func (*RetryRunResponse) Descriptor() ([]byte, []int) {
 func (x *RetryRunResponse) GetRun() *Run {
 	if x != nil {
 		return x.Run
+	}
+	return nil
+}
+
+func (x *RetryRunResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -5639,7 +5658,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\tR\x03run\"3\n" +
 	"\x11CancelRunResponse\x12\x1e\n" +
-	"\x03run\x18\x01 \x01(\v2\f.weir.v1.RunR\x03run\"\x95\x03\n" +
+	"\x03run\x18\x01 \x01(\v2\f.weir.v1.RunR\x03run\"\xaf\x03\n" +
 	"\x0fRetryRunRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x10\n" +
@@ -5648,15 +5667,17 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x06inputs\x18\x14 \x03(\v2$.weir.v1.RetryRunRequest.InputsEntryR\x06inputs\x12(\n" +
 	"\x05files\x18\x15 \x03(\v2\x12.weir.v1.InputFileR\x05files\x12B\n" +
 	"\bsettings\x182 \x03(\v2&.weir.v1.RetryRunRequest.SettingsEntryR\bsettings\x12\x19\n" +
-	"\awithout\x18\xaa\x06 \x03(\x04R\awithout\x1a9\n" +
+	"\awithout\x18\xaa\x06 \x03(\x04R\awithout\x12\x18\n" +
+	"\adry_run\x18\xb0\t \x01(\bR\x06dryRun\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"O\n" +
 	"\x10RetryRunResponse\x12\x1e\n" +
-	"\x03run\x18\x01 \x01(\v2\f.weir.v1.RunR\x03run\"\xae\x01\n" +
+	"\x03run\x18\x01 \x01(\v2\f.weir.v1.RunR\x03run\x12\x1b\n" +
+	"\bwarnings\x18\xb0\t \x03(\tR\bwarnings\"\xae\x01\n" +
 	"\x0fScaleRunRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x10\n" +

@@ -272,6 +272,7 @@ const (
 	// OneRaise: the tasks of a role share one raise of their default memory, and a script that runs out of it before the
 	// first training step gets four times as much. Without the rule, each task doubles its own.
 	OneRaise Rule = 8
-	// Forks: a training job can start from a checkpoint of another run, which keeps it meanwhile. It added Run.fork.
+	// Forks: a training job can start from a checkpoint of another run, which keeps it meanwhile. A retry keeps the steps
+	// that its change does not affect, and notices a setting that it adds. It added Run.fork and checkpoint_history.
 	Forks Rule = 8
 )

@@ -128,7 +128,6 @@ func checkOptimizer(parent, child *workflow.TrainConfig) error {
 		encoded, _ := json.Marshal(s) // Its numbers come from JSON, so they are finite.
 		return string(encoded)
 	}
-	isConstant := func(s optim.Schedule) bool { return s.WarmUp == 0 && (s.Name == "" || s.Name == "constant") }
 	varies := !isConstant(parent.Optimizer.Schedule) || !isConstant(parent.Table.Optimizer.Schedule)
 	isWarm := len(parent.From) > 0 && string(parent.From) != "null"
 	switch {

@@ -48,6 +48,21 @@ var Rows = []Row{
 		Finish: func(w *World) string { return w.result("train", "digest") }, Want: succeeded + `"`,
 	},
 	{
+		Name: "fork", // The parent runs on, and would drop the checkpoint from which the fork starts.
+		Start: func(w *World) error {
+			if err := w.train(30, func(s *weirv1.Step) bool { return s.GetCheckpoint() != nil }); err != nil {
+				return err
+			}
+			fork := &weirv1.ForkRequest{Run: w.run, At: 25, SkipSteps: []*weirv1.StepRange{{First: 26, Last: 28}}, SkipRecords: []uint64{3}}
+			request := &weirv1.SubmitRunRequest{RequestId: rand.Text(), Fork: fork, Settings: map[string]string{"train.optimizer.rate": "0.01"}}
+			return w.submit(request, "train", func(s *weirv1.Step) bool { return s.GetAssignment() != nil })
+		},
+		Advance: func(w *World) {
+			w.await("later checkpoints", func() bool { return w.step("train").GetCheckpoint().GetVersion() >= 60 })
+		},
+		Finish: func(w *World) string { return w.result("train", "digest") }, Want: succeeded + `"`,
+	},
+	{
 		Name: "stream", Entries: "append_segments end_stream add_version",
 		Start: func(w *World) error {
 			w.addClicks(0)

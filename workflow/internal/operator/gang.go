@@ -26,6 +26,7 @@ var gangSettings = []Setting{
 	{Name: "checkpoint_interval", Since: edition.CheckpointInterval, Type: Type{Kind: Duration, Range: Between(1000, 30*24*3_600_000)}, Doc: "Time between checkpoints, such as 5m. It bounds the work that a rollback loses, and does not affect the result. Default: at most a minute, or 40 times the cost of a checkpoint if that is longer, up to 10 minutes."},
 	// One to roll back to, and two in case it is damaged, because storage failures are correlated.
 	{Name: "checkpoint_keep", Default: 3, Type: Type{Kind: Integer, Range: Between(1, 1000)}, Doc: "Number of recent checkpoints to keep. Older ones are deleted."},
+	{Name: "checkpoint_history", Since: edition.Forks, Type: Type{Kind: Boolean}, Doc: "Also keep older checkpoints, at intervals that double with their age, so that a fork or 'weir run records' replays fewer steps. That is about one more checkpoint for each doubling of their number. Default: false."},
 	{Name: "clip_norm", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping."},
 	{Name: "non_finite", Default: "fail", Type: OneOf("fail", "skip"), Doc: "Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped."},
 }

@@ -93,7 +93,7 @@ var _ = register(Operator{
 		Setting{Name: "files", Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Files and directories that the script outputs, such as {network: net.onnx}. They are taken from replica 0. An export step can register such a file as a model."},
 		Setting{Name: "code", Type: Type{Kind: Text}, Doc: "Directory to copy into the script's work directory, relative to the workflow file. It works like the 'code' setting of the command operator. Default: the workflow's directory."},
 		gangSetting("replicas"), gangSetting("partitions"), gangSetting("workers"), gangSetting("servers"), gangSetting("copies"), gangSetting("rebalance"),
-		gangSetting("checkpoint_every"), gangSetting("checkpoint_interval"), gangSetting("checkpoint_keep"),
+		gangSetting("checkpoint_every"), gangSetting("checkpoint_interval"), gangSetting("checkpoint_keep"), gangSetting("checkpoint_history"),
 		gangSetting("clip_norm"), gangSetting("non_finite"), forkSetting,
 	),
 	Outputs: []Output{

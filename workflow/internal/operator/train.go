@@ -48,6 +48,7 @@ var _ = register(Operator{
 		gangSetting("checkpoint_every"),
 		gangSetting("checkpoint_interval"),
 		gangSetting("checkpoint_keep"),
+		gangSetting("checkpoint_history"),
 		gangSetting("clip_norm"),
 		gangSetting("non_finite"),
 		Setting{

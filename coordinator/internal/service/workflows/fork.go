@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -14,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/training/fork"
 	"github.com/weir-ml/weir/workflow"
@@ -44,6 +46,9 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err != nil {
 		return nil, err
 	}
+	if err := c.checkNamesVisible(parent); err != nil {
+		return nil, err
+	}
 	if request.Settings, err = c.planFork(ctx, request, parent, trunk); err != nil {
 		return nil, fmt.Errorf("cannot fork step %s of run %d: %w", trunk.Name, parent.Number, err)
 	}
@@ -66,8 +71,24 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 	if branch == nil {
 		return nil, fmt.Errorf("step %s depends on a step that exports or deploys, and whose result cannot be reused; add --publish", trunk.Name)
 	}
-	branch.Reuse = branch.Reuse && run.Spec != parent.Spec // An unchanged fork is meant to compute the steps again.
+	branch.Reuse = false // A cached result would have no metrics, and an unchanged fork is meant to compute its steps again.
 	return run, c.inheritCheckpoint(ctx, run, branch, parent, trunk)
+}
+
+// checkNamesVisible returns an error unless the team of the call may still use the versions that a run has resolved. A fork
+// needs exactly those.
+func (c *call) checkNamesVisible(run *weirv1.Run) (err error) {
+	c.forTeam(c.Team()).View(func(m *state.Machine) {
+		for _, use := range run.Names {
+			if use.Version == 0 {
+				continue
+			}
+			if _, cause := m.Find(use.Kind, workflow.Name{Base: use.Name, Version: strconv.FormatUint(use.Version, 10)}); cause != nil {
+				err = fmt.Errorf("cannot fork run %d, which uses %s@%d: %w; it was removed, or is no longer shared", run.Number, use.Name, use.Version, cause)
+			}
+		}
+	})
+	return err
 }
 
 // forkedStep returns the training step with the given name, or the only one.

@@ -37,7 +37,9 @@ func (h Handler) RetryRun(ctx context.Context, request *weirv1.RetryRunRequest) 
 	if err := c.retention.CheckQuota(ctx, run.Team, request.GetRequestId()); err != nil {
 		return nil, err
 	}
-	if workflow.IsJob(run) {
+	if workflow.IsJob(run) && request.GetDryRun() {
+		return new(weirv1.RetryRunResponse), nil
+	} else if workflow.IsJob(run) {
 		return c.jobs.RetryJob(ctx, run, request)
 	}
 	if parent, err := c.waitingParent(ctx, run); err != nil {
@@ -49,11 +51,15 @@ func (h Handler) RetryRun(ctx context.Context, request *weirv1.RetryRunRequest) 
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
+	warnings := c.discardWarnings(ctx, run, request, retry)
+	if request.GetDryRun() {
+		return &weirv1.RetryRunResponse{Warnings: warnings}, nil
+	}
 	if _, err := c.runs().Change(ctx, run.Id, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Retry{Retry: retry}}); err != nil {
 		return nil, err
 	}
 	run, err = c.runs().Reload(run.Id)
-	return &weirv1.RetryRunResponse{Run: run}, err
+	return &weirv1.RetryRunResponse{Run: run, Warnings: warnings}, err
 }
 
 // waitingParent returns the parent of a run if that run is the only reason why the parent did not succeed, or nil.

@@ -2,7 +2,6 @@ package runs
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -43,15 +42,16 @@ past. Without --publish, it runs no export, deploy or alias step, and triggers n
 	flags.StringSliceVar(&opts.steps, "skip-steps", nil, "leave out the records of these `STEPS` of RUN, such as 103 or 103..110 (repeatable)")
 	flags.StringSliceVar(&opts.records, "skip-records", nil, "leave out these `RECORDS`, by their numbers in 'weir run records' (repeatable)")
 	flags.StringArrayVar(&opts.settings, "set", nil, "override a setting, as `STEP.SETTING=VALUE` (repeatable)")
+	cmdline.AddParameterFlag(cmd, &opts.parameters)
 	flags.BoolVar(&opts.request.Publish, "publish", false, "also run the export, deploy and alias steps")
 	flags.BoolVarP(&opts.watch, "watch", "w", false, "show progress until the run finishes, and exit with its status")
 	return cmd
 }
 
 type forkOptions struct {
-	request                  *weirv1.ForkRequest
-	steps, records, settings []string
-	watch                    bool
+	request                              *weirv1.ForkRequest
+	steps, records, settings, parameters []string
+	watch                                bool
 }
 
 // parse returns the request that the flags describe.
@@ -87,6 +87,9 @@ func (opts *forkOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 		return err
 	}
 	request.Fork.Run = parent.GetRun().GetId()
+	if request.Inputs, request.Files, err = parseInputOverrides(ctx, client, request.Fork.Run, opts.parameters, cmd.ErrOrStderr()); err != nil {
+		return err
+	}
 	if ctx, err = withTeamOfRun(ctx, cmd, client, request.Fork.Run); err != nil {
 		return err
 	}
@@ -94,9 +97,7 @@ func (opts *forkOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 	if err != nil {
 		return err
 	}
-	for _, warning := range response.GetWarnings() {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n", warning)
-	}
+	output.Warnings(cmd.ErrOrStderr(), response.GetWarnings())
 	run := response.GetRun()
 	if err := output.Printf(cmd.OutOrStdout(), "run %d %s\n", run.GetNumber(), explain.Fork(run.GetFork())); err != nil || !opts.watch {
 		return err

@@ -5,6 +5,7 @@
 package runs
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
@@ -113,6 +115,10 @@ of datasets and models, unless a name such as clicks@latest is given again. It u
 and workflow that were submitted with the run. After editing either, use
 'weir submit FILE --from-run RUN'.
 
+A training job keeps its steps if a change does not affect them, such as more epochs or
+'non_finite: skip'. Otherwise the command first says how many steps it discards, and gives
+the 'weir run fork' that would keep them. On a terminal, it then asks for a confirmation.
+
 ` + cmdline.RunHelp,
 		Example: `  weir run retry 12 --watch
   weir run retry 12 -p epochs=20  # change an input
@@ -127,6 +133,7 @@ and workflow that were submitted with the run. After editing either, use
 		"remove a `SEGMENT` of a stream from the model, by number, file name or glob; the run may be active (repeatable)")
 	cmd.Flags().StringVar(&opts.step, "step", "", "rerun this step even if it succeeded, and all steps that depend on it")
 	cmd.Flags().BoolVarP(&opts.watch, "watch", "w", false, "show progress until the run finishes, and exit with its status")
+	cmd.Flags().BoolVarP(&opts.yes, "yes", "y", false, "do not ask before discarding training steps")
 	cmdline.AddParameterFlag(cmd, &opts.parameters)
 	cmd.Flags().StringArrayVar(&opts.settings, "set", nil,
 		"override a setting, as `STEP.SETTING=VALUE`, or PARENT/STEP.SETTING=VALUE for a nested step (repeatable)")
@@ -135,7 +142,7 @@ and workflow that were submitted with the run. After editing either, use
 
 type retryOptions struct {
 	step       string
-	watch      bool
+	watch, yes bool
 	parameters []string
 	settings   []string
 	without    []string
@@ -157,7 +164,7 @@ func (opts *retryOptions) run(ctx context.Context, cmd *cobra.Command, control w
 	if err := prepareRewind(ctx, control, request, opts.without); err != nil {
 		return err
 	}
-	response, err := control.RetryRun(ctx, request)
+	response, err := opts.retry(ctx, cmd, control, request)
 	if err != nil {
 		return err
 	}
@@ -167,6 +174,31 @@ func (opts *retryOptions) run(ctx context.Context, cmd *cobra.Command, control w
 		return watchToEnd(ctx, cmd, control, run.GetId())
 	}
 	return output.Printf(cmd.OutOrStdout(), "run %d is %s again\n", run.GetNumber(), output.Enum(run.GetState()))
+}
+
+// retry sends a request, after saying which training steps it discards. On a terminal, that needs a confirmation.
+func (opts *retryOptions) retry(
+	ctx context.Context, cmd *cobra.Command, control weirv1.ControlClient, request *weirv1.RetryRunRequest,
+) (*weirv1.RetryRunResponse, error) {
+	if len(request.Inputs)+len(request.Settings) == 0 {
+		return control.RetryRun(ctx, request)
+	}
+	dryRun := proto.CloneOf(request)
+	dryRun.DryRun = true
+	response, err := control.RetryRun(ctx, dryRun)
+	if err != nil || response.GetRun() != nil { // An earlier release has no dry run, and has retried the run.
+		return response, err
+	}
+	stderr := cmd.ErrOrStderr()
+	output.Warnings(stderr, response.GetWarnings())
+	if len(response.GetWarnings()) > 0 && !opts.yes && output.IsTerminal(cmd.InOrStdin()) && output.IsTerminal(stderr) {
+		fmt.Fprint(stderr, "Retry anyway? [y/N] ")
+		answer, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n') // The end of the input is no consent.
+		if !strings.HasPrefix(strings.ToLower(answer), "y") {
+			return nil, exitcode.Wrap(exitcode.Failed, errors.New("the run was not retried"))
+		}
+	}
+	return control.RetryRun(ctx, request)
 }
 
 // printRetryNotes reports what the retry of a run does not do: use edited code, or update a parent's results.

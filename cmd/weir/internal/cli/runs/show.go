@@ -301,6 +301,9 @@ func printChildren(w io.Writer, run *weirv1.Run) {
 // printOrigin prints the schedule that started a run, and the versions to which its registry names resolved.
 func printOrigin(w io.Writer, run *weirv1.Run) {
 	printLogicalTime(w, run)
+	if fork := run.GetFork(); fork != nil {
+		fmt.Fprintf(w, "fork      of step %s of run %d, after training step %d\n", fork.GetStep(), fork.GetNumber(), fork.GetAt())
+	}
 	if run.GetSchedule() != "" {
 		cause := cmp.Or(run.GetCause(), "the clock at "+run.GetFiredAt().AsTime().Local().Format("Mon 2 Jan 15:04"))
 		fmt.Fprintf(w, "schedule  %s, started by %s\n", run.GetSchedule(), cause)

@@ -1,0 +1,117 @@
+package fork
+
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/workflow"
+)
+
+// Affecting returns the names of the settings whose change, from before to now, may alter the first steps of a training
+// job. A retry keeps those steps if there are none. It needs nothing but the settings themselves, so it misses some
+// harmless changes, such as a clip_norm that no gradient has reached. The replicated state calls it, so a change of its
+// result needs a new rule.
+func Affecting(operator, before, now string, steps uint64) []string {
+	var old, current map[string]json.RawMessage
+	if json.Unmarshal([]byte(before), &old) != nil || json.Unmarshal([]byte(now), &current) != nil {
+		return []string{"all"}
+	}
+	var a, b course
+	isKnown := json.Unmarshal([]byte(before), &a) == nil && json.Unmarshal([]byte(now), &b) == nil
+	all := maps.Clone(old)
+	maps.Copy(all, current)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool {
+		switch {
+		case bytes.Equal(old[name], current[name]), name != "verify_versions" && workflow.IsExecutionSetting(name):
+			return true
+		case old[name] == nil || current[name] == nil:
+			if !isUnsetByDefault(operator, name) { // Another release has added or removed it.
+				return true
+			}
+		}
+		return isKnown && a.keeps(&b, name, steps)
+	})
+}
+
+// isUnsetByDefault reports whether a step has a setting only if its workflow sets it.
+func isUnsetByDefault(operator, name string) bool {
+	op := workflow.OperatorNamed(operator)
+	if op == nil {
+		return false
+	}
+	s := op.Settings.SettingNamed(name)
+	return s != nil && s.Default == nil && (s.Optional || s.Type.Kind != workflow.Object)
+}
+
+// course holds the settings that decide whether a change reaches into the past. The dataset may be stored elsewhere.
+type course struct {
+	Optimizer optim.Spec `json:"optimizer"`
+	Table     struct {
+		Optimizer optim.Spec `json:"optimizer"`
+	} `json:"table"`
+	Model struct {
+		Trees json.RawMessage `json:"trees"`
+	} `json:"model"`
+	Mode          string          `json:"mode"`
+	NonFinite     string          `json:"non_finite"`
+	Epochs        uint64          `json:"epochs"`
+	StopAfter     uint64          `json:"stop_after"`
+	Patience      uint64          `json:"patience"`
+	ValidateEvery uint64          `json:"validate_every"`
+	Validation    json.RawMessage `json:"validation"`
+	From          json.RawMessage `json:"from"`
+	Refit         json.RawMessage `json:"refit"`
+}
+
+// keeps reports whether the first steps are the same with next's value of a setting.
+func (c *course) keeps(next *course, setting string, steps uint64) bool {
+	if c.Model.Trees != nil {
+		return false
+	}
+	isRaised := func(old, now uint64) bool { return old > 0 && (now == 0 || now > old) }
+	// The last step is validated too, and the default interval depends on the length.
+	scoresAlike := c.Validation == nil || c.ValidateEvery > 0 && steps%c.ValidateEvery == 0
+	switch setting {
+	case "non_finite":
+		return c.NonFinite != "skip" // No step has been skipped.
+	case "patience":
+		return isRaised(c.Patience, next.Patience)
+	case "stop_after":
+		return scoresAlike && (next.StopAfter == 0 || next.StopAfter > steps)
+	case "epochs":
+		return isRaised(c.Epochs, next.Epochs) && c.Mode == workflow.ModeSync && c.Refit == nil && scoresAlike &&
+			c.hasOwnSchedule(c.Optimizer.Schedule) && c.hasOwnSchedule(c.Table.Optimizer.Schedule)
+	case "optimizer":
+		return c.Mode == workflow.ModeSync && c.hasOwnSchedule(c.Optimizer.Schedule) && c.hasOwnSchedule(next.Optimizer.Schedule) &&
+			haveSameRates(c.Optimizer, next.Optimizer, steps)
+	}
+	return false
+}
+
+// hasOwnSchedule reports whether a schedule depends on neither the length of the job nor an earlier model.
+func (c *course) hasOwnSchedule(s optim.Schedule) bool {
+	isWarm := c.From != nil && string(c.From) != "null"
+	return isConstant(s) || !isWarm && (s.Name != "cosine" || s.Steps > 0)
+}
+
+func isConstant(s optim.Schedule) bool {
+	return s.WarmUp == 0 && (s.Name == "" || s.Name == "constant")
+}
+
+// haveSameRates reports whether two optimizers differ only in their schedules, and only after some steps.
+func haveSameRates(a, b optim.Spec, steps uint64) bool {
+	const maxCompared = 1 << 22 // It takes about 50 ms.
+	rest := b
+	if rest.Schedule = a.Schedule; rest != a || steps > maxCompared || a.Validate() != nil || b.Validate() != nil {
+		return false
+	}
+	for step := steps; step > 0; step-- {
+		if a.RateAt(step) != b.RateAt(step) {
+			return false
+		}
+	}
+	return true
+}
