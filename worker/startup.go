@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -229,10 +230,14 @@ func (pool *processPool) load(size program.Size, replicas int) program.Load {
 // the estimate, so that a slightly higher estimate causes no second request.
 func requireMemory(spec *weirv1.TaskSpec, load program.Load) error {
 	bytes := program.TrainingBytes(load)
-	if operator.RequireMemory(spec, bytes) == nil {
+	var transfer int64
+	if load.Processes > 0 { // A module can overlap its transfers, if its servers turn out to be on other nodes.
+		transfer = training.TransferBytes(load.Trained, load.Replicas)
+	}
+	if operator.RequireMemory(spec, max(bytes, transfer)) == nil {
 		return nil
 	}
-	return operator.RequireMemory(spec, bytes+bytes/8)
+	return operator.RequireMemory(spec, max(bytes+bytes/8, transfer))
 }
 
 // requireMemory asks for a larger reservation if the default is too small for this worker's scripts. scriptBytes is as
