@@ -41,6 +41,7 @@ var internalSettings = []string{
 	"split.labels", "split.number_labels", "compare.ranking_metric",
 	"deploy.keep", "deploy.training", "deploy.hold_on_spike", "deploy.accepted_segment",
 	"split.robust", "train.model.code_object", "train.model.layout", "train.model.python_lock",
+	"train.checkpoint_every_written", "replicate.checkpoint_every_written",
 }
 
 func matchObject(t *testing.T, path string, object Type, typ reflect.Type) {
@@ -70,7 +71,7 @@ func matchObject(t *testing.T, path string, object Type, typ reflect.Type) {
 
 func matchType(t *testing.T, path string, want Type, typ reflect.Type) {
 	kinds := map[Kind][]reflect.Kind{
-		Text: {reflect.String}, File: {reflect.String}, Boolean: {reflect.Bool}, Integer: {reflect.Int}, Size: {reflect.Int64}, Duration: {reflect.Int64}, Share: {reflect.Float64}, Span: {reflect.Struct}, Elastic: {reflect.Int},
+		Text: {reflect.String}, File: {reflect.String}, Boolean: {reflect.Bool}, Integer: {reflect.Int, reflect.Uint64}, Size: {reflect.Int64}, Duration: {reflect.Int64}, Share: {reflect.Float64}, Span: {reflect.Struct}, Elastic: {reflect.Int},
 		Number: {reflect.Float32, reflect.Float64}, List: {reflect.Slice}, Map: {reflect.Map}, Object: {reflect.Struct},
 		Dataset: {reflect.Struct}, Records: {reflect.Struct}, Model: {reflect.Struct},
 	}

@@ -33,6 +33,7 @@ type ReplicateConfig struct {
 	NonFinite       string  `json:"non_finite,omitempty"`
 
 	CheckpointEveryWritten bool  `json:"checkpoint_every_written,omitempty"`
+	CheckpointHistory      bool  `json:"checkpoint_history,omitempty"`
 	CheckpointIntervalMS   int64 `json:"checkpoint_interval,omitempty"`
 	// A skipped step of a Fork runs and keeps its number, but its gradient is discarded.
 	Fork *Fork `json:"fork,omitempty"`

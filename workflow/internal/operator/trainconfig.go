@@ -52,6 +52,8 @@ type TrainConfig struct {
 	CheckpointIntervalMS int64 `json:"checkpoint_interval,omitempty"`
 	// CheckpointKeep is the number of recent checkpoints to keep.
 	CheckpointKeep int `json:"checkpoint_keep,omitempty"`
+	// CheckpointHistory also keeps older ones, at growing intervals. Only the coordinators read it.
+	CheckpointHistory bool `json:"checkpoint_history,omitempty"`
 	// ClipNorm is the maximum norm of the mean gradient; a larger gradient is scaled down to it. 0 disables clipping.
 	ClipNorm float64 `json:"clip_norm,omitempty"`
 	// NonFinite is the action for a gradient that contains NaN or infinity, or whose squares do: "fail" (or empty)
