@@ -109,7 +109,8 @@ func forkedStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
 		return nil, fmt.Errorf("specify the step of run %d to fork with --step: %s", run.Number, strings.Join(names, ", "))
 	}
 	step := runview.Step(run, name)
-	if step.Attempt == 0 && step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
+	isRetryWaiting := step.CheckpointConfig != "" // Its checkpoints are from other settings.
+	if isRetryWaiting || step.Attempt == 0 && step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
 		return nil, fmt.Errorf("step %s of run %d has not started, so there is nothing to fork", name, run.Number)
 	}
 	return step, nil
@@ -182,7 +183,11 @@ func (c *call) inheritCheckpoint(ctx context.Context, run *weirv1.Run, branch *w
 		if err != nil || !c.isOwnTeam(source) {
 			return nil //nolint:nilerr // That run was removed.
 		}
-		parent, trunk = source, cmp.Or(runview.Step(source, step), trunk)
+		original := runview.Step(source, step)
+		if original.GetOutputs()["digest"] != trunk.Outputs["digest"] {
+			return nil // It has been retried since.
+		}
+		parent, trunk = source, original
 	}
 	checkpoints, err := c.runs().Checkpoints(ctx, parent.Id)
 	if err != nil {
