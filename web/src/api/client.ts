@@ -59,9 +59,16 @@ export function redirectToLogin() {
 }
 
 /** request returns a successful response, whose body is still unread, or throws an ApiError. */
-async function request(method: Method, path: string, parameters?: object, body?: unknown, signal?: AbortSignal): Promise<Response> {
+async function request(
+  method: Method,
+  path: string,
+  parameters?: object,
+  body?: unknown,
+  signal?: AbortSignal,
+  team?: string,
+): Promise<Response> {
   let response: Response
-  const headers = teamHeaders()
+  const headers = teamHeaders(team)
   if (body !== undefined && !(body instanceof Blob)) headers['Content-Type'] = 'application/json'
   try {
     response = await fetch(apiURL(path, parameters), {
@@ -118,13 +125,14 @@ export function get<P extends PathOf<'get'>>(path: P, parameters?: Parameters<P>
   return send('get', path, parameters as object, undefined, signal) as Promise<ApiResponse<P>>
 }
 
-/** post sends a POST request: post('/runs/{run}/cancel', {run: '7'}, {}). */
+/** post sends a POST request: post('/runs/{run}/cancel', {run: '7'}, {}). It acts for team, or else for the selected team. */
 export function post<P extends PathOf<'post'>>(
   path: P,
   parameters?: Parameters<P, 'post'>,
   body?: Body<P>,
+  team?: string,
 ): Promise<ApiResponse<P, 'post'>> {
-  return send('post', path, parameters as object, body ?? {}) as Promise<ApiResponse<P, 'post'>>
+  return request('post', path, parameters as object, body ?? {}, undefined, team).then(parse) as Promise<ApiResponse<P, 'post'>>
 }
 
 /** put sends a PUT request. A Blob body is sent unchanged, any other body as JSON. */

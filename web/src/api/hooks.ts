@@ -37,8 +37,8 @@ export function prefetch<P extends PathOf<'get'>>(client: QueryClient, path: P, 
  */
 export function usePost<P extends PathOf<'post'>>(path: P) {
   const client = useQueryClient()
-  return useMutation<ApiResponse<P, 'post'>, ApiError, { parameters?: Parameters<P, 'post'>; body?: Body<P> }>({
-    mutationFn: ({ parameters, body }) => post(path, parameters, body),
+  return useMutation<ApiResponse<P, 'post'>, ApiError, { parameters?: Parameters<P, 'post'>; body?: Body<P>; team?: string }>({
+    mutationFn: ({ parameters, body, team }) => post(path, parameters, body, team),
     onSettled: () => client.invalidateQueries(),
   })
 }

@@ -3060,6 +3060,40 @@ export interface components {
             /** @description How long a worker takes to open its data and start its program or script. */
             startup_ms?: number;
         };
+        /** @description Where a run leaves its parent. The changes are in the run's spec. */
+        Fork: {
+            /** @description The last training step that both runs share. */
+            at?: number;
+            /** @description The checkpoint with the best validation score up to that one, if any. */
+            best?: components["schemas"]["Checkpoint"];
+            /** @description The checkpoint from which the run replays the steps up to at; unset if it starts at step 0. */
+            checkpoint?: components["schemas"]["Checkpoint"];
+            /** @description Whether the run only examines the training step after at. */
+            inspects?: boolean;
+            number?: number;
+            /** @description Whether the run has its export, deploy and alias steps, and triggers other runs. */
+            publishes?: boolean;
+            /** @description Id and number of the parent. */
+            run?: string;
+            /** @description The workflow step that trains. */
+            step?: string;
+        };
+        ForkRequest: {
+            /** @description The last training step to keep. Steps count from 1. */
+            at?: number;
+            /** @description Trains no further, but examines the next training step: the run's step has the output "inspection". */
+            inspect?: boolean;
+            /** @description Also runs the export, deploy and alias steps. */
+            publish?: boolean;
+            /** @description The parent, in the form of GetRunRequest.run. */
+            run?: string;
+            /** @description Records that are left out, by their number in the training set, from 1. */
+            skip_records?: number[];
+            /** @description Training steps of the parent whose records are left out. */
+            skip_steps?: components["schemas"]["StepRange"][];
+            /** @description The workflow step to fork; empty for the only one that trains. */
+            step?: string;
+        };
         GetBucketAccessResponse: {
             /** @description The mode in effect, and the grants that apply to the caller's teams. */
             access?: components["schemas"]["BucketAccess"];
@@ -4904,6 +4938,8 @@ export interface components {
             memory_bytes?: number;
         };
         RetryRunRequest: {
+            /** @description Changes nothing, and returns only the warnings. */
+            dry_run?: boolean;
             /** @description The files that the new inputs reference. */
             files?: components["schemas"]["InputFile"][];
             /** @description New input values as JSON. Steps that use a changed input run again, even if they succeeded. A name such as clicks@latest is resolved again, here and in settings. */
@@ -4924,7 +4960,10 @@ export interface components {
             without?: number[];
         };
         RetryRunResponse: {
+            /** @description Unset in a dry run. */
             run?: components["schemas"]["Run"];
+            /** @description The training steps that the retry discards, with the fork that would keep them. */
+            warnings?: string[];
         };
         RotateSecretRequest: {
             /** @description Finishes the rotation even if some nodes have no new certificate. Those nodes must join again. */
@@ -4986,6 +5025,8 @@ export interface components {
             fired_at?: string;
             /** @description Number of the schedule's firing. */
             firing?: number;
+            /** @description Set if the run continues a training job of another run. */
+            fork?: components["schemas"]["Fork"];
             /** @description Training stops after 1/fraction of its full length, such as a ninth for 9; 0 means the full length. See Children.halving. */
             fraction?: number;
             /** @description The step cache is bypassed: every step runs, even if another run has already computed its result. */
@@ -5789,6 +5830,12 @@ export interface components {
             team?: string;
             workflow?: string;
         };
+        /** @description The training steps from first to last. */
+        StepRange: {
+            first?: number;
+            /** @description 0 means first. */
+            last?: number;
+        };
         StepTimes: {
             marks?: components["schemas"]["Mark"][];
             spans?: components["schemas"]["Span"][];
@@ -5898,6 +5945,8 @@ export interface components {
             faults?: components["schemas"]["Fault"][];
             /** @description The files that the run reads. */
             files?: components["schemas"]["InputFile"][];
+            /** @description Makes the run a fork, which takes its workflow, files, code and time from its parent. Settings and inputs apply to the training steps after the fork. */
+            fork?: components["schemas"]["ForkRequest"];
             /** @description Bypasses the step cache. See Run.fresh. */
             fresh?: boolean;
             /** @description Values of the workflow's inputs as JSON. Files are absolute paths. */
@@ -8692,7 +8741,7 @@ export interface operations {
             path?: never;
             cookie?: never;
         };
-        /** @description One of `spec`, `base` or `like` is required. */
+        /** @description One of `spec`, `base`, `like` or `fork` is required. */
         requestBody: {
             content: {
                 "application/json": components["schemas"]["SubmitRunRequest"];

@@ -10,9 +10,8 @@ export function activeTeam(): string {
   }
 }
 
-/** teamHeaders returns the headers with which a request acts for the selected team. */
-export function teamHeaders(): Record<string, string> {
-  const team = activeTeam()
+/** teamHeaders returns the headers with which a request acts for a team, by default the selected one. */
+export function teamHeaders(team = activeTeam()): Record<string, string> {
   return team ? { 'Weir-Team': team } : {}
 }
 

@@ -37,6 +37,8 @@ export interface CurvesProps {
   /** The visible part of the x axis (see useZoom). Defaults to the whole range. */
   zoom?: Zoom
   onZoom?: (zoom: Zoom) => void
+  /** Receives the training step that the user clicks, or selects with Enter. */
+  onSelect?: (step: number) => void
   /** Charts in the same group share a crosshair. */
   group?: string
   /** Set to false if a neighboring chart already has the legend. */
@@ -56,6 +58,13 @@ interface View {
   y: [number, number]
   hovered?: string
 }
+
+/** A pointer that moves this many pixels drags instead of clicking. */
+const dragPixels = 4
+/** A click within this many pixels of a spike or a NaN selects its step. */
+const snapPixels = 8
+/** In a zoomed chart, a click waits this long, because it may start the double click that resets the zoom. */
+const doubleClickMs = 300
 
 const font = '12px "Inter Variable", system-ui, sans-serif'
 
@@ -130,7 +139,7 @@ export function Curves(props: CurvesProps) {
         cursor: {
           y: false,
           points: { show: false },
-          drag: { x: true, y: false, setScale: false, dist: 4 },
+          drag: { x: true, y: false, setScale: false, dist: dragPixels, click: () => {} }, // By default, any movement cancels a click.
           sync: { key: `${group}/${x}`, setSeries: false, scales: ['x', null] },
           bind: {
             dblclick: () => () => {
@@ -145,7 +154,7 @@ export function Curves(props: CurvesProps) {
           setSelect: [
             (u) => {
               const { left, width } = u.select
-              if (width < 4) return
+              if (width < dragPixels) return
               const from = u.posToVal(left, 'x')
               const to = u.posToVal(left + width, 'x')
               u.setSelect({ left: 0, top: 0, width: 0, height: 0 }, false)
@@ -158,11 +167,23 @@ export function Curves(props: CurvesProps) {
       element,
     )
     plot.current = u
+    let pressedAt = 0
+    let pendingClick: ReturnType<typeof setTimeout> | undefined
+    u.over.addEventListener('mousedown', (event) => {
+      pressedAt = event.clientX
+      clearTimeout(pendingClick)
+    })
+    u.over.addEventListener('click', (event) => {
+      if (event.detail > 1 || Math.abs(event.clientX - pressedAt) >= dragPixels) return
+      const step = stepAt(u, drawn.current, event.clientX - u.over.getBoundingClientRect().left)
+      pendingClick = setTimeout(() => latest.current.onSelect?.(step), latest.current.zoom ? doubleClickMs : 0)
+    })
     const observer = new ResizeObserver(() => {
       if (element.clientWidth && element.clientWidth !== u.width) u.setSize({ width: element.clientWidth, height })
     })
     observer.observe(element)
     return () => {
+      clearTimeout(pendingClick)
       observer.disconnect()
       u.destroy()
       plot.current = undefined
@@ -203,6 +224,7 @@ export function Curves(props: CurvesProps) {
       '+': () => zoomBy(0.5),
       '-': () => zoomBy(2),
       Escape: () => latest.current.onZoom?.(undefined),
+      ...(props.onSelect && { Enter: () => props.onSelect?.(stepAt(u, drawn.current, at)) }),
     }
     const action = actions[event.key]
     if (!action) return
@@ -236,15 +258,25 @@ export function Curves(props: CurvesProps) {
         ref={host}
         className="plot"
         style={{ height }}
+        data-selectable={props.onSelect ? '' : undefined}
         role="slider"
         tabIndex={0}
-        aria-label={`${title}: use the arrow keys to move the cursor, plus and minus to zoom, and Escape to reset the zoom`}
+        aria-label={`${title}: use the arrow keys to move the cursor, ${props.onSelect ? 'Enter to select a step, ' : ''}plus and minus to zoom, and Escape to reset the zoom`}
         aria-valuenow={view.x[1]}
         onKeyDown={onKeyDown}
       />
       <Summary title={title} series={view.series} marks={view.marks} x={xAxis} />
     </figure>
   )
+}
+
+/** stepAt returns the training step at a position in the plot. A pixel may span many steps, so it prefers a spike or a NaN. */
+function stepAt(u: uPlot, view: View, left: number): number {
+  const distance = (mark: Mark) => Math.abs(u.valToPos(mark.at, 'x') - left)
+  const [mark] = view.marks
+    .filter((m) => (m.kind === 'spike' || m.kind === 'nan') && distance(m) <= snapPixels)
+    .sort((a, b) => distance(a) - distance(b))
+  return mark?.at ?? Math.max(1, Math.round(u.posToVal(left, 'x')))
 }
 
 /** stepIncrements are the allowed tick intervals on an axis of training steps: 1, 2, 5, 10, 20 and so on. */

@@ -89,7 +89,10 @@ export function drawSeries(p: PlotArea, s: Series, color: string, highlighted: b
   ctx.globalAlpha = 1
 }
 
-/** drawMarks draws events on the x axis: a tick for a checkpoint, a dashed line for a restart or a threshold, a cross for a NaN. */
+/**
+ * drawMarks draws events on the x axis: a tick for a checkpoint, a dashed line for a restart or a threshold, a cross for
+ * a NaN, a triangle for a spike, a labeled line for a fork, and a solid line for the selected step.
+ */
 export function drawMarks(p: PlotArea, marks: readonly Mark[]) {
   const { ctx, ratio } = p
   const bottom = p.top + p.height
@@ -107,6 +110,19 @@ export function drawMarks(p: PlotArea, marks: readonly Mark[]) {
       ctx.setLineDash([3 * ratio, 3 * ratio])
       ctx.moveTo(x, p.top)
       ctx.lineTo(x, bottom)
+    } else if (mark.kind === 'fork' || mark.kind === 'selected') {
+      ctx.strokeStyle = resolveColor(mark.kind === 'fork' ? 'var(--faint)' : 'var(--accent)')
+      ctx.moveTo(x, p.top)
+      ctx.lineTo(x, bottom)
+      if (mark.kind === 'fork') drawLabel(p, 'fork', x, p.top + 28 * ratio) // below the label of an outlier
+    } else if (mark.kind === 'spike') {
+      ctx.strokeStyle = resolveColor('var(--failed)')
+      ctx.fillStyle = ctx.strokeStyle
+      ctx.moveTo(x, bottom - 8 * ratio)
+      ctx.lineTo(x + 4 * ratio, bottom - ratio)
+      ctx.lineTo(x - 4 * ratio, bottom - ratio)
+      ctx.closePath()
+      ctx.fill()
     } else {
       ctx.strokeStyle = resolveColor('var(--failed)')
       ctx.lineWidth = 1.5 * ratio
@@ -124,7 +140,7 @@ export function drawMarks(p: PlotArea, marks: readonly Mark[]) {
 
 /** drawOutliers labels the highest and lowest values outside the y range, where their curves leave the plot. */
 export function drawOutliers(p: PlotArea, series: readonly Series[], low: number, high: number) {
-  const { ctx, ratio } = p
+  const { ratio } = p
   let max: { x: number; y: number } | undefined
   let min: { x: number; y: number } | undefined
   for (const s of series) {
@@ -137,15 +153,19 @@ export function drawOutliers(p: PlotArea, series: readonly Series[], low: number
       if (bottom < (min?.y ?? low)) min = { x, y: bottom }
     }
   }
-  ctx.font = `${12 * ratio}px "Inter Variable", system-ui, sans-serif`
-  ctx.fillStyle = resolveColor('var(--text)')
   for (const [at, y, sign] of [
     [max, p.top + 12 * ratio, '↑'],
     [min, p.top + p.height - 4 * ratio, '↓'],
   ] as const) {
-    if (!at) continue
-    const left = p.toX(at.x) < p.left + p.width * 0.8
-    ctx.textAlign = left ? 'left' : 'right'
-    ctx.fillText(`${sign} ${Number(at.y.toPrecision(4))}`, p.toX(at.x) + (left ? 6 : -6) * ratio, y)
+    if (at) drawLabel(p, `${sign} ${Number(at.y.toPrecision(4))}`, p.toX(at.x), y)
   }
+}
+
+/** drawLabel writes text to the right of a canvas position, or to its left near the edge of the plot. */
+function drawLabel({ ctx, ratio, left, width }: PlotArea, text: string, x: number, y: number) {
+  const fits = x < left + width * 0.8
+  ctx.font = `${12 * ratio}px "Inter Variable", system-ui, sans-serif`
+  ctx.fillStyle = resolveColor('var(--text)')
+  ctx.textAlign = fits ? 'left' : 'right'
+  ctx.fillText(text, x + (fits ? 6 : -6) * ratio, y)
 }

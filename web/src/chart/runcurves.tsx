@@ -90,7 +90,7 @@ export interface RunCurvesProps {
   legend?: boolean
 }
 
-export interface MetricCurvesProps extends Omit<CurvesProps, 'title' | 'xName' | 'series' | 'marks'> {
+export interface MetricCurvesProps extends Omit<CurvesProps, 'title' | 'xName' | 'series'> {
   runs: readonly CurveSet[]
   metric: string
   /** Defaults to the metric's name. */
@@ -99,8 +99,8 @@ export interface MetricCurvesProps extends Omit<CurvesProps, 'title' | 'xName' |
   colored?: readonly string[]
 }
 
-/** MetricCurves plots one metric from the result of useCurves. Only the first run's events are marked. */
-export function MetricCurves({ runs, metric, title = metric, colored, ...rest }: MetricCurvesProps) {
+/** MetricCurves plots one metric from the result of useCurves. It marks the first run's events, besides the given marks. */
+export function MetricCurves({ runs, metric, title = metric, colored, marks: given, ...rest }: MetricCurvesProps) {
   const series = useMemo(() => {
     const paints = assignPaints(colored ?? runs.map((run) => String(run.number)))
     return runs.flatMap((run) =>
@@ -115,8 +115,8 @@ export function MetricCurves({ runs, metric, title = metric, colored, ...rest }:
   const marks = useMemo(() => {
     const run = runs[0]
     const curve = run?.curves?.find((item) => item.metric === metric)
-    return run ? marksOf(run, curve) : []
-  }, [runs, metric])
+    return [...(given ?? []), ...(run ? marksOf(run, curve) : [])]
+  }, [runs, metric, given])
   const range = useMemo(() => rangeOf(runs), [runs])
   const xName = useAxisName(runs)
   return <Curves title={title} xName={xName} series={series} marks={marks} range={range} {...rest} />

@@ -30,7 +30,7 @@ export interface Series {
 /** Mark is an event at a position on the x axis. */
 export interface Mark {
   at: number
-  kind: 'checkpoint' | 'restart' | 'threshold' | 'nan'
+  kind: 'checkpoint' | 'restart' | 'threshold' | 'nan' | 'spike' | 'fork' | 'selected'
   message: string
 }
 

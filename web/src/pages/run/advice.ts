@@ -28,7 +28,7 @@ export function useAdvice() {
   return useMutation<{ run?: { number?: number } }, ApiError, Advice>({
     mutationFn: (advice) => post((advice.request?.path ?? '').replace(/^\/api\/v1/, '') as '/runs', undefined, advice.request?.body ?? {}),
     onSuccess: (response, advice) => {
-      if (advice.kind === 'submit' && response.run?.number) navigate(`/runs/${response.run.number}`)
+      if (advice.request?.path === '/api/v1/runs' && response.run?.number) navigate(`/runs/${response.run.number}`)
     },
     onSettled: () => client.invalidateQueries(),
   })

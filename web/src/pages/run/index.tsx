@@ -7,7 +7,9 @@ import { Empty, Notice, Page, QueryView, Skeleton, useParameter, useShortcuts } 
 import { PendingApprovals } from '../approvals/pending'
 import { hasBranches } from './dependencies'
 import { Files, type FilesProps } from './files'
+import { ForkOrigin } from './fork'
 import { Header, useActions } from './header'
+import { InspectionResult } from './inspection'
 import { EditLabels, Labels } from './labels'
 import { Log } from './log'
 import { RerunDialog } from './rerun'
@@ -60,7 +62,11 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
       void client.invalidateQueries({ predicate: ({ queryKey }) => String(queryKey[0]).startsWith('/runs/{run}') })
   }, [explainedState, run.state, client])
   const searches = (run.steps ?? []).filter((item) => item.children?.best)
-  const [tab, setTab] = useParameter('tab', logged ? 'metrics' : searches.length > 0 && run.state !== 'failed' ? 'trials' : 'log')
+  const isBranch = Boolean(run.fork && !run.fork.inspects) && run.state !== 'failed'
+  const [tab, setTab] = useParameter(
+    'tab',
+    logged || isBranch ? 'metrics' : searches.length > 0 && run.state !== 'failed' ? 'trials' : 'log',
+  )
   const [step, setStep] = useParameter('step')
   const evaluations = (run.steps ?? []).filter((item) => item.operator === 'evaluate' && (!step || item.name === step))
   const jobs = (run.steps ?? []).filter(
@@ -82,10 +88,12 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
   return (
     <Page title={`${run.workflow} ${run.logged?.name ?? ''} ${number}`} head={<Header run={run} />} actions={actions}>
       <Labels run={run} />
+      {run.fork && <ForkOrigin run={run} />}
       {problem}
       <QueryView query={explanation} rows={run.state === 'failed' ? 8 : 2}>
         {(response) => <RunStatus explanation={response} onChange={run.state === 'failed' ? () => setDialog('change') : undefined} />}
       </QueryView>
+      {run.fork?.inspects && <InspectionResult key={run.id} run={run} />}
       {isActive && run.steps?.some((item) => item.needs_approval) && <PendingApprovals run={number} />}
       {hasBranches(run) && (
         <Suspense fallback={null}>
@@ -124,7 +132,7 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
               body: () => (
                 <Suspense fallback={<Skeleton />}>
                   {!(step && evaluations.length > 0) && (
-                    <Metrics run={number} step={step} builtIn={isBuiltIn(run, step)} optional={evaluations.length > 0} />
+                    <Metrics key={run.id} details={run} step={step} builtIn={isBuiltIn(run, step)} optional={evaluations.length > 0} />
                   )}
                   {evaluations.length > 0 && <Evaluation run={number} steps={evaluations} />}
                 </Suspense>

@@ -1,15 +1,19 @@
 // The Metrics tab of a run: large charts for the loss and the score, small ones for the rest, and other runs overlaid.
 import { type FormEvent, useMemo, useState } from 'react'
+import { Link } from 'wouter'
 import { useGet } from '../../api'
 import { assignPaints, type CurveSet, MetricCurves, Swatch, useCurves, useZoom } from '../../chart'
 import { Button, Command, Empty, Figure, Notice, Skeleton, useParameter } from '../../ui'
+import { canRewind } from './fork'
+import { SelectedStep, spikesOf, useRewindMarks } from './rewind'
+import type { Run } from './types'
 import './metrics.css'
 
 /** The number of large charts. */
 const largeCharts = 2
 
 export interface MetricsProps {
-  run: string
+  details: Run
   step: string
   /** Whether the metrics come from the train operator. */
   builtIn: boolean
@@ -17,10 +21,14 @@ export interface MetricsProps {
   optional: boolean
 }
 
-export function Metrics({ run, step, builtIn, optional }: MetricsProps) {
+export function Metrics({ details, step, builtIn, optional }: MetricsProps) {
+  const run = String(details.number)
   const [zoom, setZoom] = useZoom()
-  const [overlayText, setOverlay] = useParameter('with')
-  const [smoothing, setSmoothing] = useParameter('smoothing', '1')
+  const [overlayText, setOverlay] = useParameter('with', String(details.fork?.number ?? ''))
+  const [atText, setAt] = useParameter('at')
+  // Smoothing would spread a spike over its neighbors, and separate a fork from its parent too early.
+  const needsExactSteps = details.fork || details.steps?.some((item) => spikesOf(details, item).length > 0)
+  const [smoothing, setSmoothing] = useParameter('smoothing', needsExactSteps ? '0' : '1')
   const [axis, setAxis] = useParameter('axis')
   const [search, setSearch] = useParameter('metric')
   const overlaid = useMemo(() => overlayText.split(',').filter(Boolean), [overlayText])
@@ -31,6 +39,10 @@ export function Metrics({ run, step, builtIn, optional }: MetricsProps) {
     smoothing: Number(smoothing) / 100 || undefined,
   })
   const before = useGet('/runs/{run}/cause', { run }).data?.compared_with
+  const plotted = details.steps?.find((item) => item.name === data?.runs?.[0]?.step)
+  const job = plotted && canRewind(details, plotted) ? plotted : undefined
+  const at = job && /^[1-9]\d{0,14}$/.test(atText) ? Number(atText) : undefined
+  const marks = useRewindMarks(details, plotted, overlaid, at)
 
   if (!data) return error ? <Notice kind="error">{error.message}</Notice> : <Skeleton rows={8} />
   const found = data.runs ?? []
@@ -50,7 +62,8 @@ export function Metrics({ run, step, builtIn, optional }: MetricsProps) {
     .filter((name) => found.some((run) => run.curves?.some((curve) => curve.metric === name && curve.score)))
     .slice(0, largeCharts)
   const rest = drawn.filter((name) => !top.includes(name))
-  const chart = { zoom, onZoom: setZoom, logarithmic: axis === 'log' }
+  const select = (step?: number) => setAt(String(step ?? ''))
+  const chart = { zoom, onZoom: setZoom, logarithmic: axis === 'log', marks, onSelect: job && select }
   return (
     <div className="metrics" aria-busy={isPlaceholderData}>
       <div className="chart-tools">
@@ -104,6 +117,7 @@ export function Metrics({ run, step, builtIn, optional }: MetricsProps) {
           <MetricCurves key={name} runs={found} metric={name} title={titleOf(name)} height={260} {...chart} />
         ))}
       </div>
+      {job && <SelectedStep run={details} job={job} at={at} onSelect={select} />}
       <div className="metrics-small">
         {rest.map((name) => (
           <MetricCurves key={name} runs={found} metric={name} title={titleOf(name)} height={140} legend={found.length === 1} {...chart} />
@@ -147,7 +161,12 @@ function OverlayRuns({ runs, before, onChange }: { runs: readonly CurveSet[]; be
           const paint = paints.get(keys[i] ?? '')
           return (
             <span key={keys[i]}>
-              {paint && <Swatch paint={paint} />} run {run.number || '?'}
+              {paint && <Swatch paint={paint} />}{' '}
+              {i > 0 && run.number ? (
+                <Link href={`/runs/${run.number}?tab=metrics&with=${keys[0]}`}>run {run.number}</Link>
+              ) : (
+                `run ${run.number || '?'}`
+              )}
               {run.problem && <span className="faint"> {run.problem}</span>}
               {i > 0 && (
                 <button

@@ -49,7 +49,7 @@ function isOwnSetting(run: Run, setting: string): boolean {
 }
 
 /** parseValue parses text as JSON and falls back to a string. */
-function parseValue(text: string): unknown {
+export function parseValue(text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {
@@ -129,4 +129,4 @@ function Form({ run, fields, onClose }: { run: Run; fields: Field[]; onClose: ()
 }
 
 /** shellQuote quotes a shell argument if necessary. */
-const shellQuote = (text: string) => (/^[\w.,:/@%+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)
+export const shellQuote = (text: string) => (/^[\w.,:/@%+-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`)

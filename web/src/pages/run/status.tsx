@@ -62,7 +62,7 @@ function Evidence({ explanation }: { explanation: Explanation }) {
   )
 }
 
-function Progress({ progress, run, alone }: { progress: NonNullable<Explanation['headway']>[number]; run: string; alone: boolean }) {
+export function Progress({ progress, run, alone }: { progress: NonNullable<Explanation['headway']>[number]; run: string; alone: boolean }) {
   const { done = 0, total = 0, unit = '' } = progress
   const loss = typeof progress.loss === 'number' ? progress.loss : undefined
   return (

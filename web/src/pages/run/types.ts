@@ -2,6 +2,7 @@ import type { ApiResponse } from '../../api'
 
 export type Run = NonNullable<ApiResponse<'/runs/{run}'>['run']>
 export type Step = NonNullable<Run['steps']>[number]
+export type Fork = NonNullable<Run['fork']>
 export type Explanation = ApiResponse<'/runs/{run}/cause'>
 export type Advice = NonNullable<Explanation['advice']>[number]
 export type Times = ApiResponse<'/runs/{run}/times'>
