@@ -37,6 +37,7 @@ export function useActions({ run, explanation, onChange, onLabel }: ActionsProps
   const number = String(run.number)
   const ended = hasEnded(run)
   const logged = Boolean(run.logged?.alone) // An external program logged this run, so Weir cannot rerun it.
+  const canClone = !logged && !run.fork?.inspects
   const canRetry = ended && !logged && run.state !== 'succeeded'
   const parameters = { run: number }
   const clone = () => navigate(`/new?like=${number}`)
@@ -44,11 +45,11 @@ export function useActions({ run, explanation, onChange, onLabel }: ActionsProps
 
   useShortcuts({
     ...(canRetry ? { r: { description: 'Retry run', run: () => retry.mutate({ parameters }) } } : {}),
-    ...(ended && !logged ? { e: { description: 'Rerun with different parameters', run: onChange } } : {}),
+    ...(ended && canClone ? { e: { description: 'Rerun with different parameters', run: onChange } } : {}),
     t: { description: 'Edit tags and note', run: onLabel },
   })
 
-  let main = !logged && (
+  let main = canClone && (
     <Button kind="full" onClick={clone} title={`weir submit --from-run ${number}`}>
       Clone
     </Button>
@@ -82,8 +83,8 @@ export function useActions({ run, explanation, onChange, onLabel }: ActionsProps
       </Button>
     )
   const items = [
-    ...(ended && !logged ? [{ label: 'Rerun with different parameters…', shortcut: 'e', onClick: onChange }] : []),
-    ...(logged ? [] : [{ label: 'Clone', title: `weir submit --from-run ${number}`, onClick: clone }]),
+    ...(ended && canClone ? [{ label: 'Rerun with different parameters…', shortcut: 'e', onClick: onChange }] : []),
+    ...(canClone ? [{ label: 'Clone', title: `weir submit --from-run ${number}`, onClick: clone }] : []),
     ...(explanation?.compared_with
       ? [
           {

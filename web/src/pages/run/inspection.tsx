@@ -1,7 +1,7 @@
 // The result of a run that examines a training step: the verdict, the ranked records and tensors, and the way to a fork.
 import { useState } from 'react'
 import { useGet } from '../../api'
-import { Button, type DataColumn, DataTable, Figure, formatNumber, Notice, Skeleton } from '../../ui'
+import { Button, type DataColumn, DataTable, Figure, Notice, Skeleton } from '../../ui'
 import { ForkAction, type Job, jobOf } from './fork'
 import type { Run } from './types'
 
@@ -117,7 +117,7 @@ function Ranking<Row>({ name, rows, columns }: { name: string; rows: readonly Ro
       <DataTable name={name} rows={shown} columns={columns.filter(({ cell }) => shown.some((row) => cell(row) !== undefined))} />
       {rows.length > limit && (
         <Button kind="quiet" onClick={() => setLimit(limit + 200)}>
-          Show more of {formatNumber(rows.length)} {name.toLowerCase()}
+          Show more {name.toLowerCase()}
         </Button>
       )}
     </div>
