@@ -79,6 +79,37 @@ test('a step that is selected on the loss curve leads to a fork, whose curve bra
   await expect(origin).toBeVisible()
 })
 
+test('a spike leads to its record, and to a fork without it', async ({ page, checkPage }) => {
+  await page.goto(`/runs/${parent}?tab=metrics`)
+  await expect(page.getByRole('figure', { name: 'gradient_norm' })).toBeVisible()
+  await expect(selection(page).getByRole('button', { name: 'step 109' })).toBeVisible()
+  const plot = lossChart(page).locator('.u-over')
+  const width = (await plot.boundingBox())?.width ?? 0
+  await plot.click({ position: { x: (width * 108) / 202 - 5, y: 50 } }) // beside the spike
+  await expect(selection(page).getByLabel('Step', { exact: true })).toHaveValue('109')
+
+  await page.getByRole('button', { name: 'Examine records' }).click()
+  await expect(selection(page).getByRole('status')).toContainText(/replays \d+ steps from/)
+  const worst = page.getByRole('table', { name: 'Records' }).getByRole('row').nth(1)
+  await expect(worst).toContainText(`lengths.csv${badLine}`)
+  await expect(worst.getByRole('checkbox')).toBeChecked()
+  await expect(page.getByRole('table', { name: 'Tensors' })).toBeVisible()
+  await checkPage('records')
+
+  await selection(page).getByRole('link', { name: /^Run/ }).click()
+  await expect(page.getByText(`This run examines step 109 of run ${parent}.`)).toBeVisible()
+  await expect(worst).toContainText(`lengths.csv${badLine}`)
+  await expect(page.getByRole('button', { name: 'Clone' })).toBeHidden()
+  await page.getByRole('button', { name: 'Fork without 1 record…' }).click()
+  await expect(page.getByRole('dialog')).toContainText(new RegExp(`weir run fork ${parent} --step train --at 108 --skip-records \\d+`))
+  await page.getByRole('button', { name: 'Start fork' }).click()
+  await expect(page.getByText(`This run is a fork of run ${parent} at step 108.`)).toBeVisible()
+  await expect(page.getByRole('region', { name: 'Run status' })).toContainText('Succeeded')
+  await expect(lossChart(page).getByRole('row').nth(1)).toContainText('at step 203')
+  await expect(lossChart(page).getByRole('row').nth(1)).not.toContainText('at step 109') // no longer the maximum
+  await expect(selection(page)).not.toContainText('Spikes')
+})
+
 test('a viewer gets the commands for a step, and no buttons', async ({ browser, weir, baseURL }) => {
   const created = JSON.parse(await weir('token', 'create', '--user', 'vera', '--team', 'default', '--role', 'viewer', '-o', 'json'))
   const page = await (await browser.newContext({ storageState: undefined, baseURL })).newPage()
