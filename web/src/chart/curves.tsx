@@ -233,6 +233,7 @@ export function Curves(props: CurvesProps) {
     action()
   }
 
+  const enter = props.onSelect ? 'Enter to select a step, ' : ''
   const named = legend ? view.series.filter((s) => !s.faint).slice(0, maxLegendEntries) : []
   return (
     <figure className="chart" aria-labelledby={name}>
@@ -261,7 +262,7 @@ export function Curves(props: CurvesProps) {
         data-selectable={props.onSelect ? '' : undefined}
         role="slider"
         tabIndex={0}
-        aria-label={`${title}: use the arrow keys to move the cursor, ${props.onSelect ? 'Enter to select a step, ' : ''}plus and minus to zoom, and Escape to reset the zoom`}
+        aria-label={`${title}: use the arrow keys to move the cursor, ${enter}plus and minus to zoom, and Escape to reset the zoom`}
         aria-valuenow={view.x[1]}
         onKeyDown={onKeyDown}
       />
