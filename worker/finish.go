@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/training/trainspec"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/worker/internal/operator"
@@ -174,7 +175,7 @@ func (g gradientLoop) finalLoss() (float64, error) {
 		if err != nil || finite {
 			return loss, err
 		}
-		if !g.config.Guard().At(step).SkipNonFinite {
+		if !trainspec.GuardOf(&g.config).At(step).SkipNonFinite {
 			break
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/runtime/program"
+	"github.com/weir-ml/weir/internal/training/trainspec"
 	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
@@ -74,7 +75,7 @@ func openProcessPool(
 	maxProcs := cmp.Or(gpus, max(int(step.Spec.GetResources().GetCpuMillis()/1000), 1))
 	pool = &processPool{
 		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Catalog: config.Model.Catalog, Dir: dir, Seed: step.Spec.GetSeed(), LabelWeights: config.Model.LabelWeights},
-		maxProcs: maxProcs, guard: config.Guard(), idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
+		maxProcs: maxProcs, guard: trainspec.GuardOf(config), idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
 		store: cfg.Store, gpus: gpus, base: from.Frozen(),
 	}
 	// A warm start keeps the layout of the earlier model, which may hold its frozen tensors in the flat vector.

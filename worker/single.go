@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/weir-ml/weir/internal/training/single"
+	"github.com/weir-ml/weir/internal/training/trainspec"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
@@ -37,7 +38,7 @@ func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.async || o.local != nil || o.codec != codec.None || config.Guard().Active() || config.StopAfter > 0 {
+	if o.async || o.local != nil || o.codec != codec.None || trainspec.GuardOf(&config).Active() || config.StopAfter > 0 {
 		return nil, errors.New("single-process training requires 'mode: sync' and does not support 'codec', 'clip_norm', 'stop_after' or 'non_finite: skip'")
 	}
 	optimizer, err := optim.New(config.Optimizer)

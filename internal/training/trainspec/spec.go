@@ -4,6 +4,7 @@ package trainspec
 
 import (
 	"errors"
+	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/model/boost"
@@ -58,7 +59,7 @@ type Spec struct {
 func New(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 	s := &Spec{
 		Config: config, Seed: seed, PointEvery: config.PointEvery(),
-		Guard: config.Guard(),
+		Guard: GuardOf(&config),
 	}
 	var err error
 	if config.Model.Trees != nil {
@@ -107,6 +108,19 @@ func New(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 		})
 	}
 	return s, nil
+}
+
+// GuardOf returns how a job clips gradients, and handles those that are not finite.
+func GuardOf(c *workflow.TrainConfig) shard.Guard {
+	guard := shard.Guard{ClipNorm: c.ClipNorm, SkipNonFinite: c.NonFinite == "skip"}
+	if c.Fork == nil {
+		return guard
+	}
+	for _, phase := range slices.Backward(c.Fork.Earlier) {
+		next := guard
+		guard = shard.Guard{ClipNorm: phase.ClipNorm, SkipNonFinite: phase.NonFinite == "skip", Until: phase.Until, Next: &next}
+	}
+	return guard
 }
 
 // Deterministic reports whether recomputing a gradient yields the same bits. A user program may declare that it does

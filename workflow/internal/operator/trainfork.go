@@ -8,7 +8,6 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/training/optim"
-	"github.com/weir-ml/weir/training/shard"
 )
 
 // Fork is all that distinguishes a forked training job from one that had its settings from the start. The result follows
@@ -137,19 +136,6 @@ func (f *Fork) skips() *dataloader.Skips {
 		return nil
 	}
 	return &f.Skips
-}
-
-// Guard returns how the job clips gradients, and handles those that are not finite.
-func (c *TrainConfig) Guard() shard.Guard {
-	guard := shard.Guard{ClipNorm: c.ClipNorm, SkipNonFinite: c.NonFinite == "skip"}
-	if c.Fork == nil {
-		return guard
-	}
-	for _, phase := range slices.Backward(c.Fork.Earlier) {
-		next := guard
-		guard = shard.Guard{ClipNorm: phase.ClipNorm, SkipNonFinite: phase.NonFinite == "skip", Until: phase.Until, Next: &next}
-	}
-	return guard
 }
 
 // ScheduleSteps returns the length that a learning rate schedule spans by default. Skipped steps count, so that skipping

@@ -143,7 +143,8 @@ func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, p
 			return nil, fmt.Errorf("changing step %s would alter the steps before the fork; submit a new run with --from-run %d", name, parent.Number)
 		}
 	}
-	settings := fork.Settings{Before: runview.Step(&weirv1.Run{Steps: before.Steps()}, trunk.Name).GetConfig(), After: runview.Step(changed, trunk.Name).GetConfig()}
+	compiled := runview.Step(&weirv1.Run{Steps: before.Steps()}, trunk.Name)
+	settings := fork.Settings{Before: compiled.GetConfig(), After: runview.Step(changed, trunk.Name).GetConfig()}
 	if settings.Resolved, err = cas.New(ownership.StoreOfRun(c.Term, parent)).Resolve(ctx, trunk.Config); err != nil {
 		return nil, err
 	}
