@@ -274,6 +274,14 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 		return nil
 	case *weirv1.TaskReport_Footprint:
 		return c.liveness.RecordFootprint(ctx, c.taskID, r.Footprint)
+	case *weirv1.TaskReport_Spikes:
+		spikes := &weirv1.SpikeReport{TaskId: c.taskID}
+		c.View(func(m *state.Machine) { spikes.Spikes = m.NewSpikes(c.taskID, r.Spikes.GetSpikes()) })
+		if len(spikes.Spikes) == 0 || !c.Has(rules.Spikes) {
+			return nil
+		}
+		_, err := c.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_Spikes{Spikes: spikes}})
+		return err
 	case *weirv1.TaskReport_Pong:
 		return nil // Join has already recorded the response.
 	case *weirv1.TaskReport_Copy:

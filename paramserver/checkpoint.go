@@ -93,7 +93,7 @@ func (s *host) writePart(ctx context.Context, a *weirv1.Assignment, p *partition
 		err = s.reportPart(ctx, a, &part)
 	}
 	if err != nil && ctx.Err() == nil {
-		s.cfg.Logger.Warn("cannot write checkpoint part", "partition", p.index, "version", f.Version, "err", err)
+		s.cfg.Logger.Warn("cannot write checkpoint part", "partition", p.index, "step", f.Version, "err", err)
 	}
 }
 

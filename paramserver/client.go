@@ -394,3 +394,26 @@ func (c *Client) Points(after uint64) ([]Point, error) {
 	err := c.exchange(exchange{request: training.FramePoints, version: after, points: &points})
 	return points, err
 }
+
+// SquaredNorms returns the squared norm of the summed gradient for the versions of one result of Points, by version. It
+// omits a version for which some partition has no term (P9).
+func (c *Client) SquaredNorms(points []Point) (map[uint64]float64, error) {
+	if len(points) == 0 {
+		return nil, nil
+	}
+	histories := make([]server.NormHistory, len(c.parts))
+	if err := c.exchange(exchange{request: training.FrameNorms, version: points[0].Version - 1, norms: histories}); err != nil {
+		return nil, err
+	}
+	norms, terms := make(map[uint64]float64, len(points)), make([]float64, len(histories))
+	for _, point := range points {
+		known := true
+		for p := 0; p < len(terms) && known; p++ {
+			terms[p], known = histories[p].At(point.Version)
+		}
+		if known {
+			norms[point.Version] = server.Total(terms)
+		}
+	}
+	return norms, nil
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/transport/relay"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/worker"
 )
 
@@ -26,12 +27,13 @@ type exchange struct {
 	prepare       func(version uint64) []Rows // returns tables once the version is known
 	contributions []Contribution
 	freeze        bool
-	counts        map[uint32]uint64 // filled by the server of partition 0
-	points        *[]Point          // likewise
-	digests       [][]sparse.Digest // filled for each partition
-	standIn       bool              // sets training.FlagStandIn
-	last          bool              // requests the final version, without staleness
-	lost          uint32            // number of rolled-back updates
+	counts        map[uint32]uint64    // filled by the server of partition 0
+	points        *[]Point             // likewise
+	digests       [][]sparse.Digest    // filled for each partition
+	norms         []server.NormHistory // likewise
+	standIn       bool                 // sets training.FlagStandIn
+	last          bool                 // requests the final version, without staleness
+	lost          uint32               // number of rolled-back updates
 }
 
 // largeBytes is the transfer size from which concurrent I/O is worth a goroutine.

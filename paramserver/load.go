@@ -82,7 +82,7 @@ func (s *host) newPartition(g *gang, index uint32, state *shard.Partition) *part
 	p := &partition{index: index, length: cfg.End - cfg.First, hasTables: len(cfg.Tables) > 0}
 	p.core = server.New(server.Config{
 		Task: s.cfg.TaskID, Lineage: g.GetLineage(), Shard: cfg, Staleness: s.spec.Staleness, PointEvery: s.spec.PointEvery, Now: time.Now,
-		Workers: func() []uint32 { return p.gang.workers() },
+		KeepsNorms: s.spec.Config.RecordsEveryStep(), Workers: func() []uint32 { return p.gang.workers() },
 	}, state)
 	return p
 }

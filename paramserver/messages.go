@@ -166,6 +166,12 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 		if err != nil {
 			return err
 		}
+	case h.Type == training.FrameNormsReply && x.request == training.FrameNorms && h.PayloadBytes <= server.MaxPointsBytes && h.PayloadBytes%8 == 0:
+		b := make([]byte, h.PayloadBytes)
+		if err := p.r.Payload(b); err != nil {
+			return err
+		}
+		x.norms[s.partition] = server.DecodeNormHistory(h.Version, b)
 	default:
 		return fmt.Errorf("%w: received a response of type %d to a request of type %d", wire.ErrCorrupt, h.Type, x.request)
 	}

@@ -40,6 +40,7 @@ var responseCases = []responseCase{
 	{training.FrameMarks, training.FrameMarksReply, 8 * 3, func(_ *exchange, s *partitionView) []byte { return wire.Bytes(s.marks) }},
 	{training.FrameCounts, training.FrameCountsReply, 2 * countBytes, func(x *exchange, _ *partitionView) []byte { return server.Counts(x.counts).Encode() }},
 	{training.FramePoints, training.FramePointsReply, 2 * server.PointBytes, func(x *exchange, _ *partitionView) []byte { return server.EncodePoints(*x.points, 0) }},
+	{training.FrameNorms, training.FrameNormsReply, 2 * 8, func(x *exchange, _ *partitionView) []byte { return x.norms[0].Encode() }},
 	{training.FrameFetch, training.FrameFetched, 4 * 5, nil},
 	{training.FrameRead, training.FrameRange, 4 * 5, nil},
 	{training.FramePost, training.FramePosted, 0, nil},
@@ -73,6 +74,7 @@ func FuzzAnswerFrame(f *testing.F) {
 		x := &exchange{
 			request: q.request, version: 7, parameters: make([]float32, 5), digests: make([][]sparse.Digest, 1),
 			tables: []Rows{{Keys: []uint64{1}, Values: make([]float32, 3)}}, counts: make(map[uint32]uint64), points: new([]Point),
+			norms: make([]server.NormHistory, 1),
 		}
 		p.views[0].rows[0] = [2]int{0, 1}
 		nc := &scriptedConn{}

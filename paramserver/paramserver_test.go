@@ -384,11 +384,11 @@ func TestInvalidGradientFailsJob(t *testing.T) {
 	}{
 		"not finite": {
 			[][]paramserver.Contribution{gradient(1, 2, float32(math.NaN()))},
-			"replica 1, training step 0, partition 0: the gradient is not finite",
+			"replica 1, training step 1, partition 0: the gradient is not finite",
 		},
 		"two results": {
 			[][]paramserver.Contribution{gradient(1, 2, 1), gradient(1, 2, 2)},
-			"replica 1, training step 0, partition 0: two computations of the same gradient differ: task run/train/1/worker/0/1 computed checksum",
+			"replica 1, training step 1, partition 0: two computations of the same gradient differ: task run/train/1/worker/0/1 computed checksum",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -57,6 +57,10 @@ const (
 const (
 	FramePoints      wire.Type = 0x60 + iota // worker: requests the points after Version from partition 0
 	FramePointsReply                         // server: payload has those points
+
+	// Only jobs with the rule edition.EveryStep send these (P9).
+	FrameNorms      // worker: requests a partition's terms of the squared gradient norm after Version
+	FrameNormsReply // server: payload has the terms of consecutive versions after Version, as float64
 )
 
 // Frames with an optim.Control, which only training jobs with the rule edition.TensorControl send.

@@ -129,7 +129,7 @@ func (t *trainer) digestFrozen(ctx context.Context, version uint64) {
 	a := t.assignment
 	t.reports.Go(func() {
 		if err := t.reportFrozen(ctx, a, version); err != nil && ctx.Err() == nil {
-			t.cfg.Logger.Info("checkpoint abandoned", "version", version, "err", err)
+			t.cfg.Logger.Info("checkpoint abandoned", "step", version, "err", err)
 			t.abandonedCheckpoint.Store(version)
 		}
 	})

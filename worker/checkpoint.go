@@ -90,7 +90,7 @@ func (l *loop) digestCheckpoint(version uint64) error {
 	}
 	defer l.timeCheckpoint()()
 	if l.isLead {
-		if err := l.series.collect(&l.objective, l.client); err != nil {
+		if err := l.series.collect(&l.objective, l.client, version); err != nil {
 			return err
 		}
 	}

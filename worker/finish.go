@@ -126,7 +126,7 @@ func (j *gradientJob) finishMetrics(ctx context.Context) error {
 	if j.series == nil {
 		return nil
 	}
-	if err := j.series.collect(&j.objective, j.client); err != nil {
+	if err := j.series.collect(&j.objective, j.client, j.last); err != nil {
 		return err
 	}
 	return j.storeMetrics(ctx)

@@ -58,6 +58,7 @@ func (l *loop) run(ctx context.Context, job job) (outputs map[string]any, err er
 		}
 		step := trainingStep{version: version}
 		if err := l.compute(ctx, job, &step); err != nil {
+			l.storeLastSteps(ctx, version, err)
 			return nil, err
 		}
 		// The servers add the contributions of all replicas, and publish the next version. The same round trip reads it into

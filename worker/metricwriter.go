@@ -3,6 +3,8 @@ package worker
 import (
 	"context"
 	"log/slog"
+	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -13,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/training/spike"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
 )
@@ -26,6 +29,9 @@ const (
 	minThroughputWindow = 100 * time.Millisecond
 	// storeRetryInterval is the delay between attempts of a write that must succeed.
 	storeRetryInterval = time.Second
+	// maxUncollectedSteps is the number of steps after which a job that records every step collects and writes them. The
+	// servers keep at least four times as many.
+	maxUncollectedSteps = 8192
 )
 
 // metricWriter stores the metric series of a training job (loss, learning rate, throughput, validation scores) in the
@@ -37,6 +43,13 @@ const (
 type metricWriter struct {
 	// rateAt returns the learning rate of a training step, counted from 1.
 	rateAt func(step uint64) (rate float32, known bool)
+	// everyStep is set if the job records the exact loss and the gradient norm of every step. rateEvery is the number of
+	// versions between recorded learning rates.
+	everyStep bool
+	rateEvery uint64
+	validates bool
+	// session receives the spikes. It is nil if the leader accepts none.
+	session Session
 
 	store   blob.Store
 	logger  *slog.Logger
@@ -55,6 +68,8 @@ type metricWriter struct {
 	collected uint64       // last version whose point is stored or pending
 	lastTimed series.Point // last point with a throughput value, or else the first point
 	pending   []series.Point
+	detector  spike.Detector
+	spikes    []*weirv1.Spike // of the pending points
 }
 
 func newMetricWriter(t *trainer, goodput *goodputRecorder) *metricWriter {
@@ -66,9 +81,14 @@ func newMetricWriter(t *trainer, goodput *goodputRecorder) *metricWriter {
 	if t.scripts != nil {
 		rateAt = t.scripts.rates.pop
 	}
+	var session Session
+	if t.step.Spec.GetReportsSpikes() {
+		session = t.session
+	}
 	return &metricWriter{
-		rateAt: rateAt,
-		store:  t.cfg.Store, logger: t.cfg.Logger, goodput: goodput, faults: t.cfg.Faults, startTime: now, lastWrite: now, storeSem: make(chan struct{}, 1),
+		rateAt: rateAt, everyStep: t.config.RecordsEveryStep(), rateEvery: t.config.PointEvery(), session: session,
+		validates: t.config.Validation != nil,
+		store:     t.cfg.Store, logger: t.cfg.Logger, goodput: goodput, faults: t.cfg.Faults, startTime: now, lastWrite: now, storeSem: make(chan struct{}, 1),
 	}
 }
 
@@ -93,20 +113,34 @@ func (o *objective) versionOf(step uint64) uint64 {
 	return (step + o.perVersion() - 1) / o.perVersion()
 }
 
-// load reads and returns the stored series, and prepares to append to it under an assignment.
+// load prepares to append to the stored series under an assignment, and returns it. Of a job that records every step, it
+// returns only the validation scores, and the first and the latest steps.
 func (w *metricWriter) load(ctx context.Context, o *objective, a *weirv1.Assignment) (*series.Series, error) {
-	curve, err := w.open(ctx, a, o.stepOf(a.GetRestore().GetVersion()))
+	var tail *series.Tail
+	if w.everyStep {
+		tail = &series.Tail{First: spike.FirstSteps, Last: spike.LastSteps}
+		if w.validates {
+			tail.Prefix = scorePrefix
+		}
+	}
+	curve, err := w.open(ctx, a, o.stepOf(a.GetRestore().GetVersion()), tail)
 	if err != nil {
 		return nil, err
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.collected = max(o.versionOf(curve.Last()), a.GetRestore().GetVersion())
+	if w.everyStep {
+		points, _ := curve.Points(0, 0)
+		for _, p := range points { // Their spikes were reported before they were stored.
+			w.observe(o, p)
+		}
+	}
 	return curve, nil
 }
 
-// open is load for a lineage that began after baseStep.
-func (w *metricWriter) open(ctx context.Context, a *weirv1.Assignment, baseStep uint64) (*series.Series, error) {
+// open is load for a lineage that began after baseStep. If tail is nil, it reads the whole series.
+func (w *metricWriter) open(ctx context.Context, a *weirv1.Assignment, baseStep uint64, tail *series.Tail) (*series.Series, error) {
 	if err := w.acquire(ctx); err != nil {
 		return nil, err
 	}
@@ -114,7 +148,7 @@ func (w *metricWriter) open(ctx context.Context, a *weirv1.Assignment, baseStep 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.run, w.step, _ = strings.Cut(a.GetTraining(), "/")
-	curve, err := series.Read(ctx, w.store, w.run, w.step)
+	curve, err := series.Resume(ctx, w.store, w.run, w.step, a.GetLineage(), baseStep, tail)
 	if err == nil {
 		err = w.goodput.load(ctx, a)
 	}
@@ -122,35 +156,63 @@ func (w *metricWriter) open(ctx context.Context, a *weirv1.Assignment, baseStep 
 		return nil, err
 	}
 	w.lineage, w.baseStep = a.GetLineage(), baseStep
-	curve.StartLineage(w.lineage, w.baseStep)
-	w.lastTimed, w.pending = series.Point{}, nil
+	w.lastTimed, w.pending, w.detector, w.spikes = series.Point{}, nil, spike.Detector{}, nil
 	return curve, nil
 }
 
-// collect fetches the new loss values from the servers and queues them as points.
-func (w *metricWriter) collect(o *objective, client *paramserver.Client) error {
-	if w == nil {
-		return nil
+// collect fetches the new loss values from the servers and queues them as points. The worker has pulled version, so every
+// partition has published it.
+func (w *metricWriter) collect(o *objective, client *paramserver.Client, version uint64) error {
+	for more := w != nil; more; {
+		w.mu.Lock()
+		collected := w.collected
+		w.mu.Unlock()
+		points, err := client.Points(collected)
+		var norms map[uint64]float64
+		if err == nil && w.everyStep {
+			points = slices.DeleteFunc(points, func(p paramserver.Point) bool { return p.Version > version })
+			norms, err = client.SquaredNorms(points)
+		}
+		if err != nil {
+			return err
+		}
+		w.faults.At(fault.PointsCollected, collected)
+		w.queue(o, points, norms)
+		more = w.everyStep && len(points) > 0 && points[len(points)-1].Version < version
 	}
-	w.mu.Lock()
-	collected := w.collected
-	w.mu.Unlock()
-	points, err := client.Points(collected)
-	if err != nil {
-		return err
-	}
-	w.faults.At(fault.PointsCollected, collected)
+	return nil
+}
+
+// queue adds the points of the servers to the pending ones. norms has the squared norms of the summed gradients.
+func (w *metricWriter) queue(o *objective, points []paramserver.Point, norms map[uint64]float64) {
 	scripts, _ := o.external.(*scriptPool)
 	hasLoss := !scripts.omitsLoss()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range points {
 		point := series.Point{Step: o.stepOf(p.Version), Time: p.Time, Values: make(map[string]float64)}
-		if rate, known := w.rateAt(o.stepOf(p.Version)); known {
-			point.Values["rate"] = shortestFloat(rate)
+		if !w.everyStep || p.Version%w.rateEvery == 0 {
+			if rate, known := w.rateAt(point.Step); known {
+				point.Values["rate"] = shortestFloat(rate)
+			}
 		}
 		if p.Records > 0 && (p.Loss != 0 || hasLoss) {
-			point.Values["loss"] = shortestFloat(float32(p.Loss / float64(p.Records)))
+			loss := p.Loss / float64(p.Records)
+			if !w.everyStep {
+				loss = shortestFloat(float32(loss))
+			}
+			point.Values["loss"] = loss
+		}
+		switch squared, known := norms[p.Version]; {
+		case math.IsNaN(squared) || math.IsInf(squared, 0):
+			point.Values[normMetric] = math.NaN()
+		case known && p.Records > 0:
+			point.Values[normMetric] = math.Sqrt(squared) / float64(p.Records)
+		}
+		if w.everyStep {
+			for _, s := range w.observe(o, point) {
+				w.spikes = append(w.spikes, &weirv1.Spike{Step: s.Step, Loss: s.Loss, Usual: s.Usual, Skipped: s.Skipped})
+			}
 		}
 		if w.lastTimed.Time.IsZero() {
 			w.lastTimed = point
@@ -165,12 +227,25 @@ func (w *metricWriter) collect(o *objective, client *paramserver.Client) error {
 		}
 		w.pending, w.collected = append(w.pending, point), p.Version
 	}
+}
+
+// normMetric is the norm of a step's mean gradient before clipping. It is NaN for a skipped step.
+const normMetric = "gradient_norm"
+
+// observe passes a point to the detector, and returns the spikes that it reveals. w.mu must be held.
+func (w *metricWriter) observe(o *objective, p series.Point) []spike.Spike {
+	if loss, ok := p.Values["loss"]; ok {
+		return w.detector.Observe(p.Step, loss, o.plan.Replicas*o.plan.Batch)
+	}
+	if math.IsNaN(p.Values[normMetric]) {
+		return w.detector.Skip(p.Step)
+	}
 	return nil
 }
 
 // addScores collects the loss values, and then queues the validation scores of a version.
 func (w *metricWriter) addScores(o *objective, client *paramserver.Client, version uint64, values map[string]float64) error {
-	if err := w.collect(o, client); err != nil {
+	if err := w.collect(o, client, version); err != nil {
 		return err
 	}
 	w.mu.Lock()
@@ -198,12 +273,19 @@ func (w *metricWriter) write(ctx context.Context) error {
 	defer w.release()
 	w.mu.Lock()
 	run, step, collected, chunk := w.run, w.step, w.collected, series.Chunk{Lineage: w.lineage, After: w.baseStep, Points: w.pending}
+	spikes := w.spikes
 	w.mu.Unlock()
+	if len(spikes) > 0 && w.session != nil { // A replacement examines only the steps that are not stored (T6).
+		report := &weirv1.SpikeReport{Spikes: slices.Clone(spikes[:min(len(spikes), 2*spike.MaxPerJob)])}
+		if err := w.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Spikes{Spikes: report}}); err != nil {
+			return err
+		}
+	}
 	if err := series.Write(ctx, w.store, run, step, chunk); err != nil {
 		return err
 	}
 	w.mu.Lock()
-	w.pending = w.pending[len(chunk.Points):]
+	w.pending, w.spikes = slices.Clone(w.pending[len(chunk.Points):]), w.spikes[len(spikes):]
 	w.mu.Unlock()
 	w.faults.At(fault.PointsWritten, collected)
 	return w.goodput.write(ctx)
@@ -239,6 +321,30 @@ func (w *metricWriter) isDue(now time.Time) bool {
 	}
 	w.lastWrite = now
 	return true
+}
+
+// isBehind reports whether the steps up to a version must be collected now, before the servers drop them.
+func (w *metricWriter) isBehind(version uint64) bool {
+	if w == nil || !w.everyStep {
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return version >= w.collected+maxUncollectedSteps
+}
+
+// storeLastSteps stores the steps up to a version, if the next one has failed the job: they show what led to the failure.
+func (l *loop) storeLastSteps(ctx context.Context, version uint64, failure error) {
+	if !l.isLead || l.series == nil || !l.series.everyStep || !IsPermanent(failure) || l.overlap != nil { // An early push may be under way.
+		return
+	}
+	err := l.series.collect(&l.objective, l.client, version)
+	if err == nil {
+		err = l.series.write(ctx)
+	}
+	if err != nil {
+		l.cfg.Logger.Warn("cannot store the last training metrics", "error", err)
+	}
 }
 
 // writeMetrics stores the pending points in the background. A failed write is repeated with the next one.

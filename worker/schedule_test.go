@@ -21,7 +21,7 @@ func TestCosineScheduleSpansJobByDefault(t *testing.T) {
 	if explicit := train(steps - 3); explicit != byDefault {
 		t.Errorf("default steps: %+v; explicit steps: %+v", byDefault, explicit)
 	}
-	if short := train(10); !strings.Contains(short.Notes, "0 from training step 13 of 40") {
+	if short := train(10); !strings.Contains(short.Notes, "0 from training step 14 of 40") {
 		t.Errorf("no warning about a schedule that ends early: %+v", short)
 	}
 }

@@ -124,7 +124,7 @@ const (
 // commitLoop waits until version, which ends a loop, is in a committed checkpoint.
 func (j *scriptJob) commitLoop(ctx context.Context, version uint64) error {
 	if j.isLead && j.orders.committed() < version {
-		if err := j.series.collect(&j.objective, j.client); err != nil {
+		if err := j.series.collect(&j.objective, j.client, version); err != nil {
 			return err
 		}
 		if err := j.reportDigest(ctx, j.assignment, version, j.model.Digest(j.parameters), false); err != nil {

@@ -389,13 +389,13 @@ func (s *scriptPool) fetchGradient(r *replica, t uint64, parameters []float32) (
 		return p, nil
 	}
 	if p.request.Verb != "step" || p.request.Records < 0 {
-		return nil, Permanent(fmt.Errorf("%s sent %q in training step %d, expected a gradient", p.title(), p.request.Verb, t))
+		return nil, Permanent(fmt.Errorf("%s sent %q in training step %d, expected a gradient", p.title(), p.request.Verb, t+1))
 	}
 	if t >= uint64(p.request.Steps) {
 		return nil, Permanent(fmt.Errorf("%s continued after its last step (%d); write one loop with the total number of steps", p.title(), p.request.Steps))
 	}
 	if err := s.takeControl(p); err != nil {
-		return nil, Permanent(fmt.Errorf("%s: invalid optimizer control in training step %d: %w", p.title(), t, err))
+		return nil, Permanent(fmt.Errorf("%s: invalid optimizer control in training step %d: %w", p.title(), t+1, err))
 	}
 	p.step, p.hasGradient = t, true
 	p.hasLoss.Store(p.request.Loss != nil)

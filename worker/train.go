@@ -147,7 +147,7 @@ func (t *trainer) checkSchedule() {
 	step := t.step
 	if end, ok := t.config.Optimizer.Schedule.End(); ok && end < t.plan.Steps() {
 		step.Notes.Notef("the learning rate is 0 from training step %d of %d; remove 'steps' from the cosine schedule to decay over the whole training job",
-			end, t.plan.Steps())
+			end+1, t.plan.Steps())
 	}
 	if warmUp, steps := uint64(t.config.Optimizer.Schedule.WarmUp), t.config.Optimizer.Schedule.Elapsed+t.plan.Steps(); warmUp > steps {
 		step.Notes.Notef("the learning rate reaches only %.2g of its full value: warm_up lasts %d training steps, but there are only %d",

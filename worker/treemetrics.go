@@ -16,7 +16,7 @@ import (
 // fill any gap (T1).
 
 func (j *treeJob) openMetrics(ctx context.Context, _ uint64) (*series.Series, error) {
-	stored, err := j.series.open(ctx, j.assignment, uint64(max(j.ranges[0].scoredRounds(), 0)))
+	stored, err := j.series.open(ctx, j.assignment, uint64(max(j.ranges[0].scoredRounds(), 0)), nil)
 	if err == nil {
 		j.reported = int(stored.Last())
 	}

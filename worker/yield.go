@@ -62,7 +62,7 @@ func (t *trainer) reportYielded(ctx context.Context, version uint64) error {
 	if err := t.series.write(ctx); err != nil {
 		t.cfg.Logger.Warn("cannot store the time breakdown for the last training steps", "error", err)
 	}
-	t.cfg.Logger.Info("stopping training for preemption", "version", version)
+	t.cfg.Logger.Info("stopping training for preemption", "step", version)
 	if err := t.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Yielded{Yielded: version}}); err != nil {
 		return err
 	}

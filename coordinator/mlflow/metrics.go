@@ -200,9 +200,10 @@ func (s *Service) history(ctx context.Context, run *weirv1.Run, metric string, s
 			if !ofStep {
 				return
 			}
-			c := metrics.Column(name)
-			for first, end := page(len(c.Values)); first < end; first++ {
-				found = append(found, wireMetric{Key: metric, Value: jsonFloat(c.Values[first]), Time: jsonInt(c.Times[first]), Step: jsonInt(c.Steps[first])})
+			first, end := page(metrics.Count(name))
+			c := metrics.ColumnPart(name, first, end)
+			for i, value := range c.Values {
+				found = append(found, wireMetric{Key: metric, Value: jsonFloat(value), Time: jsonInt(c.Times[i]), Step: jsonInt(c.Steps[i])})
 			}
 		})
 		if err != nil || len(found) > 0 {
@@ -258,7 +259,10 @@ func (s *Service) getHistories(ctx context.Context, req *getHistories) (any, err
 		if err != nil {
 			return nil, err
 		}
-		found, _, err := s.history(ctx, run, req.Key, 0, math.MaxInt32)
+		found, err := s.outline(ctx, run, req, limit)
+		if err == nil && found == nil {
+			found, _, err = s.history(ctx, run, req.Key, 0, math.MaxInt32)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -274,4 +278,31 @@ func (s *Service) getHistories(ctx context.Context, req *getHistories) (any, err
 		}
 	}
 	return map[string][]wireMetric{"metrics": all}, nil
+}
+
+// outline returns about limit values of a workflow step's metric, including its extremes. It returns nil unless the metric has
+// more than that.
+func (s *Service) outline(ctx context.Context, run *weirv1.Run, req *getHistories, limit int) (found []wireMetric, err error) {
+	if run.GetLogged().GetAlone() {
+		return nil, nil
+	}
+	first, last := uint64(0), uint64(series.MaxStep)
+	if req.Start != nil {
+		first = uint64(max(*req.Start, 0))
+	}
+	if req.End != nil {
+		last = uint64(max(*req.End, 0))
+	}
+	err = s.cluster.ReadSteps(ctx, run, func(step string, metrics *series.Series) {
+		name, ofStep := strings.CutPrefix(req.Key, step+".")
+		if !ofStep || metrics.Count(name) <= limit {
+			return
+		}
+		c := metrics.ColumnOutline(name, first, last, (limit-2)/3) // A range has up to three values.
+		found = make([]wireMetric, len(c.Values))
+		for i, value := range c.Values {
+			found[i] = wireMetric{Key: req.Key, Value: jsonFloat(value), Time: jsonInt(c.Times[i]), Step: jsonInt(c.Steps[i])}
+		}
+	})
+	return found, err
 }

@@ -270,10 +270,10 @@ func (s *Service) getRun(ctx context.Context, req *runRef) (any, error) {
 	if !run.GetLogged().GetAlone() {
 		err = s.cluster.ReadSteps(ctx, run, func(step string, metrics *series.Series) {
 			for _, metric := range metrics.Metrics() {
-				c := metrics.Column(metric)
-				last := len(c.Steps) - 1
+				n := metrics.Count(metric)
+				last := metrics.ColumnPart(metric, n-1, n)
 				w.Data.Metrics = append(w.Data.Metrics, wireMetric{
-					Key: step + "." + metric, Value: jsonFloat(c.Values[last]), Time: jsonInt(c.Times[last]), Step: jsonInt(c.Steps[last]),
+					Key: step + "." + metric, Value: jsonFloat(last.Values[0]), Time: jsonInt(last.Times[0]), Step: jsonInt(last.Steps[0]),
 				})
 			}
 		})

@@ -6,6 +6,8 @@ const (
 	SeenRecords Edition = 5
 	// SmallChecks makes one process check a module for the whole job, with no more records in a call than a batch has.
 	SmallChecks Edition = 5
+	// EveryStep makes a synchronous job record the exact loss and the gradient norm of every training step.
+	EveryStep Edition = 5
 )
 
 // Features of edition 5.

@@ -11,7 +11,7 @@ import (
 type Event struct {
 	At    time.Time
 	Fault Fault
-	// Version is the training step at which the point was reached.
+	// Version is the number of completed training steps when the point was reached.
 	Version uint64
 	// Before and Since are the version and time at which a traced point was previously reached. Since is zero on the
 	// first visit.

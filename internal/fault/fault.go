@@ -82,7 +82,8 @@ func (k Kind) IsFatal() bool { return k == Kill || k == Memory }
 type Fault struct {
 	Kind  Kind
 	Point Point
-	// Version is the earliest training step at which the fault fires.
+	// Version is the earliest version at which the fault fires. It counts completed training steps, so a point within step
+	// n, such as Computed, is reached with n-1.
 	Version uint64
 	// For is the duration of the fault.
 	For time.Duration

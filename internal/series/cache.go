@@ -67,7 +67,7 @@ func (v *cacheEntry) refresh(ctx context.Context, store blob.Store, prefix strin
 		v.keys, v.series = nil, new(Series)
 	}
 	for _, key := range keys[len(v.keys):] {
-		if err := v.series.load(ctx, store, key); err != nil {
+		if err := v.series.load(ctx, store, key, nil); err != nil {
 			return err
 		}
 		v.keys = append(v.keys, key)

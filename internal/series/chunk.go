@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -174,15 +175,15 @@ func read(ctx context.Context, store blob.Store, run, step string) (*Series, []b
 	}
 	s := new(Series)
 	for _, object := range objects { // Keys sort by lineage, then by step.
-		if err := s.load(ctx, store, object.Key); err != nil {
+		if err := s.load(ctx, store, object.Key, nil); err != nil {
 			return nil, nil, err
 		}
 	}
 	return s, objects, nil
 }
 
-// load reads a stored chunk and adds it to the series.
-func (s *Series) load(ctx context.Context, store blob.Store, key string) error {
+// load reads a stored chunk and adds it to the series. If keep is not nil, it adds only the values that keep accepts.
+func (s *Series) load(ctx context.Context, store blob.Store, key string, keep func(step uint64, metric string) bool) error {
 	content, err := store.Get(ctx, key, maxChunkBytes)
 	if err != nil {
 		return err
@@ -191,11 +192,20 @@ func (s *Series) load(ctx context.Context, store blob.Store, key string) error {
 		var other *Series
 		var head columnsHeader
 		if other, head, err = decodeColumns(content); err == nil {
+			if keep != nil {
+				other = other.selectRows(0, other.Len(), keep)
+			}
 			s.addColumns(other, head)
 		}
 	} else {
 		var c Chunk
 		if c, err = decode(content); err == nil {
+			if keep != nil {
+				c.Points = slices.DeleteFunc(c.Points, func(p Point) bool {
+					maps.DeleteFunc(p.Values, func(name string, _ float64) bool { return !keep(p.Step, name) })
+					return len(p.Values) == 0
+				})
+			}
 			s.add(c)
 		}
 	}
@@ -208,8 +218,12 @@ func (s *Series) load(ctx context.Context, store blob.Store, key string) error {
 // maxUncompactedChunks is the number of chunks up to which Compact does nothing.
 const maxUncompactedChunks = 8
 
-// Compact merges the chunks of a step into one object. Call it when no more chunks will be written.
+// Compact merges the chunks of a step into one object, unless the series is long. Call it when no more chunks will be
+// written.
 func Compact(ctx context.Context, store blob.Store, run, step string) error {
+	if objects, err := store.List(ctx, Prefix(run)+step+"/"); err != nil || len(objects) <= maxUncompactedChunks || isLong(objects) {
+		return err
+	}
 	s, objects, err := read(ctx, store, run, step)
 	if err != nil || len(objects) <= maxUncompactedChunks || s.Len() == 0 {
 		return err

@@ -36,14 +36,25 @@ func FromColumns(columns map[string]Column) *Series {
 	return s
 }
 
+// Count returns the number of values of a metric.
+func (s *Series) Count(metric string) int {
+	if c := s.metrics[metric]; c != nil {
+		return len(c.values)
+	}
+	return 0
+}
+
 // Column returns all values of a metric. The caller must not modify Values.
-func (s *Series) Column(metric string) Column {
+func (s *Series) Column(metric string) Column { return s.ColumnPart(metric, 0, s.Count(metric)) }
+
+// ColumnPart is Column for the values with the indexes [first, end).
+func (s *Series) ColumnPart(metric string, first, end int) Column {
 	c := s.metrics[metric]
 	if c == nil {
 		return Column{}
 	}
-	result := Column{Steps: make([]uint64, len(c.rows)), Times: make([]int64, len(c.rows)), Values: c.values}
-	for i, row := range c.rows {
+	result := Column{Steps: make([]uint64, end-first), Times: make([]int64, end-first), Values: c.values[first:end]}
+	for i, row := range c.rows[first:end] {
 		result.Steps[i], result.Times[i] = s.steps[row], s.times[row]
 	}
 	return result

@@ -17,7 +17,8 @@
 // points/RUN/STEP.ledger/WRITER.json.
 //
 // Large chunks use a columnar format instead (columns.go), so that a million points load quickly. When a step has
-// finished, Compact merges its chunks into one columnar object.
+// finished, Compact merges its chunks into one columnar object. A long series stays in its chunks, so that a reader can load
+// only the steps that it needs (part.go).
 package series
 
 import (

@@ -86,10 +86,7 @@ func (s *Series) Points(from uint64, limit int) (points []Point, more bool) {
 	}
 	points = make([]Point, end-first)
 	for i := range points {
-		points[i] = Point{Step: s.steps[first+i], Values: make(map[string]float64)}
-		if at := s.times[first+i]; at != 0 {
-			points[i].Time = time.UnixMilli(at).UTC()
-		}
+		points[i] = s.pointAt(first+i, make(map[string]float64))
 	}
 	for name, c := range s.metrics {
 		at, _ := slices.BinarySearch(c.rows, uint32(first))
@@ -98,6 +95,14 @@ func (s *Series) Points(from uint64, limit int) (points []Point, more bool) {
 		}
 	}
 	return points, more
+}
+
+func (s *Series) pointAt(row int, values map[string]float64) Point {
+	p := Point{Step: s.steps[row], Values: values}
+	if at := s.times[row]; at != 0 {
+		p.Time = time.UnixMilli(at).UTC()
+	}
+	return p
 }
 
 // StartLineage discards the points after the given step, which a new lineage repeats. It does nothing unless lineage is
@@ -184,8 +189,61 @@ func (s *Series) addColumns(other *Series, head columnsHeader) {
 	s.merge(other)
 }
 
-// merge adds the values of other that s lacks.
+// merge adds the values of other that s lacks. Its cost does not depend on the steps of s before those of other.
 func (s *Series) merge(other *Series) {
+	if other.Len() == 0 {
+		return
+	}
+	first, _ := slices.BinarySearch(s.steps, other.First())
+	if first < s.Len() {
+		tail := s.selectRows(first, s.Len(), nil)
+		tail.interleave(other)
+		s.truncate(other.First() - 1)
+		other = tail
+	}
+	offset := uint32(len(s.steps))
+	s.steps, s.times = append(s.steps, other.steps...), append(s.times, other.times...)
+	for name, added := range other.metrics {
+		c := s.column(name)
+		c.rows, c.values = slices.Grow(c.rows, len(added.rows)), append(c.values, added.values...)
+		for _, row := range added.rows {
+			c.rows = append(c.rows, offset+row)
+		}
+	}
+}
+
+// selectRows returns a copy of the rows [first, end). If keep is not nil, the copy has only the values that it accepts.
+func (s *Series) selectRows(first, end int, keep func(step uint64, metric string) bool) *Series {
+	part := &Series{lineage: s.lineage, rollbacks: s.rollbacks}
+	rows := make([]uint32, end-first) // first 1 for each row that has a value, and then its new index
+	for name, c := range s.metrics {
+		at, _ := slices.BinarySearch(c.rows, uint32(first))
+		var kept *column
+		for ; at < len(c.rows) && int(c.rows[at]) < end; at++ {
+			if row := c.rows[at]; keep == nil || keep(s.steps[row], name) {
+				if kept == nil {
+					kept = part.column(name)
+				}
+				kept.rows, kept.values, rows[int(row)-first] = append(kept.rows, row-uint32(first)), append(kept.values, c.values[at]), 1
+			}
+		}
+	}
+	for i, used := range rows {
+		if used == 1 || keep == nil {
+			rows[i] = uint32(len(part.steps))
+			part.steps, part.times = append(part.steps, s.steps[first+i]), append(part.times, s.times[first+i])
+		}
+	}
+	for _, c := range part.metrics {
+		for i, row := range c.rows {
+			c.rows[i] = rows[row]
+		}
+	}
+	return part
+}
+
+// interleave is merge for any overlap, at the cost of a copy of both series.
+func (s *Series) interleave(other *Series) {
 	merged := Series{lineage: s.lineage, rollbacks: s.rollbacks, metrics: make(map[string]*column)}
 	rows := [2][]uint32{make([]uint32, len(s.steps)), make([]uint32, len(other.steps))} // maps the old row indexes of s and other to new ones
 	next := func(list []uint64, i int) uint64 {

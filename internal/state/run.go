@@ -278,6 +278,7 @@ func (c change) rememberSettings(before, steps []*weirv1.Step) {
 		if step.Checkpoint != nil {
 			step.CheckpointConfig = cmp.Or(before[i].CheckpointConfig, before[i].Config)
 			step.Furthest = before[i].Furthest
+			step.Spikes = rules.CloneMatching(before[i].Spikes, func(s *weirv1.Spike) bool { return s.Step <= step.Checkpoint.Version })
 			if skipped := before[i].CommandProgress.GetSkipped(); skipped > 0 {
 				step.CommandProgress = &weirv1.CommandProgress{Skipped: skipped}
 			}
@@ -301,6 +302,7 @@ func (c change) compareSettings(run *weirv1.Run) {
 		if run.Fork.GetStep() == step.Name {
 			run.Fork.Checkpoint, run.Fork.Best = nil, nil
 		}
+		step.Spikes = nil
 		if slices.Contains(changed, "data") || slices.Contains(changed, "from") {
 			step.Stream = nil
 		}

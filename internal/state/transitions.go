@@ -85,6 +85,7 @@ var transitions = map[protoreflect.Name]struct {
 	"change_backfill":    {rules.LogicalTime, call(change.changeBackfill, (*entry).GetChangeBackfill)},
 	"straggler":          {rules.Stragglers, call(change.changeStraggler, (*entry).GetStraggler)},
 	"footprint":          {rules.Footprints, call(change.changeFootprint, (*entry).GetFootprint)},
+	"spikes":             {rules.Spikes, call(change.recordSpikes, (*entry).GetSpikes)},
 }
 
 // call adapts a transition that takes the command of an entry.

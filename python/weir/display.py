@@ -60,12 +60,12 @@ def curves(rows: Sequence[Mapping[str, Any]], names: Iterable[str]) -> str:
 
 
 def _curve(name: str, points: list[tuple[float, float]]) -> str:
-    size = math.ceil(len(points) / MAX_POINTS)
+    size = 1 if len(points) <= MAX_POINTS else math.ceil(2 * len(points) / MAX_POINTS)
     parts = [points[i : i + size] for i in range(0, len(points), size)]
-    means = [(part[len(part) // 2][0], sum(y for _, y in part) / len(part)) for part in parts]
-    (left, right), (low, high) = (means[0][0], means[-1][0]), (min(y for _, y in means), max(y for _, y in means))
+    extremes = [point for part in parts for point in sorted({min(part, key=lambda p: p[1]), max(part, key=lambda p: p[1])})]
+    (left, right), (low, high) = (points[0][0], points[-1][0]), (min(y for _, y in extremes), max(y for _, y in extremes))
     x_range, y_range = (right - left) or 1, (high - low) or 1
-    path = " ".join(f"{(x - left) / x_range * WIDTH:.1f},{(high - y) / y_range * HEIGHT:.1f}" for x, y in means)
+    path = " ".join(f"{(x - left) / x_range * WIDTH:.1f},{(high - y) / y_range * HEIGHT:.1f}" for x, y in extremes)
     return (
         f'<figure style="margin: 0"><figcaption><b>{html.escape(name)}</b> {_format(float(points[-1][1]))}'
         f' <span style="opacity: .65">{_format(float(low))} to {_format(float(high))},'

@@ -98,7 +98,7 @@ class LocalGang(Gang):
 
     def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
         if not np.isfinite(self.gradient).all():
-            raise FloatingPointError(f"step {self.version}: the gradient is not finite; the learning rate may be too high")
+            raise FloatingPointError(f"step {self.version + 1}: the gradient is not finite; the learning rate may be too high")
         self.version += 1
         if records == 0:
             return

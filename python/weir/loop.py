@@ -143,6 +143,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         """Yield the numbers of the remaining training steps. After a failure, numbers may repeat.
 
         A script can run several loops, one after another. Each continues the numbering of the previous one.
+        The numbers count from 0, whereas metrics, events and errors count from 1: the value 102 is their step 103.
 
         Args:
             count: The number of steps of this loop.
@@ -320,7 +321,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             yield step
             if self._calls == 0:
                 raise RuntimeError(
-                    f"step {step}: opt.step() was not called; call it once per iteration, and accumulate gradients within one "
+                    f"step {step + 1}: opt.step() was not called; call it once per iteration, and accumulate gradients within one "
                     "iteration; GradScaler skips the call after an overflow, so use autocast with torch.bfloat16 and no scaler"
                 )
             if self._replaying and self._lost_state:

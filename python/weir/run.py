@@ -185,25 +185,27 @@ class Run(Mapping[str, Any]):
         starts = [index for index, line in enumerate(lines) if line.startswith("Traceback ")]
         return ["", *lines[starts[-1] :]] if starts else []
 
-    def points(self, step: str = "") -> Points:
+    def points(self, step: str = "", *, outline: bool = False) -> Points:
         """Return the metrics that a step logged, such as the loss, with one dictionary per training step.
 
         Notebooks plot the result.
 
         Args:
             step: The workflow step whose metrics to return. By default the cluster selects one.
+            outline: Return only about 1,000 values of each metric, including its extremes. Use it for millions of steps.
         """
         points, after = Points(), 0
+        options: dict[str, Any] = {"outline": "true"} if outline else {}  # An older cluster rejects the parameter.
         while True:
-            response = self.cluster.call("GET", f"/runs/{self.id}/points", step=step, after=after, limit=10_000)
+            response = self.cluster.call("GET", f"/runs/{self.id}/points", step=step, after=after, limit=10_000, **options)
             points += [{"step": point["step"], **point["values"]} for point in response["points"]]
             if not response["more"] or not response["points"]:
                 return points
             step, after = response["step"], points[-1]["step"]
 
-    def metrics(self, step: str = "") -> pandas.DataFrame:
+    def metrics(self, step: str = "", *, outline: bool = False) -> pandas.DataFrame:
         """Return the result of `points` as a data frame indexed by training step, as in `run.metrics().loss.plot()`."""
-        frame = self.points(step).frame()
+        frame = self.points(step, outline=outline).frame()
         return frame.set_index("step") if len(frame) else frame
 
     def usage(self, step: str = "") -> list[dict[str, Any]]:

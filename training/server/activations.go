@@ -117,14 +117,14 @@ func (a *Activations) store(f *Frame, out *Out) error {
 	if p.values != nil {
 		if h.Digest != 0 && p.digest != h.Digest {
 			mismatch := &shard.MismatchError{Tasks: [2]string{p.source, f.Task}, Digests: [2]uint64{p.digest, h.Digest}}
-			return fmt.Errorf("shard %d of replica %d, training step %d: %w", h.Lo, h.Partition, h.Version, mismatch)
+			return fmt.Errorf("shard %d of replica %d, training step %d: %w", h.Lo, h.Partition, h.Version+1, mismatch)
 		}
 		return nil
 	}
 	a.bytes += int64(len(values))
 	if a.bytes > maxActivationBytes {
 		return fmt.Errorf("the shards exchange too much data in training step %d (more than %d bytes); use smaller batches or more servers",
-			h.Version, int64(maxActivationBytes))
+			h.Version+1, int64(maxActivationBytes))
 	}
 	p.values = values
 	p.digest = h.Digest

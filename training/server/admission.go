@@ -58,7 +58,7 @@ func (p *Partition) enqueue(f *Frame) error {
 	a, o := &p.admission, offer{request: request{from: f.From, header: f.Header}, Name: nameOf(f), rank: -1}
 	switch step := f.Header.Version; {
 	case o.Lo >= o.Hi || o.Hi > a.root.Hi || step > p.state.Version() && !p.async():
-		return fmt.Errorf("%w: an offer of %v for step %d at version %d", errProtocol, o.Subtree, step, p.state.Version())
+		return fmt.Errorf("%w: an offer of %v for step %d after step %d", errProtocol, o.Subtree, step+1, p.state.Version())
 	case step == p.state.Version() && !p.async() && !o.isStandIn():
 		o.rank = a.position(o.Subtree)
 	}

@@ -40,7 +40,7 @@ func (p *Partition) applyAsync(c shard.Contribution, out *Out) error {
 		return err
 	}
 	if newVersion {
-		p.recordPoint()
+		p.recordPoint(0)
 		if p.Leads() && p.state.Version() == p.checkpointAt {
 			p.freeze(out) // All replicas have reached the version. The marks record which ones are ahead.
 		}

@@ -254,7 +254,7 @@ func (p *Partition) CatchUp(out *Out) error {
 			if err != nil {
 				return err
 			}
-			p.recordPoint()
+			p.recordPoint(u.norm.part)
 		}
 		p.counts.add(u.workCounts)
 		p.norm = u.norm

@@ -38,6 +38,8 @@ type Config struct {
 	Window int
 	// PointEvery is the number of versions between points of the loss curve; 0 records none.
 	PointEvery uint64
+	// KeepsNorms makes each partition keep its term of the squared gradient norm of recent versions (P9).
+	KeepsNorms bool
 	// Workers returns the index of each replica's worker, to which a relayed sum is credited. It may be nil.
 	Workers func() []uint32
 	// Now returns the timestamp for a point of the loss curve.
@@ -58,6 +60,7 @@ type Partition struct {
 	frozen      *Frozen
 	counts      Counts
 	points      []Point
+	history     NormHistory
 
 	// Primary state.
 	admission     admission
@@ -327,6 +330,9 @@ func (p *Partition) serve(f *Frame, out *Out) error {
 		p.reply(f, out, wire.Header{Type: training.FrameCountsReply}, p.counts.Encode())
 	case training.FramePoints:
 		p.reply(f, out, wire.Header{Type: training.FramePointsReply}, EncodePoints(p.points, h.Version))
+	case training.FrameNorms:
+		recent := p.history.after(h.Version)
+		p.reply(f, out, wire.Header{Type: training.FrameNormsReply, Version: recent.After}, recent.Encode())
 	default:
 		return fmt.Errorf("%w: unexpected frame type %d", errProtocol, h.Type)
 	}
@@ -481,8 +487,12 @@ func (p *Partition) apply(u *shard.Update, out *Out) error {
 		p.blocks.out = out
 		u.OnBlock = p.blocks.send
 	}
+	u.Measure = p.cfg.KeepsNorms && !p.cfg.Shard.Guard.Active()
 	if err := p.state.Apply(*u); err != nil {
 		return err
+	}
+	if u.Measure {
+		p.norm = norm{version: u.Version, part: p.state.SquaredNorm()}
 	}
 	p.originFence = p.copies.Fence.Index
 	if hasFollowers {
@@ -494,7 +504,7 @@ func (p *Partition) apply(u *shard.Update, out *Out) error {
 		}
 		p.broadcastUpdate(p.norm.part, u.Norm, workCounts, out)
 	}
-	p.recordPoint()
+	p.recordPoint(p.norm.part)
 	if p.state.CheckpointDue() {
 		p.freeze(out)
 	}

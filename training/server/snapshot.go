@@ -44,6 +44,9 @@ type snapshotHeader struct {
 	// NormVersion and NormPart are the results of Partition.Norm, which the copy resends if it is promoted (P4).
 	NormVersion uint64 `json:"norm_version,omitempty"`
 	NormPart    uint64 `json:"norm_part,omitempty"` // float64 bits, because JSON cannot represent NaN
+	// NormsAfter and Norms are the encoded NormHistory.
+	NormsAfter uint64 `json:"norms_after,omitempty"`
+	Norms      []byte `json:"norms,omitempty"`
 }
 
 // snapshotValues is the number of values per snapshot frame. It is a multiple of the block size; see shard.Frozen.
@@ -60,7 +63,7 @@ func (p *Partition) SnapshotFor(task string, out *Out) (*Snapshot, error) {
 	header, err := json.Marshal(snapshotHeader{
 		Skipped: f.Skipped, Chain: f.Chain, Marks: f.Marks, Counts: p.counts.Encode(), Points: points, Partial: f.Partial, Missed: f.Missed,
 		CheckpointAt: p.checkpointAt, CheckpointDue: p.state.CheckpointDue(), Origin: p.originFence,
-		NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part),
+		NormVersion: p.norm.version, NormPart: math.Float64bits(p.norm.part), NormsAfter: p.history.After, Norms: p.history.Encode(),
 	})
 	if err != nil {
 		return nil, err
@@ -197,6 +200,7 @@ func (p *Partition) beginSnapshot(f *Frame) error {
 	p.checkpointAt = head.CheckpointAt
 	p.originFence = head.Origin
 	p.points = nil
+	p.history = DecodeNormHistory(head.NormsAfter, head.Norms)
 	p.counts = make(Counts)
 	p.counts.add(head.Counts)
 	for b := head.Points; len(b) >= PointBytes; b = b[PointBytes:] {

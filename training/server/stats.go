@@ -75,12 +75,70 @@ type Point struct {
 	Time time.Time
 }
 
-// keptPoints bounds the loss curve of a stream. The lead worker fetches it at every checkpoint.
+// keptPoints is the number of recent points and norms that a partition keeps at least. The lead worker fetches them
+// well before that (T1).
 const keptPoints = MaxPointsBytes / PointBytes
 
-// recordPoint adds the latest version to the loss curve if a point is due.
-func (p *Partition) recordPoint() {
+// NormHistory has a partition's terms of the squared norm of the summed gradient, for consecutive versions (P9).
+type NormHistory struct {
+	// After is the version before that of Terms[0].
+	After uint64
+	Terms []float64
+}
+
+// At returns the term of a version.
+func (h NormHistory) At(version uint64) (term float64, known bool) {
+	if version <= h.After || version-h.After > uint64(len(h.Terms)) {
+		return 0, false
+	}
+	return h.Terms[version-h.After-1], true
+}
+
+func (h *NormHistory) add(version uint64, term float64) {
+	switch n := len(h.Terms); {
+	case version != h.After+uint64(n)+1: // The partition was restored from a checkpoint.
+		h.After, h.Terms = version-1, h.Terms[:0]
+	case n == 2*keptPoints:
+		h.After, h.Terms = h.After+keptPoints, slices.Delete(h.Terms, 0, keptPoints)
+	}
+	h.Terms = append(h.Terms, term)
+}
+
+// after returns the terms of as many versions after the given one as a response has points.
+func (h NormHistory) after(version uint64) NormHistory {
+	first := min(max(version, h.After)-h.After, uint64(len(h.Terms)))
+	terms := h.Terms[first:]
+	return NormHistory{After: h.After + first, Terms: terms[:min(len(terms), keptPoints)]}
+}
+
+// Encode serializes the terms.
+func (h NormHistory) Encode() []byte {
+	b := make([]byte, 0, 8*len(h.Terms))
+	for _, term := range h.Terms {
+		b = binary.LittleEndian.AppendUint64(b, math.Float64bits(term))
+	}
+	return b
+}
+
+// DecodeNormHistory is the inverse of Encode. It ignores an incomplete term.
+func DecodeNormHistory(after uint64, b []byte) NormHistory {
+	h := NormHistory{After: after, Terms: make([]float64, len(b)/8)}
+	for i := range h.Terms {
+		h.Terms[i] = math.Float64frombits(binary.LittleEndian.Uint64(b[8*i:]))
+	}
+	return h
+}
+
+// NormHistory returns the recent terms, which the caller must not modify or retain.
+func (p *Partition) NormHistory() NormHistory { return p.history }
+
+// recordPoint records this partition's term of the latest version's squared norm, and adds that version to the loss curve
+// if a point is due.
+func (p *Partition) recordPoint(term float64) {
 	version, interval := p.state.Version(), p.cfg.PointEvery
+	if p.cfg.KeepsNorms {
+		p.history.add(version, term)
+	}
 	if p.index() == 0 && interval > 0 && version%interval == 0 {
 		if len(p.points) == 2*keptPoints {
 			p.points = slices.Delete(p.points, 0, keptPoints)

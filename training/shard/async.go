@@ -33,10 +33,10 @@ func (p *Partition) Push(c Contribution) (applied, newVersion bool, err error) {
 	case c.Step < lowest:
 		return false, false, nil
 	case c.Step == lowest && lowest != highest:
-		return false, false, fmt.Errorf("partition %d: training step %d of %v: %w", p.cfg.Partition, c.Step, c.Subtree, ErrPartlyApplied)
+		return false, false, fmt.Errorf("partition %d: training step %d of %v: %w", p.cfg.Partition, c.Step+1, c.Subtree, ErrPartlyApplied)
 	case c.Step > lowest:
 		return false, false, fmt.Errorf("partition %d: received training step %d of %v, but expected a step between %d and %d",
-			p.cfg.Partition, c.Step, c.Subtree, lowest, highest)
+			p.cfg.Partition, c.Step+1, c.Subtree, lowest+1, highest+1)
 	case !p.finite(&c):
 		return false, false, notFinite(&c, p.cfg.Partition)
 	}

@@ -96,8 +96,8 @@ func TestPushRejectsGaps(t *testing.T) {
 	cfg := testConfig(t, 2, 4)
 	cfg.Async = true
 	p := newPartition(t, cfg)
-	if _, _, err := p.Push(onesContribution(p, Subtree{1, 2}, 1)); err == nil || !strings.Contains(err.Error(), "step 1 of replica 1") {
-		t.Errorf("step 1 before step 0: %v", err)
+	if _, _, err := p.Push(onesContribution(p, Subtree{1, 2}, 1)); err == nil || !strings.Contains(err.Error(), "step 2 of replica 1") {
+		t.Errorf("step 2 before step 1: %v", err)
 	}
 	if _, _, err := p.Push(onesContribution(p, Subtree{1, 2}, 0)); err != nil {
 		t.Fatal(err)

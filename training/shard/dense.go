@@ -8,8 +8,8 @@ import (
 )
 
 // blockValues is the number of parameters that are updated together. Their gradients, values and state fit in the CPU
-// cache, so each passes through memory only once.
-const blockValues = 4096
+// cache, so each passes through memory only once. The norm is summed over the same blocks.
+const blockValues = normBlock
 
 // Sum computes u.Gradient for the update that Reduce has just returned.
 func (p *Partition) Sum(u *Update) {
@@ -38,6 +38,9 @@ func (p *Partition) advance(u *Update, next []float32, scale float32) {
 		gradient := p.gradient(u, first, end)
 		if u.OnBlock != nil {
 			u.OnBlock(first, gradient)
+		}
+		if u.Measure {
+			p.squaredNorm += sumSquares(gradient)
 		}
 		kernel.Scale(scale, gradient)
 		copy(next[first:end], current[first:end])

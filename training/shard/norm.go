@@ -42,6 +42,10 @@ func (u *Update) SquaredNorm() float64 {
 	return squaredNorm(u.Loss, u.Gradient, u.numAverages, u.Tables)
 }
 
+// SquaredNorm returns what Update.SquaredNorm would have returned for the latest update, if that had Measure set and was
+// finite.
+func (p *Partition) SquaredNorm() float64 { return p.squaredNorm }
+
 // finite reports whether a contribution's gradient and loss are finite.
 func (p *Partition) finite(c *Contribution) bool {
 	return isFinite(squaredNorm(c.Loss, c.Gradient, p.cfg.Averages, c.Tables))
@@ -59,6 +63,10 @@ func squaredNorm(loss float64, gradient []float32, numAverages int, tables []Row
 	if !kernel.Finite(gradient[numTrainable:]) {
 		sum = math.NaN()
 	}
+	return addRowSquares(sum, tables)
+}
+
+func addRowSquares(sum float64, tables []RowGradients) float64 {
 	for i := range tables {
 		values := tables[i].Values
 		for first := 0; first < len(values); first += normBlock {

@@ -36,7 +36,7 @@ func (p *Partition) asMismatch(err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("training step %d, partition %d: %w: %w", p.current.Version, p.cfg.Partition, ErrMismatch, err)
+	return fmt.Errorf("training step %d, partition %d: %w: %w", p.current.Version+1, p.cfg.Partition, ErrMismatch, err)
 }
 
 // assign sets next to the result of the Reducer.

@@ -174,6 +174,8 @@ type Update struct {
 	Norm float64
 	// Freeze requests a checkpoint of this version.
 	Freeze bool
+	// Measure makes Apply compute Partition.SquaredNorm, while the gradient is in the CPU cache.
+	Measure bool
 	// OnBlock, if not nil, is called by Apply with each block of the summed gradient before it is scaled.
 	OnBlock func(first int, sum []float32)
 	// Contributions lists the disjoint subtrees that went into the update. It is valid until the next Reduce.
@@ -215,6 +217,7 @@ type Partition struct {
 	free          [][]float32                // buffers for gradients
 	old           []*Values                  // retired versions, possibly still being read
 	skipped       uint64                     // number of skipped training steps
+	squaredNorm   float64                    // see SquaredNorm
 
 	history   history     // of the blocks of state
 	preimages [][]float32 // saved blocks of state, by slot
@@ -352,11 +355,15 @@ func (p *Partition) Apply(u Update) error {
 	next.Records = u.Records
 	next.Loss = u.Loss
 	next.Frozen = u.Freeze
+	p.squaredNorm = 0
 	if p.cfg.Reducer != nil {
 		scale = 1 // Rows are not averaged either.
 		u.assign(next.Data)
 	} else {
 		p.advance(&u, next.Data, scale)
+	}
+	if u.Measure {
+		p.squaredNorm = addRowSquares(p.squaredNorm, u.Tables)
 	}
 	p.tensors.Count(u.Control, p.cfg.First, p.cfg.End, 1, scale == 0)
 	if skip {

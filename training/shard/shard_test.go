@@ -154,13 +154,13 @@ func TestInvalidContributionsAreRejected(t *testing.T) {
 	}{
 		"other digest for the same subtree": {
 			prepare: func(p *Partition) { push(p, 0, 0, 2, 1, 7) },
-			lo:      0, hi: 2, value: 1, digest: 8, want: ErrMismatch, text: "replicas 0 to 1, training step 0, partition 3",
+			lo:      0, hi: 2, value: 1, digest: 8, want: ErrMismatch, text: "replicas 0 to 1, training step 1, partition 3",
 		},
 		"other digest for the step before": {
 			prepare: func(p *Partition) { push(p, 0, 0, 4, 1, 7); p.Apply(p.Reduce()) },
-			lo:      0, hi: 4, value: 1, digest: 8, want: ErrMismatch, text: "replicas 0 to 3, training step 0",
+			lo:      0, hi: 4, value: 1, digest: 8, want: ErrMismatch, text: "replicas 0 to 3, training step 1",
 		},
-		"infinite gradient": {lo: 1, hi: 2, value: float32(math.Inf(1)), want: ErrNotFinite, text: "replica 1, training step 0, partition 3"},
+		"infinite gradient": {lo: 1, hi: 2, value: float32(math.Inf(1)), want: ErrNotFinite, text: "replica 1, training step 1, partition 3"},
 		"step not begun":    {step: 1, lo: 0, hi: 4, want: ErrNotYet},
 		"no subtree":        {lo: 1, hi: 3, text: "not a subtree"},
 		"too many replicas": {lo: 4, hi: 5, text: "not a subtree"},

@@ -19,7 +19,7 @@ func (p *Partition) Add(c Contribution) (complete bool, err error) {
 	}
 	if version := p.current.Version; c.Step > version {
 		p.Drop(&c)
-		return false, fmt.Errorf("partition %d: received a gradient for step %d, but the latest step is %d: %w", p.cfg.Partition, c.Step, version, ErrNotYet)
+		return false, fmt.Errorf("partition %d: received a gradient for step %d, but the latest step is %d: %w", p.cfg.Partition, c.Step+1, version, ErrNotYet)
 	}
 	if duplicate, err := p.IsDuplicate(c.Step, &c.Name); duplicate {
 		p.Drop(&c)
@@ -197,7 +197,7 @@ func (p *Partition) fold(node Subtree) Contribution {
 
 func notFinite(c *Contribution, partition int) error {
 	return fmt.Errorf("%v, training step %d, partition %d: %w; the learning rate may be too high, or the data may contain extreme values",
-		c.Subtree, c.Step, partition, ErrNotFinite)
+		c.Subtree, c.Step+1, partition, ErrNotFinite)
 }
 
 // compare returns ErrMismatch if an accepted contribution has the same subtree as c but different contents.
@@ -209,7 +209,7 @@ func (p *Partition) compare(step uint64, c *Name, accepted []Name) error {
 		same := c.Digest == a.Digest && c.Records == a.Records && math.Float64bits(c.Loss) == math.Float64bits(a.Loss)
 		if c.Subtree == a.Subtree && !same {
 			mismatch := &MismatchError{Tasks: [2]string{a.Source, c.Source}, Digests: [2]uint64{a.Digest, c.Digest}}
-			return fmt.Errorf("%v, training step %d, partition %d: %w", c.Subtree, step, p.cfg.Partition, mismatch)
+			return fmt.Errorf("%v, training step %d, partition %d: %w", c.Subtree, step+1, p.cfg.Partition, mismatch)
 		}
 	}
 	return nil
@@ -262,7 +262,7 @@ func (p *Partition) Abandon() {
 // Settle sets an update's global squared norm, which the Guard needs. ErrNotFinite must fail the job.
 func (p *Partition) Settle(u *Update, norm float64) error {
 	u.Norm = norm
-	return p.cfg.Guard.At(u.Version).check(p.current.Version, norm)
+	return p.cfg.Guard.At(u.Version).check(u.Version, norm)
 }
 
 // Missing returns the replicas that have not contributed to a training step, in ascending order. It returns nil unless

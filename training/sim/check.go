@@ -99,6 +99,18 @@ func (w *world) checkCopy(s *simServer, p int) {
 	if !sameBits(values.Data, w.reference.at(values.Version).values[first:end]) {
 		w.violate("%s: partition %d has other bits at version %d", s.id, p, values.Version)
 	}
+	w.checkNorms(s, p)
+}
+
+// checkNorms checks that a copy has its terms of the gradient norm for all versions of its lineage (P9).
+func (w *world) checkNorms(s *simServer, p int) {
+	history := s.partitions[p].NormHistory()
+	for version := s.partitions[p].State().Version(); version > w.control.restored; version-- {
+		want := w.reference.squaredNorm(w.reference.sum(w.reference.at(version-1), 0, w.model.replicas), p)
+		if term, known := history.At(version); !known || term != want {
+			w.violate("%s: partition %d has the squared norm %v for version %d, want %v", s.id, p, term, version, want)
+		}
+	}
 }
 
 // willRollBack reports whether the log has promoted a copy that was never in sync, which forces a rollback.

@@ -209,23 +209,29 @@ func (ref *reference) scale(g *gradient) float32 {
 	}
 	parts := make([]float64, ref.partitions)
 	for p := range parts {
-		first, end := shard.Range(len(g.values), ref.partitions, p)
-		parts[p] = float64(kernel.Dot(g.values[first:end], g.values[first:end]))
-		var rows []float32
-		for i, key := range g.keys {
-			if ref.owner(key) == p {
-				rows = append(rows, g.rows[i]...)
-			}
-		}
-		if len(rows) > 0 {
-			parts[p] += float64(kernel.Dot(rows, rows))
-		}
+		parts[p] = ref.squaredNorm(g, p)
 	}
 	length := math.Sqrt(treeSum(parts))
 	if length > ref.clip*float64(g.records) {
 		return float32(ref.clip / length)
 	}
 	return 1 / float32(g.records)
+}
+
+// squaredNorm returns a partition's term of the squared norm of a gradient.
+func (ref *reference) squaredNorm(g *gradient, p int) float64 {
+	first, end := shard.Range(len(g.values), ref.partitions, p)
+	sum := float64(kernel.Dot(g.values[first:end], g.values[first:end]))
+	var rows []float32
+	for i, key := range g.keys {
+		if ref.owner(key) == p {
+			rows = append(rows, g.rows[i]...)
+		}
+	}
+	if len(rows) > 0 {
+		sum += float64(kernel.Dot(rows, rows))
+	}
+	return sum
 }
 
 func treeSum(parts []float64) float64 {

@@ -34,7 +34,10 @@ type ListPointsRequest struct {
 	// more is true.
 	After uint64 `protobuf:"varint,3,opt,name=after,proto3" json:"after,omitempty"`
 	// Maximum number of points; 0 uses the server's default.
-	Limit         uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Returns an outline for a chart, in one page: for each metric, its first and last point, and the lowest and highest in
+	// each of up to 500 ranges of steps. after and limit are ignored.
+	Outline       bool `protobuf:"varint,1210,opt,name=outline,proto3" json:"outline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -95,6 +98,13 @@ func (x *ListPointsRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *ListPointsRequest) GetOutline() bool {
+	if x != nil {
+		return x.Outline
+	}
+	return false
 }
 
 type ListPointsResponse struct {
@@ -244,12 +254,13 @@ var File_weir_v1_points_proto protoreflect.FileDescriptor
 
 const file_weir_v1_points_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/points.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"e\n" +
+	"\x14weir/v1/points.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x80\x01\n" +
 	"\x11ListPointsRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x14\n" +
 	"\x05after\x18\x03 \x01(\x04R\x05after\x12\x14\n" +
-	"\x05limit\x18\x04 \x01(\rR\x05limit\"\x8e\x01\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x12\x19\n" +
+	"\aoutline\x18\xba\t \x01(\bR\aoutline\"\x8e\x01\n" +
 	"\x12ListPointsResponse\x12&\n" +
 	"\x06points\x18\x01 \x03(\v2\x0e.weir.v1.PointR\x06points\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x12\n" +

@@ -342,6 +342,8 @@ const (
 	EventKind_EVENT_KIND_STRAGGLER EventKind = 1000
 	// A command gang restarts, from a checkpoint or from the beginning.
 	EventKind_EVENT_KIND_RESTARTED EventKind = 1100
+	// The loss of a training step is far above the usual, or the step was skipped. Event.version is that step.
+	EventKind_EVENT_KIND_SPIKE EventKind = 1210
 )
 
 // Enum value maps for EventKind.
@@ -360,6 +362,7 @@ var (
 		621:  "EVENT_KIND_RESIZED",
 		1000: "EVENT_KIND_STRAGGLER",
 		1100: "EVENT_KIND_RESTARTED",
+		1210: "EVENT_KIND_SPIKE",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":  0,
@@ -375,6 +378,7 @@ var (
 		"EVENT_KIND_RESIZED":      621,
 		"EVENT_KIND_STRAGGLER":    1000,
 		"EVENT_KIND_RESTARTED":    1100,
+		"EVENT_KIND_SPIKE":        1210,
 	}
 )
 
@@ -1321,7 +1325,9 @@ type Step struct {
 	// The latest stalls, restarts and size changes of a command, oldest first. They outlast the run's events.
 	Notes []string `protobuf:"bytes,621,rep,name=notes,proto3" json:"notes,omitempty"`
 	// The files that a streaming training job reads.
-	Stream        *Stream `protobuf:"bytes,810,opt,name=stream,proto3" json:"stream,omitempty"`
+	Stream *Stream `protobuf:"bytes,810,opt,name=stream,proto3" json:"stream,omitempty"`
+	// The first 20 spikes of a training job. Since log format 8.
+	Spikes        []*Spike `protobuf:"bytes,1210,rep,name=spikes,proto3" json:"spikes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1776,6 +1782,138 @@ func (x *Step) GetStream() *Stream {
 	return nil
 }
 
+func (x *Step) GetSpikes() []*Spike {
+	if x != nil {
+		return x.Spikes
+	}
+	return nil
+}
+
+// Spike is a training step whose loss is far above that of the steps before it, or that "non_finite: skip" has skipped.
+type Spike struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The training step, counted from 1.
+	Step uint64 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
+	// The step's loss, and the median loss of the steps before it. Both are 0 if it was skipped.
+	Loss          float64 `protobuf:"fixed64,2,opt,name=loss,proto3" json:"loss,omitempty"`
+	Usual         float64 `protobuf:"fixed64,3,opt,name=usual,proto3" json:"usual,omitempty"`
+	Skipped       bool    `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Spike) Reset() {
+	*x = Spike{}
+	mi := &file_weir_v1_run_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Spike) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Spike) ProtoMessage() {}
+
+func (x *Spike) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Spike.ProtoReflect.Descriptor instead.
+func (*Spike) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Spike) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *Spike) GetLoss() float64 {
+	if x != nil {
+		return x.Loss
+	}
+	return 0
+}
+
+func (x *Spike) GetUsual() float64 {
+	if x != nil {
+		return x.Usual
+	}
+	return 0
+}
+
+func (x *Spike) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
+	}
+	return false
+}
+
+// SpikeReport is a worker's report of spikes, and the log entry that records them. Since log format 8.
+type SpikeReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The leader sets it.
+	TaskId        string   `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Spikes        []*Spike `protobuf:"bytes,2,rep,name=spikes,proto3" json:"spikes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SpikeReport) Reset() {
+	*x = SpikeReport{}
+	mi := &file_weir_v1_run_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SpikeReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SpikeReport) ProtoMessage() {}
+
+func (x *SpikeReport) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SpikeReport.ProtoReflect.Descriptor instead.
+func (*SpikeReport) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *SpikeReport) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *SpikeReport) GetSpikes() []*Spike {
+	if x != nil {
+		return x.Spikes
+	}
+	return nil
+}
+
 // Children holds the child runs of a step: a single run, or one per loop value.
 type Children struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1814,7 +1952,7 @@ type Children struct {
 
 func (x *Children) Reset() {
 	*x = Children{}
-	mi := &file_weir_v1_run_proto_msgTypes[7]
+	mi := &file_weir_v1_run_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1826,7 +1964,7 @@ func (x *Children) String() string {
 func (*Children) ProtoMessage() {}
 
 func (x *Children) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[7]
+	mi := &file_weir_v1_run_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1839,7 +1977,7 @@ func (x *Children) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Children.ProtoReflect.Descriptor instead.
 func (*Children) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Children) GetBody() string {
@@ -1970,7 +2108,7 @@ type Child struct {
 
 func (x *Child) Reset() {
 	*x = Child{}
-	mi := &file_weir_v1_run_proto_msgTypes[8]
+	mi := &file_weir_v1_run_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1982,7 +2120,7 @@ func (x *Child) String() string {
 func (*Child) ProtoMessage() {}
 
 func (x *Child) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[8]
+	mi := &file_weir_v1_run_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1995,7 +2133,7 @@ func (x *Child) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Child.ProtoReflect.Descriptor instead.
 func (*Child) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Child) GetRunId() string {
@@ -2093,7 +2231,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_weir_v1_run_proto_msgTypes[9]
+	mi := &file_weir_v1_run_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2105,7 +2243,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[9]
+	mi := &file_weir_v1_run_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2118,7 +2256,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Member) GetTaskId() string {
@@ -2188,7 +2326,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_weir_v1_run_proto_msgTypes[10]
+	mi := &file_weir_v1_run_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2200,7 +2338,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[10]
+	mi := &file_weir_v1_run_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2213,7 +2351,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Assignment) GetTraining() string {
@@ -2329,7 +2467,7 @@ type Copies struct {
 
 func (x *Copies) Reset() {
 	*x = Copies{}
-	mi := &file_weir_v1_run_proto_msgTypes[11]
+	mi := &file_weir_v1_run_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2341,7 +2479,7 @@ func (x *Copies) String() string {
 func (*Copies) ProtoMessage() {}
 
 func (x *Copies) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[11]
+	mi := &file_weir_v1_run_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2354,7 +2492,7 @@ func (x *Copies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copies.ProtoReflect.Descriptor instead.
 func (*Copies) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Copies) GetFence() *Fence {
@@ -2428,7 +2566,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_weir_v1_run_proto_msgTypes[12]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2440,7 +2578,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[12]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2453,7 +2591,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Checkpoint) GetTraining() string {
@@ -2579,7 +2717,7 @@ type Fault struct {
 
 func (x *Fault) Reset() {
 	*x = Fault{}
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2591,7 +2729,7 @@ func (x *Fault) String() string {
 func (*Fault) ProtoMessage() {}
 
 func (x *Fault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2604,7 +2742,7 @@ func (x *Fault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fault.ProtoReflect.Descriptor instead.
 func (*Fault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Fault) GetStep() string {
@@ -2692,7 +2830,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2704,7 +2842,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2717,7 +2855,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -2808,7 +2946,7 @@ type InputFile struct {
 
 func (x *InputFile) Reset() {
 	*x = InputFile{}
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2820,7 +2958,7 @@ func (x *InputFile) String() string {
 func (*InputFile) ProtoMessage() {}
 
 func (x *InputFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2833,7 +2971,7 @@ func (x *InputFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFile.ProtoReflect.Descriptor instead.
 func (*InputFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *InputFile) GetPath() string {
@@ -2888,7 +3026,7 @@ type InputFiles struct {
 
 func (x *InputFiles) Reset() {
 	*x = InputFiles{}
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2900,7 +3038,7 @@ func (x *InputFiles) String() string {
 func (*InputFiles) ProtoMessage() {}
 
 func (x *InputFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2913,7 +3051,7 @@ func (x *InputFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFiles.ProtoReflect.Descriptor instead.
 func (*InputFiles) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *InputFiles) GetFiles() []*InputFile {
@@ -2934,7 +3072,7 @@ type Content struct {
 
 func (x *Content) Reset() {
 	*x = Content{}
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2946,7 +3084,7 @@ func (x *Content) String() string {
 func (*Content) ProtoMessage() {}
 
 func (x *Content) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2959,7 +3097,7 @@ func (x *Content) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Content.ProtoReflect.Descriptor instead.
 func (*Content) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Content) GetDigest() string {
@@ -2990,7 +3128,7 @@ type CodeFolder struct {
 
 func (x *CodeFolder) Reset() {
 	*x = CodeFolder{}
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3002,7 +3140,7 @@ func (x *CodeFolder) String() string {
 func (*CodeFolder) ProtoMessage() {}
 
 func (x *CodeFolder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3015,7 +3153,7 @@ func (x *CodeFolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CodeFolder.ProtoReflect.Descriptor instead.
 func (*CodeFolder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CodeFolder) GetName() string {
@@ -3154,7 +3292,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3166,7 +3304,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3179,7 +3317,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Run) GetId() string {
@@ -3626,7 +3764,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3638,7 +3776,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3651,7 +3789,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Fork) GetRun() string {
@@ -3728,7 +3866,7 @@ type NameUse struct {
 
 func (x *NameUse) Reset() {
 	*x = NameUse{}
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3740,7 +3878,7 @@ func (x *NameUse) String() string {
 func (*NameUse) ProtoMessage() {}
 
 func (x *NameUse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3753,7 +3891,7 @@ func (x *NameUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameUse.ProtoReflect.Descriptor instead.
 func (*NameUse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NameUse) GetKind() string {
@@ -3806,7 +3944,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3818,7 +3956,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3831,7 +3969,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Lineage) GetMadeFrom() []*NameUse {
@@ -3880,7 +4018,7 @@ type NamedVersion struct {
 
 func (x *NamedVersion) Reset() {
 	*x = NamedVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3892,7 +4030,7 @@ func (x *NamedVersion) String() string {
 func (*NamedVersion) ProtoMessage() {}
 
 func (x *NamedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3905,7 +4043,7 @@ func (x *NamedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedVersion.ProtoReflect.Descriptor instead.
 func (*NamedVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *NamedVersion) GetKind() string {
@@ -4013,7 +4151,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4025,7 +4163,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4038,7 +4176,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Progress) GetStep() string {
@@ -4178,7 +4316,7 @@ type ModelVersion struct {
 
 func (x *ModelVersion) Reset() {
 	*x = ModelVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4190,7 +4328,7 @@ func (x *ModelVersion) String() string {
 func (*ModelVersion) ProtoMessage() {}
 
 func (x *ModelVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4203,7 +4341,7 @@ func (x *ModelVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelVersion.ProtoReflect.Descriptor instead.
 func (*ModelVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ModelVersion) GetModel() string {
@@ -4395,7 +4533,7 @@ type Deployment struct {
 
 func (x *Deployment) Reset() {
 	*x = Deployment{}
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4407,7 +4545,7 @@ func (x *Deployment) String() string {
 func (*Deployment) ProtoMessage() {}
 
 func (x *Deployment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4420,7 +4558,7 @@ func (x *Deployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deployment.ProtoReflect.Descriptor instead.
 func (*Deployment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Deployment) GetName() string {
@@ -4677,7 +4815,7 @@ type DeploymentSettings struct {
 
 func (x *DeploymentSettings) Reset() {
 	*x = DeploymentSettings{}
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4689,7 +4827,7 @@ func (x *DeploymentSettings) String() string {
 func (*DeploymentSettings) ProtoMessage() {}
 
 func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4702,7 +4840,7 @@ func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentSettings.ProtoReflect.Descriptor instead.
 func (*DeploymentSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DeploymentSettings) GetLog() float64 {
@@ -4828,7 +4966,7 @@ type DeploymentNote struct {
 
 func (x *DeploymentNote) Reset() {
 	*x = DeploymentNote{}
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4840,7 +4978,7 @@ func (x *DeploymentNote) String() string {
 func (*DeploymentNote) ProtoMessage() {}
 
 func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4853,7 +4991,7 @@ func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentNote.ProtoReflect.Descriptor instead.
 func (*DeploymentNote) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DeploymentNote) GetTime() *timestamppb.Timestamp {
@@ -4949,7 +5087,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4961,7 +5099,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4974,7 +5112,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Exchange) GetVersion() *ServedVersion {
@@ -5125,7 +5263,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5137,7 +5275,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5150,7 +5288,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Node) GetName() string {
@@ -5344,7 +5482,7 @@ type NodeFault struct {
 
 func (x *NodeFault) Reset() {
 	*x = NodeFault{}
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5356,7 +5494,7 @@ func (x *NodeFault) String() string {
 func (*NodeFault) ProtoMessage() {}
 
 func (x *NodeFault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5369,7 +5507,7 @@ func (x *NodeFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFault.ProtoReflect.Descriptor instead.
 func (*NodeFault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NodeFault) GetProbe() string {
@@ -5411,7 +5549,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5423,7 +5561,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5436,7 +5574,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *NodeHealth) GetFault() *NodeFault {
@@ -5465,7 +5603,7 @@ type Coordinator struct {
 
 func (x *Coordinator) Reset() {
 	*x = Coordinator{}
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5477,7 +5615,7 @@ func (x *Coordinator) String() string {
 func (*Coordinator) ProtoMessage() {}
 
 func (x *Coordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5490,7 +5628,7 @@ func (x *Coordinator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coordinator.ProtoReflect.Descriptor instead.
 func (*Coordinator) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Coordinator) GetId() string {
@@ -5546,7 +5684,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5558,7 +5696,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5571,7 +5709,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RunRecord) GetRun() *Run {
@@ -5604,7 +5742,7 @@ type RunBatch struct {
 
 func (x *RunBatch) Reset() {
 	*x = RunBatch{}
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5616,7 +5754,7 @@ func (x *RunBatch) String() string {
 func (*RunBatch) ProtoMessage() {}
 
 func (x *RunBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5629,7 +5767,7 @@ func (x *RunBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBatch.ProtoReflect.Descriptor instead.
 func (*RunBatch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *RunBatch) GetNumber() uint64 {
@@ -5715,7 +5853,7 @@ type RunSummary struct {
 
 func (x *RunSummary) Reset() {
 	*x = RunSummary{}
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5727,7 +5865,7 @@ func (x *RunSummary) String() string {
 func (*RunSummary) ProtoMessage() {}
 
 func (x *RunSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5740,7 +5878,7 @@ func (x *RunSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunSummary.ProtoReflect.Descriptor instead.
 func (*RunSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RunSummary) GetId() string {
@@ -6052,7 +6190,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\x12\x19\n" +
 	"\avacated\x18\x9a\x05 \x03(\rR\avacated\x12%\n" +
 	"\x05where\x18\x9b\x05 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
-	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xa9\x13\n" +
+	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xd2\x13\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -6123,11 +6261,20 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05image\x18\xe2\x04 \x01(\tR\x05image\x12\x1a\n" +
 	"\bstall_ms\x18\xec\x04 \x01(\x04R\astallMs\x12\x15\n" +
 	"\x05notes\x18\xed\x04 \x03(\tR\x05notes\x12(\n" +
-	"\x06stream\x18\xaa\x06 \x01(\v2\x0f.weir.v1.StreamR\x06stream\x1a:\n" +
+	"\x06stream\x18\xaa\x06 \x01(\v2\x0f.weir.v1.StreamR\x06stream\x12'\n" +
+	"\x06spikes\x18\xba\t \x03(\v2\x0e.weir.v1.SpikeR\x06spikes\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
-	"\f_preemptible\"\xa6\x03\n" +
+	"\f_preemptible\"_\n" +
+	"\x05Spike\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x12\n" +
+	"\x04loss\x18\x02 \x01(\x01R\x04loss\x12\x14\n" +
+	"\x05usual\x18\x03 \x01(\x01R\x05usual\x12\x18\n" +
+	"\askipped\x18\x04 \x01(\bR\askipped\"N\n" +
+	"\vSpikeReport\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12&\n" +
+	"\x06spikes\x18\x02 \x03(\v2\x0e.weir.v1.SpikeR\x06spikes\"\xa6\x03\n" +
 	"\bChildren\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\tR\x04body\x12\x12\n" +
 	"\x04loop\x18\x02 \x01(\bR\x04loop\x12\x17\n" +
@@ -6633,7 +6780,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x14PRIORITY_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fPRIORITY_LOW\x10\x01\x12\x13\n" +
 	"\x0fPRIORITY_NORMAL\x10\x02\x12\x11\n" +
-	"\rPRIORITY_HIGH\x10\x03*\xd9\x02\n" +
+	"\rPRIORITY_HIGH\x10\x03*\xf0\x02\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eEVENT_KIND_RUN\x10\x01\x12\x13\n" +
@@ -6647,7 +6794,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x12EVENT_KIND_STALLED\x10\xec\x04\x12\x17\n" +
 	"\x12EVENT_KIND_RESIZED\x10\xed\x04\x12\x19\n" +
 	"\x14EVENT_KIND_STRAGGLER\x10\xe8\a\x12\x19\n" +
-	"\x14EVENT_KIND_RESTARTED\x10\xcc\bB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x14EVENT_KIND_RESTARTED\x10\xcc\b\x12\x15\n" +
+	"\x10EVENT_KIND_SPIKE\x10\xba\tB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_run_proto_rawDescOnce sync.Once
@@ -6662,7 +6810,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -6677,244 +6825,248 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Failure)(nil),               // 10: weir.v1.Failure
 	(*TaskGroup)(nil),             // 11: weir.v1.TaskGroup
 	(*Step)(nil),                  // 12: weir.v1.Step
-	(*Children)(nil),              // 13: weir.v1.Children
-	(*Child)(nil),                 // 14: weir.v1.Child
-	(*Member)(nil),                // 15: weir.v1.Member
-	(*Assignment)(nil),            // 16: weir.v1.Assignment
-	(*Copies)(nil),                // 17: weir.v1.Copies
-	(*Checkpoint)(nil),            // 18: weir.v1.Checkpoint
-	(*Fault)(nil),                 // 19: weir.v1.Fault
-	(*Event)(nil),                 // 20: weir.v1.Event
-	(*InputFile)(nil),             // 21: weir.v1.InputFile
-	(*InputFiles)(nil),            // 22: weir.v1.InputFiles
-	(*Content)(nil),               // 23: weir.v1.Content
-	(*CodeFolder)(nil),            // 24: weir.v1.CodeFolder
-	(*Run)(nil),                   // 25: weir.v1.Run
-	(*Fork)(nil),                  // 26: weir.v1.Fork
-	(*NameUse)(nil),               // 27: weir.v1.NameUse
-	(*Lineage)(nil),               // 28: weir.v1.Lineage
-	(*NamedVersion)(nil),          // 29: weir.v1.NamedVersion
-	(*Progress)(nil),              // 30: weir.v1.Progress
-	(*ModelVersion)(nil),          // 31: weir.v1.ModelVersion
-	(*Deployment)(nil),            // 32: weir.v1.Deployment
-	(*DeploymentSettings)(nil),    // 33: weir.v1.DeploymentSettings
-	(*DeploymentNote)(nil),        // 34: weir.v1.DeploymentNote
-	(*Exchange)(nil),              // 35: weir.v1.Exchange
-	(*Node)(nil),                  // 36: weir.v1.Node
-	(*NodeFault)(nil),             // 37: weir.v1.NodeFault
-	(*NodeHealth)(nil),            // 38: weir.v1.NodeHealth
-	(*Coordinator)(nil),           // 39: weir.v1.Coordinator
-	(*RunRecord)(nil),             // 40: weir.v1.RunRecord
-	(*RunBatch)(nil),              // 41: weir.v1.RunBatch
-	(*RunSummary)(nil),            // 42: weir.v1.RunSummary
-	nil,                           // 43: weir.v1.Resources.DevicesEntry
-	nil,                           // 44: weir.v1.Task.OutputsEntry
-	nil,                           // 45: weir.v1.Step.OutputsEntry
-	nil,                           // 46: weir.v1.Child.OutputsEntry
-	nil,                           // 47: weir.v1.Run.InputsEntry
-	nil,                           // 48: weir.v1.Run.WorkflowsEntry
-	nil,                           // 49: weir.v1.Run.AroundEntry
-	nil,                           // 50: weir.v1.Run.ResultsEntry
-	nil,                           // 51: weir.v1.Run.OutputsEntry
-	nil,                           // 52: weir.v1.Run.TagsEntry
-	nil,                           // 53: weir.v1.Progress.ContributionsEntry
-	nil,                           // 54: weir.v1.Node.LabelsEntry
-	nil,                           // 55: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 56: weir.v1.RunSummary.TagsEntry
-	nil,                           // 57: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 58: weir.v1.RunSummary.MetricsEntry
-	(*timestamppb.Timestamp)(nil), // 59: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 60: weir.v1.Idle
-	(*Straggler)(nil),             // 61: weir.v1.Straggler
-	(*Where)(nil),                 // 62: weir.v1.Where
-	(*SecretUse)(nil),             // 63: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 64: weir.v1.CommandGang
-	(*Ledger)(nil),                // 65: weir.v1.Ledger
-	(*JobSpec)(nil),               // 66: weir.v1.JobSpec
-	(*Yield)(nil),                 // 67: weir.v1.Yield
-	(*Software)(nil),              // 68: weir.v1.Software
-	(*CachedResult)(nil),          // 69: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 70: weir.v1.CommandProgress
-	(*Approval)(nil),              // 71: weir.v1.Approval
-	(*Verdict)(nil),               // 72: weir.v1.Verdict
-	(*Footprint)(nil),             // 73: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 74: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 75: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 76: weir.v1.Stream
-	(*LoopPages)(nil),             // 77: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 78: weir.v1.FailureLimit
-	(*Search)(nil),                // 79: weir.v1.Search
-	(*SegmentLosses)(nil),         // 80: weir.v1.SegmentLosses
-	(*LogicalTime)(nil),           // 81: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 82: weir.v1.Subscription
-	(*Logged)(nil),                // 83: weir.v1.Logged
-	(*JobControl)(nil),            // 84: weir.v1.JobControl
-	(*Trial)(nil),                 // 85: weir.v1.Trial
-	(*ServedVersion)(nil),         // 86: weir.v1.ServedVersion
-	(*Layout)(nil),                // 87: weir.v1.Layout
-	(*Measures)(nil),              // 88: weir.v1.Measures
-	(*LabelWindow)(nil),           // 89: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 90: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 91: weir.v1.DriftSettings
-	(*RemovedRun)(nil),            // 92: weir.v1.RemovedRun
+	(*Spike)(nil),                 // 13: weir.v1.Spike
+	(*SpikeReport)(nil),           // 14: weir.v1.SpikeReport
+	(*Children)(nil),              // 15: weir.v1.Children
+	(*Child)(nil),                 // 16: weir.v1.Child
+	(*Member)(nil),                // 17: weir.v1.Member
+	(*Assignment)(nil),            // 18: weir.v1.Assignment
+	(*Copies)(nil),                // 19: weir.v1.Copies
+	(*Checkpoint)(nil),            // 20: weir.v1.Checkpoint
+	(*Fault)(nil),                 // 21: weir.v1.Fault
+	(*Event)(nil),                 // 22: weir.v1.Event
+	(*InputFile)(nil),             // 23: weir.v1.InputFile
+	(*InputFiles)(nil),            // 24: weir.v1.InputFiles
+	(*Content)(nil),               // 25: weir.v1.Content
+	(*CodeFolder)(nil),            // 26: weir.v1.CodeFolder
+	(*Run)(nil),                   // 27: weir.v1.Run
+	(*Fork)(nil),                  // 28: weir.v1.Fork
+	(*NameUse)(nil),               // 29: weir.v1.NameUse
+	(*Lineage)(nil),               // 30: weir.v1.Lineage
+	(*NamedVersion)(nil),          // 31: weir.v1.NamedVersion
+	(*Progress)(nil),              // 32: weir.v1.Progress
+	(*ModelVersion)(nil),          // 33: weir.v1.ModelVersion
+	(*Deployment)(nil),            // 34: weir.v1.Deployment
+	(*DeploymentSettings)(nil),    // 35: weir.v1.DeploymentSettings
+	(*DeploymentNote)(nil),        // 36: weir.v1.DeploymentNote
+	(*Exchange)(nil),              // 37: weir.v1.Exchange
+	(*Node)(nil),                  // 38: weir.v1.Node
+	(*NodeFault)(nil),             // 39: weir.v1.NodeFault
+	(*NodeHealth)(nil),            // 40: weir.v1.NodeHealth
+	(*Coordinator)(nil),           // 41: weir.v1.Coordinator
+	(*RunRecord)(nil),             // 42: weir.v1.RunRecord
+	(*RunBatch)(nil),              // 43: weir.v1.RunBatch
+	(*RunSummary)(nil),            // 44: weir.v1.RunSummary
+	nil,                           // 45: weir.v1.Resources.DevicesEntry
+	nil,                           // 46: weir.v1.Task.OutputsEntry
+	nil,                           // 47: weir.v1.Step.OutputsEntry
+	nil,                           // 48: weir.v1.Child.OutputsEntry
+	nil,                           // 49: weir.v1.Run.InputsEntry
+	nil,                           // 50: weir.v1.Run.WorkflowsEntry
+	nil,                           // 51: weir.v1.Run.AroundEntry
+	nil,                           // 52: weir.v1.Run.ResultsEntry
+	nil,                           // 53: weir.v1.Run.OutputsEntry
+	nil,                           // 54: weir.v1.Run.TagsEntry
+	nil,                           // 55: weir.v1.Progress.ContributionsEntry
+	nil,                           // 56: weir.v1.Node.LabelsEntry
+	nil,                           // 57: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 58: weir.v1.RunSummary.TagsEntry
+	nil,                           // 59: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 60: weir.v1.RunSummary.MetricsEntry
+	(*timestamppb.Timestamp)(nil), // 61: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 62: weir.v1.Idle
+	(*Straggler)(nil),             // 63: weir.v1.Straggler
+	(*Where)(nil),                 // 64: weir.v1.Where
+	(*SecretUse)(nil),             // 65: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 66: weir.v1.CommandGang
+	(*Ledger)(nil),                // 67: weir.v1.Ledger
+	(*JobSpec)(nil),               // 68: weir.v1.JobSpec
+	(*Yield)(nil),                 // 69: weir.v1.Yield
+	(*Software)(nil),              // 70: weir.v1.Software
+	(*CachedResult)(nil),          // 71: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 72: weir.v1.CommandProgress
+	(*Approval)(nil),              // 73: weir.v1.Approval
+	(*Verdict)(nil),               // 74: weir.v1.Verdict
+	(*Footprint)(nil),             // 75: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 76: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 77: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 78: weir.v1.Stream
+	(*LoopPages)(nil),             // 79: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 80: weir.v1.FailureLimit
+	(*Search)(nil),                // 81: weir.v1.Search
+	(*SegmentLosses)(nil),         // 82: weir.v1.SegmentLosses
+	(*LogicalTime)(nil),           // 83: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 84: weir.v1.Subscription
+	(*Logged)(nil),                // 85: weir.v1.Logged
+	(*JobControl)(nil),            // 86: weir.v1.JobControl
+	(*Trial)(nil),                 // 87: weir.v1.Trial
+	(*ServedVersion)(nil),         // 88: weir.v1.ServedVersion
+	(*Layout)(nil),                // 89: weir.v1.Layout
+	(*Measures)(nil),              // 90: weir.v1.Measures
+	(*LabelWindow)(nil),           // 91: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 92: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 93: weir.v1.DriftSettings
+	(*RemovedRun)(nil),            // 94: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
-	43,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
+	45,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
 	3,   // 1: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 2: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	8,   // 3: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	59,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	59,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	59,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	61,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	61,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	7,   // 7: weir.v1.Task.resources:type_name -> weir.v1.Resources
-	44,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	59,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	60,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	61,  // 11: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	46,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
+	61,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	62,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	63,  // 11: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
 	9,   // 12: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 13: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	7,   // 14: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	62,  // 15: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	64,  // 15: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
 	11,  // 16: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 17: weir.v1.Step.state:type_name -> weir.v1.StepState
 	9,   // 18: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	45,  // 19: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
-	16,  // 20: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	59,  // 21: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	59,  // 22: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	59,  // 23: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
-	19,  // 24: weir.v1.Step.faults:type_name -> weir.v1.Fault
-	18,  // 25: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	59,  // 26: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
-	13,  // 27: weir.v1.Step.children:type_name -> weir.v1.Children
-	63,  // 28: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	62,  // 29: weir.v1.Step.where:type_name -> weir.v1.Where
-	64,  // 30: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	65,  // 31: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	66,  // 32: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	67,  // 33: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	68,  // 34: weir.v1.Step.software:type_name -> weir.v1.Software
-	69,  // 35: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	70,  // 36: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	71,  // 37: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	72,  // 38: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	73,  // 39: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	59,  // 40: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	74,  // 41: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	75,  // 42: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	76,  // 43: weir.v1.Step.stream:type_name -> weir.v1.Stream
-	14,  // 44: weir.v1.Children.list:type_name -> weir.v1.Child
-	77,  // 45: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	78,  // 46: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	79,  // 47: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 48: weir.v1.Child.state:type_name -> weir.v1.RunState
-	46,  // 49: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 50: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	15,  // 51: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	15,  // 52: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	18,  // 53: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	17,  // 54: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	59,  // 55: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 56: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 57: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 58: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	59,  // 59: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	80,  // 60: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 61: weir.v1.Fault.role:type_name -> weir.v1.Role
-	59,  // 62: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 63: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 64: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 65: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	21,  // 66: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	23,  // 67: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	47,  // 68: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	21,  // 69: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 70: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 71: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 72: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	20,  // 73: weir.v1.Run.events:type_name -> weir.v1.Event
-	59,  // 74: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	59,  // 75: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	59,  // 76: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	48,  // 77: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	49,  // 78: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	50,  // 79: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	51,  // 80: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	52,  // 81: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	27,  // 82: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	59,  // 83: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	81,  // 84: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	59,  // 85: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	23,  // 86: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	24,  // 87: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	82,  // 88: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	83,  // 89: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 90: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	84,  // 91: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	26,  // 92: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	18,  // 93: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	18,  // 94: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	27,  // 95: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	59,  // 96: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	28,  // 97: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	53,  // 98: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 99: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	65,  // 100: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	59,  // 101: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	28,  // 102: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 103: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	59,  // 104: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	59,  // 105: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 106: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	35,  // 107: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	85,  // 108: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	86,  // 109: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	34,  // 110: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	33,  // 111: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	87,  // 112: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	62,  // 113: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	88,  // 114: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	89,  // 115: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	82,  // 116: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	90,  // 117: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	91,  // 118: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	59,  // 119: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	86,  // 120: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 121: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	59,  // 122: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	62,  // 123: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 124: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 125: weir.v1.Node.used:type_name -> weir.v1.Resources
-	59,  // 126: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	59,  // 127: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	59,  // 128: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	59,  // 129: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	54,  // 130: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	55,  // 131: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 132: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	37,  // 133: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	59,  // 134: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	59,  // 135: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	37,  // 136: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	25,  // 137: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	18,  // 138: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	40,  // 139: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	92,  // 140: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 141: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	59,  // 142: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	59,  // 143: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	59,  // 144: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	56,  // 145: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	57,  // 146: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	58,  // 147: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	81,  // 148: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 149: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	27,  // 150: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	151, // [151:151] is the sub-list for method output_type
-	151, // [151:151] is the sub-list for method input_type
-	151, // [151:151] is the sub-list for extension type_name
-	151, // [151:151] is the sub-list for extension extendee
-	0,   // [0:151] is the sub-list for field type_name
+	47,  // 19: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	18,  // 20: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
+	61,  // 21: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	61,  // 22: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 23: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	21,  // 24: weir.v1.Step.faults:type_name -> weir.v1.Fault
+	20,  // 25: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
+	61,  // 26: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	15,  // 27: weir.v1.Step.children:type_name -> weir.v1.Children
+	65,  // 28: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	64,  // 29: weir.v1.Step.where:type_name -> weir.v1.Where
+	66,  // 30: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	67,  // 31: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	68,  // 32: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	69,  // 33: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	70,  // 34: weir.v1.Step.software:type_name -> weir.v1.Software
+	71,  // 35: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	72,  // 36: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	73,  // 37: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	74,  // 38: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	75,  // 39: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	61,  // 40: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	76,  // 41: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	77,  // 42: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	78,  // 43: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	13,  // 44: weir.v1.Step.spikes:type_name -> weir.v1.Spike
+	13,  // 45: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	16,  // 46: weir.v1.Children.list:type_name -> weir.v1.Child
+	79,  // 47: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	80,  // 48: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	81,  // 49: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 50: weir.v1.Child.state:type_name -> weir.v1.RunState
+	48,  // 51: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 52: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	17,  // 53: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	17,  // 54: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	20,  // 55: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	19,  // 56: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	61,  // 57: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 58: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	6,   // 59: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	6,   // 60: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	61,  // 61: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	82,  // 62: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 63: weir.v1.Fault.role:type_name -> weir.v1.Role
+	61,  // 64: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 65: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 66: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 67: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	23,  // 68: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	25,  // 69: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	49,  // 70: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	23,  // 71: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 72: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 73: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 74: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	22,  // 75: weir.v1.Run.events:type_name -> weir.v1.Event
+	61,  // 76: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	61,  // 77: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 78: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	50,  // 79: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	51,  // 80: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	52,  // 81: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	53,  // 82: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	54,  // 83: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	29,  // 84: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	61,  // 85: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	83,  // 86: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	61,  // 87: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	25,  // 88: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	26,  // 89: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	84,  // 90: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	85,  // 91: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 92: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	86,  // 93: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	28,  // 94: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	20,  // 95: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	20,  // 96: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	29,  // 97: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	61,  // 98: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	30,  // 99: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	55,  // 100: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 101: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	67,  // 102: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	61,  // 103: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	30,  // 104: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 105: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	61,  // 106: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	61,  // 107: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 108: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	37,  // 109: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	87,  // 110: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	88,  // 111: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	36,  // 112: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	35,  // 113: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	89,  // 114: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	64,  // 115: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	90,  // 116: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	91,  // 117: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	84,  // 118: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	92,  // 119: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	93,  // 120: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	61,  // 121: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	88,  // 122: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 123: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	61,  // 124: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	64,  // 125: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 126: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 127: weir.v1.Node.used:type_name -> weir.v1.Resources
+	61,  // 128: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	61,  // 129: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	61,  // 130: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	61,  // 131: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	56,  // 132: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	57,  // 133: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 134: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	39,  // 135: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	61,  // 136: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	61,  // 137: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	39,  // 138: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	27,  // 139: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	20,  // 140: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	42,  // 141: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	94,  // 142: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 143: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	61,  // 144: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	61,  // 145: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	61,  // 146: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	58,  // 147: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	59,  // 148: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	60,  // 149: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	83,  // 150: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 151: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	29,  // 152: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	153, // [153:153] is the sub-list for method output_type
+	153, // [153:153] is the sub-list for method input_type
+	153, // [153:153] is the sub-list for extension type_name
+	153, // [153:153] is the sub-list for extension extendee
+	0,   // [0:153] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -6942,15 +7094,15 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_store_proto_init()
 	file_weir_v1_stream_proto_init()
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[11].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[12].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[13].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[14].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   53,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

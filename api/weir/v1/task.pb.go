@@ -986,6 +986,8 @@ type TaskSpec struct {
 	ReportsTiming bool `protobuf:"varint,1000,opt,name=reports_timing,json=reportsTiming,proto3" json:"reports_timing,omitempty"`
 	// The leader accepts TaskReport.footprint.
 	ReportsFootprint bool `protobuf:"varint,1001,opt,name=reports_footprint,json=reportsFootprint,proto3" json:"reports_footprint,omitempty"`
+	// The leader accepts TaskReport.spikes.
+	ReportsSpikes bool `protobuf:"varint,1210,opt,name=reports_spikes,json=reportsSpikes,proto3" json:"reports_spikes,omitempty"`
 	// For a fork, the best checkpoint by validation among the steps that it has from its parent; see Fork.best.
 	InheritedBest *Checkpoint `protobuf:"bytes,1200,opt,name=inherited_best,json=inheritedBest,proto3" json:"inherited_best,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1330,6 +1332,13 @@ func (x *TaskSpec) GetReportsFootprint() bool {
 	return false
 }
 
+func (x *TaskSpec) GetReportsSpikes() bool {
+	if x != nil {
+		return x.ReportsSpikes
+	}
+	return false
+}
+
 func (x *TaskSpec) GetInheritedBest() *Checkpoint {
 	if x != nil {
 		return x.InheritedBest
@@ -1444,6 +1453,7 @@ type TaskReport struct {
 	//	*TaskReport_ListSource
 	//	*TaskReport_Timing
 	//	*TaskReport_Footprint
+	//	*TaskReport_Spikes
 	Report isTaskReport_Report `protobuf_oneof:"report"`
 	// With list_source: SourceFiles.cursor of the previous response, or empty for the first page. If it is unset, the
 	// response has all files.
@@ -1649,6 +1659,15 @@ func (x *TaskReport) GetFootprint() *Footprint {
 	return nil
 }
 
+func (x *TaskReport) GetSpikes() *SpikeReport {
+	if x != nil {
+		if x, ok := x.Report.(*TaskReport_Spikes); ok {
+			return x.Spikes
+		}
+	}
+	return nil
+}
+
 func (x *TaskReport) GetSourceCursor() string {
 	if x != nil && x.SourceCursor != nil {
 		return *x.SourceCursor
@@ -1733,6 +1752,11 @@ type TaskReport_Footprint struct {
 	Footprint *Footprint `protobuf:"bytes,1002,opt,name=footprint,proto3,oneof"`
 }
 
+type TaskReport_Spikes struct {
+	// Only if TaskSpec.reports_spikes is set.
+	Spikes *SpikeReport `protobuf:"bytes,1210,opt,name=spikes,proto3,oneof"`
+}
+
 func (*TaskReport_Hello) isTaskReport_Report() {}
 
 func (*TaskReport_Progress) isTaskReport_Report() {}
@@ -1766,6 +1790,8 @@ func (*TaskReport_ListSource) isTaskReport_Report() {}
 func (*TaskReport_Timing) isTaskReport_Report() {}
 
 func (*TaskReport_Footprint) isTaskReport_Report() {}
+
+func (*TaskReport_Spikes) isTaskReport_Report() {}
 
 // CopyReport is a primary's report about a copy of its partition.
 type CopyReport struct {
@@ -2921,7 +2947,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05fault\x18\xed\x04 \x01(\v2\x15.weir.v1.CommandFaultR\x05fault\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xf2\r\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\x9a\x0e\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -2972,7 +2998,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\vstall_check\x18\xec\x04 \x01(\v2\x13.weir.v1.StallCheckR\n" +
 	"stallCheck\x12&\n" +
 	"\x0ereports_timing\x18\xe8\a \x01(\bR\rreportsTiming\x12,\n" +
-	"\x11reports_footprint\x18\xe9\a \x01(\bR\x10reportsFootprint\x12;\n" +
+	"\x11reports_footprint\x18\xe9\a \x01(\bR\x10reportsFootprint\x12&\n" +
+	"\x0ereports_spikes\x18\xba\t \x01(\bR\rreportsSpikes\x12;\n" +
 	"\x0einherited_best\x18\xb0\t \x01(\v2\x13.weir.v1.CheckpointR\rinheritedBest\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -2980,7 +3007,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"TaskFolder\x12$\n" +
 	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\x11\n" +
-	"\x0fGetScopeRequest\"\x8f\a\n" +
+	"\x0fGetScopeRequest\"\xc0\a\n" +
 	"\n" +
 	"TaskReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
@@ -3004,7 +3031,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\vlist_source\x18\xab\x06 \x01(\tH\x00R\n" +
 	"listSource\x120\n" +
 	"\x06timing\x18\xe9\a \x01(\v2\x15.weir.v1.TimingReportH\x00R\x06timing\x123\n" +
-	"\tfootprint\x18\xea\a \x01(\v2\x12.weir.v1.FootprintH\x00R\tfootprint\x12)\n" +
+	"\tfootprint\x18\xea\a \x01(\v2\x12.weir.v1.FootprintH\x00R\tfootprint\x12/\n" +
+	"\x06spikes\x18\xba\t \x01(\v2\x14.weir.v1.SpikeReportH\x00R\x06spikes\x12)\n" +
 	"\rsource_cursor\x18\xe8\a \x01(\tH\x01R\fsourceCursor\x88\x01\x01B\b\n" +
 	"\x06reportB\x10\n" +
 	"\x0e_source_cursor\"\xc8\x01\n" +
@@ -3178,15 +3206,16 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*StreamAppend)(nil),          // 60: weir.v1.StreamAppend
 	(*TimingReport)(nil),          // 61: weir.v1.TimingReport
 	(*Footprint)(nil),             // 62: weir.v1.Footprint
-	(*Fence)(nil),                 // 63: weir.v1.Fence
-	(*SegmentLosses)(nil),         // 64: weir.v1.SegmentLosses
-	(*HeldStatus)(nil),            // 65: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 66: weir.v1.Assignment
-	(*Deployment)(nil),            // 67: weir.v1.Deployment
-	(*HeldModels)(nil),            // 68: weir.v1.HeldModels
-	(*Yield)(nil),                 // 69: weir.v1.Yield
-	(*Stream)(nil),                // 70: weir.v1.Stream
-	(*SourceFiles)(nil),           // 71: weir.v1.SourceFiles
+	(*SpikeReport)(nil),           // 63: weir.v1.SpikeReport
+	(*Fence)(nil),                 // 64: weir.v1.Fence
+	(*SegmentLosses)(nil),         // 65: weir.v1.SegmentLosses
+	(*HeldStatus)(nil),            // 66: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 67: weir.v1.Assignment
+	(*Deployment)(nil),            // 68: weir.v1.Deployment
+	(*HeldModels)(nil),            // 69: weir.v1.HeldModels
+	(*Yield)(nil),                 // 70: weir.v1.Yield
+	(*Stream)(nil),                // 71: weir.v1.Stream
+	(*SourceFiles)(nil),           // 72: weir.v1.SourceFiles
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3252,32 +3281,33 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	60, // 60: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
 	61, // 61: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
 	62, // 62: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
-	63, // 63: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	64, // 64: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
-	27, // 65: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	63, // 66: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	63, // 67: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	65, // 68: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 69: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	66, // 70: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	39, // 71: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	67, // 72: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	24, // 73: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	68, // 74: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	69, // 75: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	70, // 76: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	71, // 77: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	0,  // 78: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	12, // 79: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	11, // 80: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
-	7,  // 81: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	23, // 82: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	53, // 83: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
-	81, // [81:84] is the sub-list for method output_type
-	78, // [78:81] is the sub-list for method input_type
-	78, // [78:78] is the sub-list for extension type_name
-	78, // [78:78] is the sub-list for extension extendee
-	0,  // [0:78] is the sub-list for field type_name
+	63, // 63: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
+	64, // 64: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	65, // 65: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	27, // 66: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	64, // 67: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	64, // 68: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	66, // 69: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 70: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	67, // 71: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	39, // 72: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	68, // 73: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	24, // 74: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	69, // 75: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	70, // 76: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	71, // 77: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	72, // 78: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	0,  // 79: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	12, // 80: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	11, // 81: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
+	7,  // 82: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	23, // 83: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	53, // 84: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
+	82, // [82:85] is the sub-list for method output_type
+	79, // [79:82] is the sub-list for method input_type
+	79, // [79:79] is the sub-list for extension type_name
+	79, // [79:79] is the sub-list for extension extendee
+	0,  // [0:79] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
@@ -3332,6 +3362,7 @@ func file_weir_v1_task_proto_init() {
 		(*TaskReport_ListSource)(nil),
 		(*TaskReport_Timing)(nil),
 		(*TaskReport_Footprint)(nil),
+		(*TaskReport_Spikes)(nil),
 	}
 	file_weir_v1_task_proto_msgTypes[19].OneofWrappers = []any{}
 	file_weir_v1_task_proto_msgTypes[23].OneofWrappers = []any{

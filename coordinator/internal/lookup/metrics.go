@@ -67,6 +67,18 @@ func (v View) ReadSeries(ctx context.Context, from MetricSource, f func(*series.
 	return v.finder.stepMetrics.Read(ctx, from.Run.GetId(), from.Step, f)
 }
 
+// ReadPoints returns up to limit points of a step, from a training step onward, and whether more follow.
+func (v View) ReadPoints(ctx context.Context, from MetricSource, first uint64, limit int) (points []series.Point, more bool, err error) {
+	if from.Step != LoggedStep || from.Run.GetLogged() == nil {
+		return v.finder.stepMetrics.Points(ctx, from.Run.GetId(), from.Step, first, limit)
+	}
+	err = v.ReadSeries(ctx, from, func(s *series.Series) error {
+		points, more = s.Points(first, limit)
+		return nil
+	})
+	return points, more, err
+}
+
 // MetricSources returns the sources of a run's metrics by step name. A step that was served from the step cache has the
 // metrics of the original run.
 func (v View) MetricSources(ctx context.Context, run *weirv1.Run) (map[string]MetricSource, error) {

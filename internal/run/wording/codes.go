@@ -38,6 +38,11 @@ var (
 	StreamRewound  = define("stream.rewound", "^%s returns to step %d to train without the segments %v", "")
 	LossSpike      = define("stream.spike", "^%s has a loss spike: ", "")
 	SegmentLoss    = define("stream.loss", "segment %d has a loss of %s, against %s for those before it", "")
+	StepSpike      = define("training.spike", "^%s has a loss spike at step %d: %s, against %s before", "")
+	StepSkipped    = define("training.skipped", "^%s skipped step %d, because its gradient was not finite", "")
+	SeeRecords     = define("training.records", "; to see the cause, run 'weir run records %d --at %d'", "")
+	SeeStepRecords = define("training.step-records", "; to see the cause, run 'weir run records %d --step %s --at %d'", "")
+	LastSpike      = define("training.last-spike", "; later spikes are not reported", "")
 )
 
 // Processes. Most of these phrases follow Process.

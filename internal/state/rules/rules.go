@@ -274,4 +274,6 @@ const (
 	OneRaise Rule = 8
 	// Forks: a training job can start from a checkpoint of another run, which keeps it meanwhile. It added Run.fork.
 	Forks Rule = 8
+	// Spikes: a worker reports the training steps whose loss spikes. It added Entry.spikes, Step.spikes and EVENT_KIND_SPIKE.
+	Spikes Rule = 8
 )

@@ -54,6 +54,7 @@ func TaskOf(m *state.Machine, taskID string) (Task, error) {
 		task.Spec.SoftwareCheck, task.Spec.StallCheck = softwareCheck(o), m.StallCheck(o.Step)
 		task.Spec.ReportsTiming = proc.IsTraining(o.Step) && m.Has(rules.Stragglers)
 		task.Spec.ReportsFootprint = proc.IsTraining(o.Step) && m.Has(rules.Footprints)
+		task.Spec.ReportsSpikes = proc.IsTraining(o.Step) && m.Has(rules.Spikes)
 		if o.Run.Packs && o.Run.Parent != "" {
 			task.Spec.WholeOutputs = inlineOutputs(m, o.Run)
 		}

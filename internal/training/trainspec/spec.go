@@ -60,6 +60,9 @@ func New(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 		Config: config, Seed: seed, PointEvery: config.PointEvery(),
 		Guard: config.Guard(),
 	}
+	if config.RecordsEveryStep() {
+		s.PointEvery = 1
+	}
 	var err error
 	if config.Model.Trees != nil {
 		if s.Trees, err = NewTrees(&s.Config, seed); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
@@ -210,7 +211,14 @@ func (c *TrainConfig) VersionsOf(fraction uint32) uint64 {
 	return min((all+interval-1)/interval*max(c.ScoreEvery(), 1), all)
 }
 
-// PointEvery returns the number of versions between recorded loss values: 1, 2, 5, 10 and so on.
+// RecordsEveryStep reports whether the job records the exact loss and the gradient norm of every training step.
+func (c *TrainConfig) RecordsEveryStep() bool {
+	isSync := c.Mode != ModeLocal && c.Mode != ModeSSP && c.Mode != ModeAsync
+	return isSync && c.Data.Stream == nil && c.Model.Trees == nil && c.Data.Schema.Edition.Has(edition.EveryStep)
+}
+
+// PointEvery returns the number of versions between recorded learning rates and, unless the job records every step, loss
+// values: 1, 2, 5, 10 and so on.
 func (c *TrainConfig) PointEvery() uint64 {
 	if c.Data.Stream != nil {
 		return streamPointEvery

@@ -227,6 +227,9 @@ func marksOf(from lookup.MetricSource, s *series.Series, first, last uint64) []*
 // maxPoints limits the points in a page, to stay below the message size limit.
 const maxPoints = 5000
 
+// outlineRanges is the number of ranges of steps in an outline.
+const outlineRanges = 500
+
 // ListPoints returns a page of the raw metric points of a step.
 func (h Handler) ListPoints(ctx context.Context, request *weirv1.ListPointsRequest) (*weirv1.ListPointsResponse, error) {
 	c := h.newCall(ctx)
@@ -269,18 +272,23 @@ func (h Handler) ListPoints(ctx context.Context, request *weirv1.ListPointsReque
 	if first > 0 {
 		first++
 	}
-	return response, c.runs().ReadSeries(ctx, from, func(curve *series.Series) error {
-		var page []series.Point
-		page, response.More = curve.Points(first, limit)
-		for _, p := range page {
-			point := &weirv1.Point{Step: p.Step, Values: p.Values}
-			if !p.Time.IsZero() {
-				point.Time = timestamppb.New(p.Time)
-			}
-			response.Points = append(response.Points, point)
+	var page []series.Point
+	if request.GetOutline() {
+		err = c.runs().ReadSeries(ctx, from, func(s *series.Series) error {
+			page = s.Outline(min(outlineRanges, maxCurveParts/2/max(len(s.Metrics()), 1)))
+			return nil
+		})
+	} else {
+		page, response.More, err = c.runs().ReadPoints(ctx, from, first, limit)
+	}
+	for _, p := range page {
+		point := &weirv1.Point{Step: p.Step, Values: p.Values}
+		if !p.Time.IsZero() {
+			point.Time = timestamppb.New(p.Time)
 		}
-		return nil
-	})
+		response.Points = append(response.Points, point)
+	}
+	return response, err
 }
 
 // eventCursor records how much of a run's TensorBoard event files a client has received.
@@ -340,21 +348,18 @@ func (h Handler) ReadEvents(ctx context.Context, request *weirv1.ReadEventsReque
 		if pos.Offset == 0 {
 			content, first = tensorboard.Begin(start, fmt.Sprintf("%s-%d", run.Workflow, run.Number), runSummary.Params), 0
 		}
-		err := c.runs().ReadSeries(ctx, sources[name], func(series *series.Series) error {
-			page, _ := series.Points(first, remaining)
-			for _, p := range page {
-				eventTime := p.Time
-				if eventTime.IsZero() {
-					eventTime = start
-				}
-				content, pos.Step = tensorboard.AppendPoint(content, eventTime, p.Step, p.Values), p.Step
-			}
-			remaining -= len(page)
-			return nil
-		})
+		page, _, err := c.runs().ReadPoints(ctx, sources[name], first, remaining)
 		if err != nil {
 			return nil, err
 		}
+		for _, p := range page {
+			eventTime := p.Time
+			if eventTime.IsZero() {
+				eventTime = start
+			}
+			content, pos.Step = tensorboard.AppendPoint(content, eventTime, p.Step, p.Values), p.Step
+		}
+		remaining -= len(page)
 		cursor.Files[name] = pos
 		add(name, content)
 	}

@@ -183,11 +183,5 @@ func (c *call) inheritCheckpoint(ctx context.Context, run *weirv1.Run, branch *w
 	run.Fork.Checkpoint, run.Fork.Best = newest, best
 	branch.Checkpoint, branch.Software = proto.CloneOf(newest), trunk.Software
 	branch.Checkpoint.CommittedAt, branch.Checkpoint.Best = timestamppb.Now(), false
-	curve, err := series.Read(ctx, c.Blobs(), parent.Id, trunk.Name)
-	if err != nil {
-		return err
-	}
-	points, _ := curve.Points(0, 0)
-	points = slices.DeleteFunc(points, func(p series.Point) bool { return p.Step > newest.Version })
-	return series.Write(ctx, c.Blobs(), run.Id, branch.Name, series.Chunk{Points: points})
+	return series.Copy(ctx, c.Blobs(), parent.Id, trunk.Name, run.Id, branch.Name, newest.Version)
 }

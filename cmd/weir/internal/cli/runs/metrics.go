@@ -1,6 +1,7 @@
 package runs
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"encoding/base64"
@@ -49,8 +50,8 @@ func newRunMetricsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "metrics [RUN]",
 		Short: "Show the training metrics of a run",
-		Long: `Show the loss, validation scores, learning rate and throughput by training step, and the
-metrics that command steps write to $WEIR_METRICS.
+		Long: `Show the loss, gradient norm, validation scores, learning rate and throughput by training step,
+and the metrics that command steps write to $WEIR_METRICS.
 
 ` + cmdline.RunHelp,
 		Example: `  weir run metrics 12
@@ -103,6 +104,9 @@ func (opts *metricsOptions) print(ctx context.Context, client weirv1.ControlClie
 			request.After = response.GetPoints()[n-1].GetStep()
 		}
 		switch {
+		case response.GetMore() && !opts.follow && !request.Outline: // A long series may not fit in memory.
+			request.After, request.Outline, all = 0, true, nil
+			continue
 		case response.GetMore():
 			continue
 		case opts.follow && !response.GetOver():
@@ -116,8 +120,46 @@ func (opts *metricsOptions) print(ctx context.Context, client weirv1.ControlClie
 		if len(all) == 0 && opts.format == "text" {
 			return output.Println(out, opts.emptyMessage(slices.Sorted(maps.Keys(available)), response.GetOver()))
 		}
+		if request.Outline && opts.format != "text" {
+			return opts.export(ctx, client, &weirv1.ListPointsRequest{Run: run, Step: request.Step}, metricNames(all), out)
+		}
 		return opts.printAll(out, request.Step, all)
 	}
+}
+
+// export writes all points as CSV with the given columns, or as JSON, one page at a time.
+func (opts *metricsOptions) export(ctx context.Context, client weirv1.ControlClient, request *weirv1.ListPointsRequest, names []string, out io.Writer) error {
+	w := bufio.NewWriter(out) // Its errors are sticky, and reported by Flush.
+	separator := ""
+	if opts.format == "json" {
+		_ = w.WriteByte('[')
+	}
+	for isFirst, more := true, true; more; isFirst = false {
+		response, err := client.ListPoints(ctx, request)
+		if err != nil {
+			return err
+		}
+		page := response.GetPoints()
+		if more = response.GetMore() && len(page) > 0; more {
+			request.After = page[len(page)-1].GetStep()
+		}
+		if page = opts.filter(page); opts.format == "csv" {
+			err = writeCSV(w, names, isFirst, page)
+		} else {
+			for _, p := range page {
+				text, _ := seriesPoint(p).MarshalJSON() // It never fails.
+				_, _ = fmt.Fprintf(w, "%s%s", separator, text)
+				separator = ","
+			}
+		}
+		if err = cmp.Or(err, w.Flush()); err != nil {
+			return err
+		}
+	}
+	if opts.format == "json" {
+		return output.Println(out, "]")
+	}
+	return nil
 }
 
 // emptyMessage explains why there is nothing to show. available lists the metrics that the run has.
@@ -180,7 +222,7 @@ func (opts *metricsOptions) printAll(out io.Writer, step string, all []*weirv1.P
 		}
 		return json.NewEncoder(out).Encode(list)
 	case opts.format == "csv":
-		return writeCSV(out, all)
+		return writeCSV(out, metricNames(all), true, all)
 	}
 	names, width := metricNames(all), 80
 	if file, ok := out.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
@@ -234,10 +276,12 @@ func curve(all []*weirv1.Point, name string) (steps []uint64, values []float64) 
 	return steps, values
 }
 
-func writeCSV(out io.Writer, all []*weirv1.Point) error {
-	names := metricNames(all)
+func writeCSV(out io.Writer, names []string, withHeader bool, all []*weirv1.Point) error {
 	w := csv.NewWriter(out)
-	records := [][]string{append([]string{"step", "time"}, names...)}
+	var records [][]string
+	if withHeader {
+		records = append(records, append([]string{"step", "time"}, names...))
+	}
 	for _, p := range all {
 		record := []string{strconv.FormatUint(p.GetStep(), 10), formatTimestamp(p.GetTime())}
 		for _, name := range names {
@@ -259,19 +303,22 @@ func formatTimestamp(t *timestamppb.Timestamp) string {
 	return t.AsTime().Format("2006-01-02T15:04:05.000Z07:00")
 }
 
-// downsample reduces values to the means of the given number of equal buckets. Shorter slices are returned unchanged.
+// downsample reduces values to one for each of the given number of equal buckets: the one that is farthest from the bucket's
+// mean, so that a spike stays visible. Shorter slices are returned unchanged.
 func downsample(values []float64, numBuckets int) []float64 {
 	if len(values) <= numBuckets {
 		return values
 	}
-	means := make([]float64, numBuckets)
-	for i := range means {
-		part := values[len(values)*i/numBuckets : len(values)*(i+1)/numBuckets]
-		for _, value := range part {
-			means[i] += value / float64(len(part))
+	extremes := make([]float64, numBuckets)
+	for i := range extremes {
+		first, end := len(values)*i/numBuckets, len(values)*(i+1)/numBuckets
+		around, mean := values[max(first-1, 0):min(end+1, len(values))], 0.0 // Both values of a pair are equally far from their own mean.
+		for _, value := range around {
+			mean += value / float64(len(around))
 		}
+		extremes[i] = slices.MaxFunc(values[first:end], func(a, b float64) int { return cmp.Compare(math.Abs(a-mean), math.Abs(b-mean)) })
 	}
-	return means
+	return extremes
 }
 
 // sparkline draws values as one line of block characters.
@@ -282,7 +329,7 @@ func sparkline(values []float64, width int) string {
 	var b strings.Builder
 	for _, value := range values {
 		level := 0
-		if high-low > 1e-9*math.Abs(high) { // Averaging a constant series leaves rounding errors.
+		if high > low {
 			level = int((value - low) / (high - low) * 7.999)
 		}
 		b.WriteRune([]rune(bars)[level])
@@ -316,14 +363,15 @@ func drawCurve(all []*weirv1.Point, name string, width int) []string {
 		bits := [4][2]rune{{0x01, 0x08}, {0x02, 0x10}, {0x04, 0x20}, {0x40, 0x80}}
 		dots[line/4][column/2] |= bits[line%4][column%2]
 	}
-	previous := -1
+	previous, shown := -1, -1
 	for column := range columns { // Interpolate linearly between values.
 		at := float64(column) / float64(max(columns-1, 1)) * float64(len(values)-1)
 		i := int(at)
 		value := values[i]
-		if i+1 < len(values) {
+		if i == shown && i+1 < len(values) { // Each value is first drawn as it is.
 			value += (values[i+1] - value) * (at - float64(i))
 		}
+		shown = i
 		line := lineOf(value)
 		if previous < 0 {
 			previous = line

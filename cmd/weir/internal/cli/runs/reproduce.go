@@ -211,7 +211,7 @@ func metricResults(ctx context.Context, client weirv1.ControlClient, prefix, ori
 // lastValues returns the last value of each metric that a step has reported.
 func lastValues(ctx context.Context, client weirv1.ControlClient, run, step string) (map[string]float64, error) {
 	values := make(map[string]float64)
-	for request := (&weirv1.ListPointsRequest{Run: run, Step: step}); ; {
+	for request := (&weirv1.ListPointsRequest{Run: run, Step: step, Outline: true}); ; {
 		response, err := client.ListPoints(ctx, request)
 		if err != nil {
 			return nil, err

@@ -165,7 +165,8 @@ func printProvenance(w io.Writer, run *weirv1.Run, verbose bool) {
 func printWarnings(w io.Writer, run *weirv1.Run) {
 	var text strings.Builder
 	for _, step := range run.GetSteps() {
-		for _, warning := range append([]string{explain.Degraded(step), explain.Leak(run, step), softwareWarning(step)}, step.GetNotes()...) {
+		warnings := []string{explain.Degraded(step), explain.Leak(run, step), softwareWarning(step), explain.Spikes(run, step)}
+		for _, warning := range append(warnings, step.GetNotes()...) {
 			if warning != "" {
 				fmt.Fprintf(&text, "warning   %s: %s\n", step.GetName(), output.OneLine(warning))
 			}

@@ -77,7 +77,8 @@ earlier run's team, provided that you have permission to submit to that team.
 --fault injects a fault, so that you can verify that the result does not change. For example,
 train/ps/0@200 kills parameter server 0 of the workflow step "train" when it completes
 training step 200. You can also name an injection point, as in train/ps/0@held:200;
-'weir drill points' lists them. To inject many faults, use 'weir drill run'.`,
+'weir drill points' lists them. The number counts completed steps, so computed:200 is within
+step 201. To inject many faults, use 'weir drill run'.`,
 		Example: `  weir submit workflow.yaml --watch
   weir submit train.py -p epochs=20
 

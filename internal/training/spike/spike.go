@@ -1,0 +1,108 @@
+// Package spike finds the training steps whose loss is far above that of the steps before them. The result is a pure
+// function of the losses. Start with Detector.
+package spike
+
+import (
+	"math"
+	"slices"
+)
+
+const (
+	// MaxPerJob is the number of spikes that a job reports.
+	MaxPerJob = 20
+	// FirstSteps and LastSteps are the numbers of steps, at both ends of a series, from which a new Detector reaches the state
+	// of one that has observed them all. They leave room for steps without a loss.
+	FirstSteps, LastSteps = 4 * initial, 4 * window
+
+	// A loss is compared with the window losses before it. The initial ones are compared with each other, because they have
+	// too few predecessors, and their median is the scale of the job's losses.
+	window, initial = 128, 16
+	// An outlier within aftermath steps of another belongs to the same spike.
+	aftermath = 10
+	// An outlier exceeds the median by spreads times the distance of the 90th percentile, which for normal noise is 13
+	// standard deviations, and by the fraction minRise. The initial losses fall steeply, so they need initialSpreads times
+	// the distance of the 75th percentile.
+	spreads, initialSpreads, minRise = 10, 40, 0.2
+	// It also exceeds the median by the fraction minScale of the scale: a loss near zero multiplies without any harm.
+	minScale = 0.1
+	// A loss is noisy if the spread exceeds this fraction of the median. Single hard records then dominate it, each of which
+	// can have hardRecord times the scale.
+	noisy, hardRecord = 0.25, 50
+)
+
+// Spike is a training step with an unusual loss.
+type Spike struct {
+	Step uint64
+	// Usual is the median of the losses that Loss was compared with. Both are 0 if the step was Skipped.
+	Loss, Usual float64
+	Skipped     bool
+}
+
+// Detector observes the steps of a job in ascending order. The zero value is ready for use.
+type Detector struct {
+	first       []Spike   // the initial steps
+	scale       float64   // known once there are all of them
+	recent      []float64 // the window, oldest first
+	sorted      []float64 // the same in ascending order
+	lastOutlier uint64    // 0 if there is none
+	lastSkipped uint64
+}
+
+// Skip observes a step that was skipped because its gradient was not finite. Consecutive ones are one spike.
+func (d *Detector) Skip(step uint64) []Spike {
+	continues := d.lastSkipped > 0 && d.lastSkipped+1 == step
+	if d.lastSkipped = step; continues {
+		return nil
+	}
+	return []Spike{{Step: step, Skipped: true}}
+}
+
+// Observe observes the mean loss of a step, and returns the spikes that it reveals. batch is the number of records in a full
+// step.
+func (d *Detector) Observe(step uint64, loss float64, batch int) (spikes []Spike) {
+	if math.IsNaN(loss) || math.IsInf(loss, 0) {
+		return nil
+	}
+	if len(d.first) == initial {
+		spikes = d.judge(spikes, Spike{Step: step, Loss: loss}, len(d.sorted)*9/10, spreads, batch)
+		d.add(loss)
+		return spikes
+	}
+	d.add(loss)
+	if d.first = append(d.first, Spike{Step: step, Loss: loss}); len(d.first) < initial {
+		return nil
+	}
+	d.scale = math.Abs(d.sorted[initial/2])
+	for _, s := range d.first {
+		spikes = d.judge(spikes, s, initial*3/4, initialSpreads, batch)
+	}
+	return spikes
+}
+
+// judge appends s to spikes if it begins one. The spread is the distance from the median to the loss of rank high.
+func (d *Detector) judge(spikes []Spike, s Spike, high int, factor float64, batch int) []Spike {
+	s.Usual = d.sorted[len(d.sorted)/2]
+	spread, size := d.sorted[high]-s.Usual, math.Abs(s.Usual)
+	limit := max(factor*spread, minRise*size, minScale*d.scale)
+	if spread > noisy*size {
+		limit = max(limit, hardRecord*d.scale/float64(max(batch, 1)))
+	}
+	if s.Loss-s.Usual <= limit {
+		return spikes
+	}
+	continues := d.lastOutlier > 0 && s.Step-d.lastOutlier <= aftermath
+	if d.lastOutlier = s.Step; continues {
+		return spikes
+	}
+	return append(spikes, s)
+}
+
+// add moves the window.
+func (d *Detector) add(loss float64) {
+	if len(d.recent) == window {
+		i, _ := slices.BinarySearch(d.sorted, d.recent[0])
+		d.recent, d.sorted = d.recent[1:], slices.Delete(d.sorted, i, i+1)
+	}
+	i, _ := slices.BinarySearch(d.sorted, loss)
+	d.recent, d.sorted = append(d.recent, loss), slices.Insert(d.sorted, i, loss)
+}
