@@ -14,8 +14,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/run/spike"
 	"github.com/weir-ml/weir/internal/series"
-	"github.com/weir-ml/weir/internal/training/spike"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
 )

@@ -5,9 +5,9 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/run/spike"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/proc"
-	"github.com/weir-ml/weir/internal/training/spike"
 )
 
 // NewSpikes returns those of a task's spikes that its job would record. After a rollback, a worker finds the same spikes

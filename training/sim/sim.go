@@ -239,7 +239,8 @@ func (w *world) config(p int) server.Config {
 	if m.keys != nil {
 		cfg.Tables = []shard.Table{{Name: "t", Dimension: m.dimension, Optimizer: m.rowOptimizer, Seed: m.seed, Initialize: m.initializeRow}}
 	}
-	return server.Config{Shard: cfg, Window: w.window, Staleness: m.staleness, KeepsNorms: !m.async, Now: func() time.Time { return time.Unix(0, int64(w.now)) }}
+	now := func() time.Time { return time.Unix(0, int64(w.now)) }
+	return server.Config{Shard: cfg, Window: w.window, Staleness: m.staleness, KeepsNorms: !m.async, Now: now}
 }
 
 func (w *world) recordProgress(version uint64) {

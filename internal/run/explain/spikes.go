@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/training/spike"
+	"github.com/weir-ml/weir/internal/run/spike"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -33,5 +33,6 @@ func Spikes(run *weirv1.Run, step *weirv1.Step) string {
 	if slices.ContainsFunc(run.GetSteps(), func(s *weirv1.Step) bool { return s != step && workflow.TraitsOf(s.GetOperator()).Trains }) {
 		flag = " --step " + step.GetName()
 	}
-	return fmt.Sprintf("%s %s; to see the cause, run 'weir run records %d%s --at %d'", subject, strings.Join(steps, ", "), run.GetNumber(), flag, spikes[0].GetStep())
+	return fmt.Sprintf("%s %s; to see the cause, run 'weir run records %d%s --at %d'",
+		subject, strings.Join(steps, ", "), run.GetNumber(), flag, spikes[0].GetStep())
 }
