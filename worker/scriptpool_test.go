@@ -154,6 +154,9 @@ func TestScriptWithoutLossHasNoLossMetric(t *testing.T) {
 			if got := slices.ContainsFunc(points, func(p series.Point) bool { _, ok := p.Values["loss"]; return ok }); got != want {
 				t.Errorf("%s: got the points %v", form, points)
 			}
+			if norms := stored.Count("gradient_norm"); norms != int(stored.Last()) {
+				t.Errorf("%s: %d gradient norms for %d steps", form, norms, stored.Last())
+			}
 		})
 	}
 }
