@@ -275,4 +275,6 @@ const (
 	// Forks: a training job can start from a checkpoint of another run, which keeps it meanwhile. A retry keeps the steps
 	// that its change does not affect, and notices a setting that it adds. It added Run.fork and checkpoint_history.
 	Forks Rule = 8
+	// Spikes: a worker reports the training steps whose loss spikes. It added Entry.spikes, Step.spikes and EVENT_KIND_SPIKE.
+	Spikes Rule = 8
 )
