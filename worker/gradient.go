@@ -141,6 +141,9 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 
 // recordsOf returns the indices of a replica's records in training step t. It reuses r.records.
 func (o *objective) recordsOf(r *replica, t uint64) []int {
+	if r.only != nil {
+		return append(r.records[:0], r.only...)
+	}
 	if o.span != nil {
 		return o.span.Draw(r.records, t, r.index)
 	}
@@ -158,6 +161,7 @@ type replica struct {
 	memory    *shm.Memory       // that holds the gradient and the worker's parameters; nil if they are private
 	workspace *model.Workspace
 	records   []int
+	only      []int // if not nil, the records that an examiner has put in place of the replica's own
 	current   loadedBatch
 	next      loadedBatch // prefetched for the next step; unused without an embedding table
 
@@ -168,6 +172,7 @@ type replica struct {
 	loss     float64
 	count    int
 	control  *optim.Control // nil for most models
+	reason   string // a program's explanation of a loss that is not finite
 
 	// onFinal is nil unless the gradient is pushed while it is computed; see model.Workspace.OnFinal.
 	onFinal func(first, end int, loss float64)

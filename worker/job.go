@@ -72,6 +72,9 @@ func (l *loop) newJob(ctx context.Context) (j job, leave func()) {
 	if l.scripts != nil {
 		j = &scriptJob{j, g}
 	}
+	if fork := l.config.Fork; fork != nil && fork.Inspect > 0 {
+		j = &inspectJob{job: j, gradientLoop: g}
+	}
 	return j, leave
 }
 
@@ -114,11 +117,12 @@ func (j *gradientJob) yield(ctx context.Context, version uint64) error {
 	return j.yieldAt(ctx, version, j.hasRequested(version))
 }
 
-func (j *gradientJob) compute(_ context.Context, step *trainingStep) (err error) {
-	if step.contributions, err = j.set.compute(step.version, j.parameters); err == nil {
-		j.cfg.Faults.At(fault.Computed, step.version)
+func (j *gradientJob) compute(ctx context.Context, step *trainingStep) (err error) {
+	if step.contributions, err = j.set.compute(step.version, j.parameters); err != nil {
+		return err
 	}
-	return err
+	j.cfg.Faults.At(fault.Computed, step.version)
+	return j.checkFinite(ctx, step)
 }
 
 // wantsCheckpoint always freezes the last version. Others are frozen at the configured or the adaptive interval, or for a

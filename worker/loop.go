@@ -83,6 +83,7 @@ func (l *loop) resume(ctx context.Context, job job) (version uint64, err error) 
 		if err := l.storeModelSpec(ctx); err != nil {
 			return 0, err
 		}
+		l.noteSkipped(ctx)
 		if _, err := job.openMetrics(ctx, version); err != nil {
 			return 0, err
 		}

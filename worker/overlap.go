@@ -60,9 +60,15 @@ func (o *overlap) end() {
 	}
 }
 
+// hasPushed reports whether the servers have received a part of the step that was just computed.
+func (o *overlap) hasPushed() bool { return o != nil && o.active && len(o.contributions) > 0 }
+
 // finish records that the values [first, end) of a replica's gradient are final, and pushes the partitions that they
 // complete.
 func (o *overlap) finish(r *replica, first, end int, loss float64) {
+	if loss*0 != 0 { // The worker first looks for the records that are to blame; see checkFinite.
+		return
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.totals[r.index] = shard.Totals{Records: r.count, Loss: loss}

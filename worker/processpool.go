@@ -25,7 +25,6 @@ import (
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/optim"
-	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -44,7 +43,6 @@ type processPool struct {
 	maxProcs  int
 	objective *objective
 	updates   uint64 // optimizer updates before the warm start
-	guard     shard.Guard
 
 	// locate names the file of a record that the program rejected; see operator.LocateRecord.
 	locate func(records []int, err error) error
@@ -74,7 +72,7 @@ func openProcessPool(
 	maxProcs := cmp.Or(gpus, max(int(step.Spec.GetResources().GetCpuMillis()/1000), 1))
 	pool = &processPool{
 		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Catalog: config.Model.Catalog, Dir: dir, Seed: step.Spec.GetSeed(), LabelWeights: config.Model.LabelWeights},
-		maxProcs: maxProcs, guard: config.Guard(), idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
+		maxProcs: maxProcs, idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
 		store: cfg.Store, gpus: gpus, base: from.Frozen(),
 	}
 	// A warm start keeps the layout of the earlier model, which may hold its frozen tensors in the flat vector.
@@ -259,9 +257,8 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 	if r.control = nil; hasControl && len(absent) > 0 {
 		r.control = &optim.Control{Absent: absent}
 	}
-	if sum := r.loss * 0; sum != 0 && !pool.guard.At(t+1).SkipNonFinite { // The servers would also fail the job, but with a less specific message.
-		return Permanent(fmt.Errorf("%s: the loss of training step %d is not finite; %s", pool.config.Program.Title(), t,
-			cmp.Or(p.Reason(), "the learning rate may be too high, or the data may contain extreme values")))
+	if r.reason = ""; r.loss*0 != 0 {
+		r.reason = p.Reason()
 	}
 	for i, gradient := range b.EmbeddedGradients {
 		m.EmbedGradient(r.workspace, i, input, gradient)

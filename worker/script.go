@@ -65,6 +65,8 @@ type scriptRequest struct {
 	Control *optim.Control `json:"control"`
 	// Loading is the time in seconds that the script waited for this step's data, if it knows that.
 	Loading float64 `json:"loading"`
+	// Indices are those of the step's records in the script's dataset. A script may send them for the step in $WEIR_INSPECT.
+	Indices []int64 `json:"indices"`
 }
 
 // scriptResponse is one JSON line sent to a script.
@@ -98,6 +100,9 @@ func (s *scriptPool) start(replica int) (*script, error) {
 	_ = s.user.Do(func() error { return os.Remove(s.interruptedFile(replica)) }) // It exists only if the previous script was interrupted.
 	if replica == 0 {
 		environment = append(environment, "WEIR_OUTPUTS="+s.outputsFile(), "WEIR_NOTES="+s.notesFile())
+	}
+	if fork := s.config.Fork; fork != nil && fork.Inspect > 0 {
+		environment = append(environment, "WEIR_INSPECT="+strconv.FormatUint(fork.Inspect, 10))
 	}
 	command := slices.Clone(s.config.Command)
 	if command[0] == "python3" { // Use the same interpreter as for user classes and functions.
@@ -185,6 +190,7 @@ func (s *scriptPool) receive(p *script) error {
 	for {
 		end := p.request.Steps
 		p.request.Verb, p.request.Records, p.request.Loss, p.request.Control, p.request.Loading = "", 0, nil, nil, 0
+		p.request.Indices = nil
 		if err := p.process.Receive(&p.request, 0); err != nil {
 			return s.scriptError(p, err)
 		}

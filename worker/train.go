@@ -55,6 +55,7 @@ type trainer struct {
 	timer               checkpointTimer
 	requests            checkpointRequests
 	digestBuffer        atomic.Pointer[[]float32] // reusable buffer for the parameters of a checkpoint
+	notedSkipped bool // see noteSkipped
 
 	// State of the ssp and async modes; see async.go.
 	prevReplicas []*replica // replicas under the previous assignment

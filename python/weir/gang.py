@@ -54,6 +54,7 @@ class Gang:
     stop: float = math.inf  # the step at which successive halving pauses the job, ending the loop early
     numerics = ""  # the numerics class of the GPU that computes the gradients, on which all replicas must agree
     loading = 0.0  # seconds that the current step has waited for its batch
+    indices: Sequence[int] = ()  # those of the current step's records in their dataset, if Weir inspects that step
     controls = True  # whether step accepts a control message; false in editions 1 and 2
     extensible = True  # whether extend may be called; false before edition 4
 
@@ -157,7 +158,9 @@ class ClusterGang(Gang):
 
     def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
         loading, self.loading = self.loading, 0.0
-        request = {"records": records, "loss": loss if math.isfinite(loss) else None, "control": control, "loading": loading}
+        request: dict[str, Any] = {"records": records, "loss": loss if math.isfinite(loss) else None, "control": control, "loading": loading}
+        if self.indices:
+            request["indices"], self.indices = self.indices, ()
         while (response := self._request("step", **request)).get("again") and self.rewrite:
             self.rewrite()
         self.version = response["version"]

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TextIO
 from urllib.parse import quote, urlencode
 
-from weir import display, frames, submission, tensorboard
+from weir import display, frames, inspection, submission, tensorboard
 from weir.approval import Approval, decide, pending
 from weir.errors import NoOutput, NotFound, Refused, RunFailed
 from weir.transport import API
@@ -387,6 +387,42 @@ class Run(Mapping[str, Any]):
             trace: Also return `trace`: some training steps of all processes, as JSON text in the Chrome trace format.
         """
         return dict(self.cluster.call("GET", f"/runs/{self.id}/profile", step=step, trace=str(trace).lower()))
+
+    def records(self, at: int | None = None, step: str = "", *, quiet: bool = False) -> dict[str, Any]:
+        """Replay a training job to one of its steps, and rank that step's `records` by loss and its `tensors` by gradient norm.
+
+        The result is that of `weir run records -o json`. Its `verdict` names the records that stand out.
+
+        Args:
+            at: The training step, counted from 1. Defaults to the step at which the job failed.
+            step: The workflow step, if the run trains several models.
+            quiet: Whether to suppress the progress output.
+
+        Raises:
+            RunFailed: The replay failed.
+            ValueError: `at` is less than 1, or is missing although the job has not failed at a known step.
+        """
+        if at is None and (at := inspection.failed_at(self.refresh(), step)):
+            step = self.content["failure"]["step"]
+        if at < 1:
+            raise ValueError(f"run {self.number}: specify the training step to examine with 'at', counted from 1")
+        return inspection.inspect(self, at, step, quiet=quiet)
+
+    def diverge(self, other: Run, step: str = "", *, quiet: bool = False) -> dict[str, Any]:
+        """Replay the training jobs of two runs to find where they part, as `weir run compare --diverge` does.
+
+        The result has `step`, the first training step whose update differs, and its `tensors`; `metric_step`, the first step
+        with another loss or gradient norm; and the `differences` in settings, data and platform. A step is None if there is none.
+
+        Args:
+            other: The second run.
+            step: The workflow step, if the runs train several models.
+            quiet: Whether to suppress the progress output.
+
+        Raises:
+            RunFailed: A replay failed.
+        """
+        return inspection.diverge([self.refresh(), other.refresh()], step, quiet=quiet)
 
     def segments(self, step: str = "") -> list[dict[str, Any]]:
         """Return the files that a streaming training job reads, in order. A broken file has a `problem`."""

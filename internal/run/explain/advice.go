@@ -66,10 +66,7 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 		newTimeout := 2 * time.Duration(step.GetTimeoutMs()) * time.Millisecond
 		list = append(list, f.retryWith(c, "timeout", newTimeout.String(), "Retry with a timeout of "+humanize.Duration(newTimeout)))
 	case kindNonFinite:
-		if rate, ok := rateOf(step); ok {
-			lowerRate := json.Number(strconv.FormatFloat(rate/10, 'g', 3, 64))
-			list = append(list, f.retryWith(c, "optimizer.learning_rate", lowerRate, "Retry with a learning rate of "+lowerRate.String()))
-		}
+		list = append(list, f.adviseNonFinite(c, step)...)
 	case kindSignal, kindNode:
 		list = append(list, retry)
 	case kindData:

@@ -24,7 +24,7 @@ type Loader func(id string) *weirv1.Run
 // ChildWarnings reports what the steps of a run do not show about its descendants: failures that their loops tolerated,
 // steps behind a skipped nested approval, and retries after the run had used their results.
 func ChildWarnings(run *weirv1.Run, load Loader) []string {
-	i := inspection{load: load}
+	i := childInspector{load: load}
 	for _, step := range run.GetSteps() {
 		i.visit(run, step, step)
 	}
@@ -34,14 +34,14 @@ func ChildWarnings(run *weirv1.Run, load Loader) []string {
 	return i.warnings
 }
 
-type inspection struct {
+type childInspector struct {
 	load     Loader
 	loaded   int
 	warnings []string
 }
 
 // visit inspects the child runs of step, which is the step top of root or is nested in it.
-func (i *inspection) visit(root *weirv1.Run, top, step *weirv1.Step) {
+func (i *childInspector) visit(root *weirv1.Run, top, step *weirv1.Step) {
 	if step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
 		return
 	}

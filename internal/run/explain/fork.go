@@ -10,11 +10,16 @@ import (
 // Fork says where a run leaves its parent, and what it replays to get there.
 func Fork(f *weirv1.Fork) string {
 	text := fmt.Sprintf("forks %s of run %d at step %d", f.GetStep(), f.GetNumber(), f.GetAt())
+	if f.GetInspects() {
+		text = fmt.Sprintf("examines step %d of %s in run %d", f.GetAt()+1, f.GetStep(), f.GetNumber())
+	}
 	restored := f.GetCheckpoint().GetVersion()
 	replayed := humanize.Plural(int(f.GetAt()-restored), "step", "steps")
 	switch {
 	case f.GetAt() == 0:
 		return text
+	case restored == f.GetAt() && f.GetInspects():
+		return fmt.Sprintf("%s, from the checkpoint of step %d", text, restored)
 	case restored == f.GetAt():
 		return text + ", from its checkpoint"
 	case restored == 0:

@@ -62,6 +62,9 @@ func Plan(operator string, s Settings, request *weirv1.ForkRequest) (map[string]
 	if err := addSkips(&history.Skips, request, &parent, isLoop); err != nil {
 		return nil, err
 	}
+	if history.Inspect, err = inspectedStep(request, &parent); err != nil {
+		return nil, err
+	}
 	added := make(map[string]string)
 	if child.Fork = &history; !isLoop {
 		if err := checkLength(request.GetAt(), &parent, &child); err != nil {

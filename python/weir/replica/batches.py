@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import hashlib
+import operator
+import os
 import random
 import time
 from collections.abc import Callable, Iterator
@@ -62,6 +64,14 @@ def _identity(batch: Any) -> Any:
     return batch
 
 
+def _integers(indices: Any) -> list[int]:
+    """Return the indices of a batch, or none if the dataset has other keys, which may be data."""
+    try:
+        return [operator.index(index) for index in (indices if np.iterable(indices) else [indices])]
+    except TypeError:
+        return []
+
+
 class Batches:
     """The result of `opt.batches`: an iterable of (step, batch) whose length is the number of steps in all epochs."""
 
@@ -113,6 +123,7 @@ class Batches:
     def __iter__(self) -> Iterator[tuple[int, Any]]:
         batches: Iterator[Any] = iter(())
         loop, expected = self._enter(len(self), self._epochs), None
+        inspected = os.environ.get("WEIR_INSPECT")
         for step in self._steps(len(self)):
             start = time.monotonic()
             if step != expected:
@@ -120,6 +131,8 @@ class Batches:
             batch, expected = next(batches), step + 1
             if self._gang:
                 self._gang.loading = time.monotonic() - start
+                if str(step + 1) == inspected:
+                    self._gang.indices = _integers(next(self._keys(loop, step))[1])
             seed_all(derive_seed(self._seed, step, self._rank))  # Loading a batch also seeds, so this must come after it.
             yield step, batch
 

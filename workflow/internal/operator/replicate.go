@@ -75,7 +75,7 @@ func (c *ReplicateConfig) Training(l Loop, layout *model.Layout, by edition.Edit
 	if len(c.Fork.Records) > 0 {
 		return config, errors.New("fork: a custom loop loads its own records, so they cannot be skipped; skip their steps instead")
 	}
-	config.Fork = &Fork{Earlier: c.Fork.Earlier}
+	config.Fork = &Fork{Earlier: c.Fork.Earlier, Inspect: c.Fork.Inspect}
 	return config, c.Fork.normalize()
 }
 

@@ -19,6 +19,8 @@ type Fork struct {
 	dataloader.Skips
 	// Scored are steps that were validated because a job ended with them.
 	Scored []uint64 `json:"scored,omitempty"`
+	// Inspect, if not 0, is the training step that the job examines instead of applying it. The job ends there.
+	Inspect uint64 `json:"inspect,omitempty"`
 }
 
 // Phase holds the settings that a fork may change, as they were up to a training step.
@@ -56,6 +58,7 @@ var forkSetting = func() Setting {
 				Setting{Name: "after", Type: Type{Kind: Integer, Range: Between(0, MaxLoopSteps)}, Doc: "Last training step that may use it. Default: 0."},
 			))},
 			Setting{Name: "scored", Type: listOf(step), Doc: "Training steps to validate besides the regular ones."},
+			Setting{Name: "inspect", Type: step, Doc: "Training step to examine, as 'weir run records' does. The job ends before it, and its only output is 'inspection'."},
 		),
 	}
 }()
@@ -80,6 +83,15 @@ func (c *TrainConfig) WhyNoFork() string {
 	return ""
 }
 
+// CheckInspection returns an error if the steps of a job that can be forked cannot be examined.
+func (c *TrainConfig) CheckInspection() error {
+	if c.ModelParallel.Active() {
+		return errors.New("with model_parallel, no worker holds the whole model, so the records of a step cannot be ranked; " +
+			"submit the job without it, which has the same steps")
+	}
+	return nil
+}
+
 // applyFork validates c.Fork and c.StopAfter, and gives the optimizer its earlier rates.
 func (c *TrainConfig) applyFork() error {
 	if c.Fork == nil && c.StopAfter == 0 {
@@ -92,6 +104,9 @@ func (c *TrainConfig) applyFork() error {
 		return nil
 	}
 	if err := c.Fork.normalize(); err != nil {
+		return fmt.Errorf("fork: %w", err)
+	}
+	if err := c.CheckInspection(); err != nil && c.Fork.Inspect > 0 {
 		return fmt.Errorf("fork: %w", err)
 	}
 	for _, r := range c.Fork.Records {

@@ -67,6 +67,9 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 		return nil, fmt.Errorf("step %s depends on a step that exports or deploys, and whose result cannot be reused; add --publish", trunk.Name)
 	}
 	branch.Reuse = branch.Reuse && run.Spec != parent.Spec // An unchanged fork is meant to compute the steps again.
+	if request.Fork.GetInspect() {
+		makeInspection(run, branch)
+	}
 	return run, c.inheritCheckpoint(ctx, run, branch, parent, trunk)
 }
 

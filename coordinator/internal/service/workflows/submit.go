@@ -109,6 +109,9 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 
 // compileFrom builds the run for a request, with what it takes over from fromRun, which may be nil.
 func (c *call) compileFrom(ctx context.Context, request *weirv1.SubmitRunRequest, fromRun *weirv1.Run) (*weirv1.Run, error) {
+	if err := checkNoInspection(fromRun); err != nil {
+		return nil, err
+	}
 	if request.Fork != nil {
 		return c.compileFork(ctx, request, fromRun)
 	}

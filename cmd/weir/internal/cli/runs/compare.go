@@ -14,12 +14,15 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
 func newRunCompareCommand() *cobra.Command {
 	request := new(weirv1.CompareRunsRequest)
 	var format output.Format
+	var diverges bool
+	var step string
 	cmd := &cobra.Command{
 		Use:   "compare RUN...",
 		Short: "Compare the parameters and metrics of runs",
@@ -27,12 +30,21 @@ func newRunCompareCommand() *cobra.Command {
 is printed if the runs were evaluated on different files or splits.
 
 A sweep, or a run with nested MLflow runs, is expanded to its child runs. For more than
-eight runs, the output shows hyperparameter importance and the best runs.`,
+eight runs, the output shows hyperparameter importance and the best runs.
+
+With --diverge, find the first training step at which two runs part, and the tensors that
+differ after it. This replays both jobs in new runs, as 'weir run records' does.`,
 		Example: `  weir run compare 12 14
+  weir run compare --diverge 12 14
   weir run compare 12  # compare the child runs of a sweep
   weir run compare $(weir run ls "tags.sweep = 'rates'" -o name)`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			if diverges {
+				return diverge(ctx, cmd, client, args, step, format)
+			} else if step != "" {
+				return exitcode.Usagef("--step requires --diverge")
+			}
 			request.Runs = args
 			comparison, err := client.CompareRuns(ctx, request)
 			if err != nil {
@@ -45,6 +57,8 @@ eight runs, the output shows hyperparameter importance and the best runs.`,
 	cmd.Flags().StringVar(&request.Metric, "metric", "",
 		"metric to rank by, such as evaluate.auc (default: the sweep's objective, or else a metric selected automatically, preferring validation metrics)")
 	cmd.Flags().StringVar(&request.Best, "best", "", "which value is best: \"highest\" or \"lowest\" (default: inferred from the metric name)")
+	cmd.Flags().BoolVar(&diverges, "diverge", false, "replay two runs to find the training step and the tensors at which they part")
+	cmd.Flags().StringVar(&step, "step", "", "with --diverge, the workflow step, if the runs train several models")
 	output.AddFlag(cmd, &format)
 	return cmd
 }

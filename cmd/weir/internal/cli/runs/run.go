@@ -40,7 +40,7 @@ func NewRunCommand() *cobra.Command {
 		newRunDebugCommand(), newRunTagCommand(), newRunNoteCommand(), newRunRemoveCommand(),
 		newRunApprovalsCommand(), newRunApproveCommand(), newRunRejectCommand(),
 		newRunCancelCommand(), newRunRetryCommand(), newRunReproduceCommand(), newRunForkCommand(), newRunScaleCommand(),
-		newRunItemsCommand(), newRunProfileCommand(), newRunSegmentsCommand(), newRunEndCommand())
+		newRunRecordsCommand(), newRunItemsCommand(), newRunProfileCommand(), newRunSegmentsCommand(), newRunEndCommand())
 }
 
 func newRunWatchCommand() *cobra.Command {

@@ -1,0 +1,274 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/run/inspection"
+	"github.com/weir-ml/weir/paramserver"
+)
+
+// examiner recomputes parts of a training step on one worker, whichever replicas it runs. The worker must not have
+// contributed to the step, so that the servers keep the version that it reads.
+type examiner struct {
+	gradientLoop
+	version uint64
+	probe   *replicaSet // with one replica, which takes the place of any
+	// trained is the number of leading parameters that have a gradient.
+	trained int
+}
+
+// minCompared is the number of records from which it shows what is normal. Other steps make up for any that are lacking.
+const minCompared = 16
+
+// newExaminer overwrites the gradient of the worker's first replica, so that it needs no memory of its own.
+func (g gradientLoop) newExaminer(version uint64) *examiner {
+	e := &examiner{gradientLoop: g, version: version, trained: g.model.NumParameters() - g.model.NumAverages()}
+	e.probe = newReplicaSet(&g.objective, []uint32{0}, g.set.replicas[0].gradient)
+	e.probe.replicas[0].memory = g.client.SharedMemory()
+	return e
+}
+
+// compute computes a replica with the given records, or with its own if they are nil. The result is valid until the next
+// call.
+func (e *examiner) compute(ctx context.Context, index int, records []int) (*replica, error) {
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+	r := e.probe.replicas[0]
+	r.index, r.only = index, records
+	if rows := e.probe.prepare(e.version); len(rows) > 0 {
+		if _, err := e.client.Pull(e.version, e.parameters, rows...); err != nil {
+			return nil, err
+		}
+	}
+	return r, e.probe.computeReplica(r, e.version, e.parameters)
+}
+
+func sumOfSquares(values []float32) (sum float64) {
+	for _, x := range values {
+		sum += float64(float64(x) * float64(x))
+	}
+	return sum
+}
+
+// norm returns the norm of the gradient of a replica's summed loss.
+func (e *examiner) norm(r *replica) float64 {
+	return math.Sqrt(sumOfSquares(r.gradient[:e.trained]) + sumOfSquares(r.rows.Values))
+}
+
+// mean returns nil if there are no terms.
+func mean(sum float64, terms int) *inspection.Number {
+	if terms == 0 && sum*0 == 0 {
+		return nil
+	}
+	return new(inspection.Number(sum / float64(max(terms, 1))))
+}
+
+func (r *replica) isFinite() bool {
+	return r.loss*0 == 0 && kernel.Finite(r.gradient) && kernel.Finite(r.rows.Values)
+}
+
+// whyUnranked returns why the records of a step have no losses of their own, or "".
+func (t *trainer) whyUnranked() string {
+	switch {
+	case t.scripts != nil:
+		return "a custom loop reports one loss for its batch"
+	case t.sampler != nil:
+		return "a retrieval model scores them against each other"
+	}
+	return ""
+}
+
+// isCoupled reports whether the loss of a record is known to depend on the others of its batch.
+func (e *examiner) isCoupled() bool {
+	_, ranks := e.model.RankedWithin()
+	if p := e.config.Model.Program; p != nil {
+		return ranks || e.config.Data.Schema.Group != "" || slices.ContainsFunc(e.model.Tensors(), isRunningMean)
+	}
+	return ranks || e.model.NumAverages() > 0
+}
+
+// measure returns the records of the replica that has just been computed, with their losses and gradient norms.
+func (e *examiner) measure(ctx context.Context, r *replica) ([]inspection.Record, error) {
+	records, loss, isFinite := slices.Clone(r.records), r.loss, r.isFinite()
+	if !e.isCoupled() || len(records) == 1 {
+		measured, err := e.measureAlone(ctx, r.index, records)
+		if !IsPermanent(err) { // Otherwise the module rejects a batch of one record.
+			return measured, err
+		}
+	}
+	measured := listRecords(r.index, records)
+	for i := range records { // A record has the loss that the batch loses without it.
+		rest, err := e.compute(ctx, r.index, slices.Delete(slices.Clone(records), i, i+1))
+		switch {
+		case IsPermanent(err): // The module rejects this batch too, so the loss stays unknown.
+		case err != nil:
+			return nil, err
+		case rest.isFinite():
+			if measured[i].Loss = mean(loss-rest.loss, 1); !isFinite {
+				measured[i].GradientNorm = mean(math.NaN(), 1)
+			}
+		}
+	}
+	return measured, nil
+}
+
+// measureAlone computes each record as a batch of its own.
+func (e *examiner) measureAlone(ctx context.Context, index int, records []int) ([]inspection.Record, error) {
+	measured := listRecords(index, records)
+	for i := range records {
+		r, err := e.compute(ctx, index, records[i:i+1])
+		if err != nil {
+			return nil, err
+		}
+		measured[i].Loss, measured[i].GradientNorm = mean(r.loss, r.count), mean(e.norm(r), 1)
+	}
+	return measured, nil
+}
+
+func listRecords(replica int, records []int) []inspection.Record {
+	list := make([]inspection.Record, len(records))
+	for i, record := range records {
+		list[i] = inspection.Record{Record: record + 1, Replica: replica}
+	}
+	return list
+}
+
+// rank ranks measured records. If they are few, it compares them with those of the following steps.
+func (e *examiner) rank(ctx context.Context, records []inspection.Record) error {
+	var others []int
+	for i := range minCompared * e.plan.Replicas {
+		if lacking := minCompared - len(records) - len(others); lacking > 0 && !e.isCoupled() {
+			drawn := e.plan.Draw(nil, (e.version+1+uint64(i/e.plan.Replicas))%e.plan.Steps(), i%e.plan.Replicas)
+			drawn = slices.DeleteFunc(drawn, func(index int) bool {
+				return slices.Contains(others, index) || slices.ContainsFunc(records, func(r inspection.Record) bool { return r.Record == index+1 })
+			})
+			others = append(others, drawn[:min(len(drawn), lacking)]...)
+		}
+	}
+	controls, err := e.measureAlone(ctx, 0, others)
+	if err != nil && !IsPermanent(err) { // A record that the module rejects belongs to another step.
+		return err
+	}
+	inspection.Rank(records, controls)
+	return nil
+}
+
+// locate adds their files and lines to records. Without the files, which a cached table outlives, they keep only numbers.
+func (t *trainer) locate(ctx context.Context, records []inspection.Record) {
+	indexes := make([]int, len(records))
+	for i, r := range records {
+		indexes[i] = r.Record - 1
+	}
+	found, err := dataloader.Locate(ctx, t.step.Files.Of(t.config.Data), t.config.Data, indexes)
+	if err != nil && ctx.Err() == nil {
+		t.step.Notes.Notef("the files and lines of the records are unknown: %v", err)
+	}
+	for i, index := range indexes {
+		at := found[index]
+		if records[i].File, records[i].Line = at.File, at.Line; at.IsRow {
+			records[i].Unit = "row"
+		}
+	}
+}
+
+// noteSkipped names the records that a fork leaves out, so that a wrong number is noticed.
+func (t *trainer) noteSkipped(ctx context.Context) {
+	fork := t.config.Fork
+	if fork == nil || len(fork.Records) == 0 || fork.Inspect > 0 || t.notedSkipped {
+		return
+	}
+	var records []inspection.Record
+	for _, r := range slices.Backward(fork.Records) { // The latest fork's come first.
+		records = append(records, inspection.Record{Record: r.Record})
+	}
+	if t.locate(ctx, records); ctx.Err() == nil {
+		t.notedSkipped = true
+		t.step.Notes.Notef("the fork skips %s", inspection.Name(records))
+	}
+}
+
+// checkFinite fails the job if a step that this worker has just computed is not finite. The servers would fail it too,
+// but cannot name the records.
+func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error {
+	canExamine := !g.isSharded() && g.feed == nil && !g.async && g.local == nil && g.whyUnranked() == "" && !g.overlap.hasPushed()
+	if !canExamine && g.pool == nil || g.config.Guard().At(step.version+1).SkipNonFinite {
+		return nil
+	}
+	what := "loss"
+	if !slices.ContainsFunc(step.contributions, func(c paramserver.Contribution) bool { return c.Loss*0 != 0 }) {
+		if what = "gradient"; !canExamine || !slices.ContainsFunc(step.contributions, hasNonFiniteGradient) {
+			return nil
+		}
+	}
+	number, reason := g.stepOf(step.version+1), ""
+	problem := fmt.Sprintf("the %s of training step %d is not finite", what, number)
+	if g.pool != nil {
+		problem = g.pool.config.Program.Title() + ": " + problem
+	}
+	for _, r := range g.set.replicas {
+		reason = cmp.Or(reason, r.reason)
+	}
+	if canExamine {
+		blamed, err := g.newExaminer(step.version).blame(ctx)
+		switch {
+		case len(blamed) > 0:
+			if problem += " because of " + inspection.Name(blamed); reason != "" {
+				problem += ": " + reason
+			}
+			return Permanent(fmt.Errorf("%s; correct the data, or fork the run with %s", problem, inspection.SkipFlags(number, blamed)))
+		case err == nil:
+			return Permanent(fmt.Errorf("%s, and %s; %s", problem, inspection.NoRecordToBlame, cmp.Or(reason, "the learning rate may be too high")))
+		case !IsPermanent(err):
+			return err
+		}
+	}
+	return Permanent(errors.New(problem + "; " + cmp.Or(reason, "the learning rate may be too high, or the data may contain extreme values")))
+}
+
+func hasNonFiniteGradient(c paramserver.Contribution) bool {
+	return !kernel.Finite(c.Gradient) || len(c.Tables) > 0 && !kernel.Finite(c.Tables[0].Values)
+}
+
+// blame returns the records without which the step would be finite. It covers all replicas, so that every worker finds the
+// same ones.
+func (e *examiner) blame(ctx context.Context) ([]inspection.Record, error) {
+	if !kernel.Finite(e.parameters[:e.trained]) {
+		return nil, nil
+	}
+	var records []inspection.Record
+	for index := range e.plan.Replicas {
+		r, err := e.compute(ctx, index, nil)
+		if err != nil {
+			return nil, err
+		}
+		if r.isFinite() {
+			continue
+		}
+		batch := slices.Clone(r.records)
+		measured, err := e.measure(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		batch = slices.DeleteFunc(batch, func(record int) bool {
+			return slices.ContainsFunc(measured, func(m inspection.Record) bool { return m.Record == record+1 && !m.IsFinite() })
+		})
+		if r, err = e.compute(ctx, index, batch); err != nil || !r.isFinite() {
+			return nil, err
+		}
+		records = append(records, measured...)
+	}
+	if err := e.rank(ctx, records); err != nil {
+		return nil, err
+	}
+	records = slices.DeleteFunc(inspection.Outliers(records), inspection.Record.IsFinite)
+	e.locate(ctx, records)
+	return records, nil
+}
