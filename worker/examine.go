@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/run/inspection"
 	"github.com/weir-ml/weir/paramserver"
+	"github.com/weir-ml/weir/training/shard"
 )
 
 // examiner recomputes parts of a training step on one worker, whichever replicas it runs. The worker must not have
@@ -71,8 +72,11 @@ func mean(sum float64, terms int) *inspection.Number {
 	return new(inspection.Number(sum / float64(max(terms, 1))))
 }
 
-func (r *replica) isFinite() bool {
-	return r.loss*0 == 0 && kernel.Finite(r.gradient) && kernel.Finite(r.rows.Values)
+// isFinite reports whether the servers would accept a replica's result. They also reject a gradient whose squares overflow.
+func (e *examiner) isFinite(r *replica) bool { return r.loss*0 == 0 && !e.rejects(r.gradient, r.rows.Values) }
+
+func (t *trainer) rejects(gradient, rows []float32) bool {
+	return shard.Rejects(gradient, t.model.NumAverages(), int(t.assignment.GetPartitions()), rows)
 }
 
 // whyUnranked returns why the records of a step have no losses of their own, or "".
@@ -97,7 +101,7 @@ func (e *examiner) isCoupled() bool {
 
 // measure returns the records of the replica that has just been computed, with their losses and gradient norms.
 func (e *examiner) measure(ctx context.Context, r *replica) ([]inspection.Record, error) {
-	records, loss, isFinite := slices.Clone(r.records), r.loss, r.isFinite()
+	records, loss, isFinite := slices.Clone(r.records), r.loss, e.isFinite(r)
 	if !e.isCoupled() || len(records) == 1 {
 		measured, err := e.measureAlone(ctx, r.index, records)
 		if !IsPermanent(err) { // Otherwise the module rejects a batch of one record.
@@ -111,7 +115,7 @@ func (e *examiner) measure(ctx context.Context, r *replica) ([]inspection.Record
 		case IsPermanent(err): // The module rejects this batch too, so the loss stays unknown.
 		case err != nil:
 			return nil, err
-		case rest.isFinite():
+		case e.isFinite(rest):
 			if measured[i].Loss = mean(loss-rest.loss, 1); !isFinite {
 				measured[i].GradientNorm = mean(math.NaN(), 1)
 			}
@@ -129,6 +133,9 @@ func (e *examiner) measureAlone(ctx context.Context, index int, records []int) (
 			return nil, err
 		}
 		measured[i].Loss, measured[i].GradientNorm = mean(r.loss, r.count), mean(e.norm(r), 1)
+		if measured[i].GradientNorm.IsFinite() && e.rejects(r.gradient, r.rows.Values) {
+			*measured[i].GradientNorm = inspection.Number(math.Inf(1))
+		}
 	}
 	return measured, nil
 }
@@ -204,7 +211,7 @@ func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error
 	}
 	what := "loss"
 	if !slices.ContainsFunc(step.contributions, func(c paramserver.Contribution) bool { return c.Loss*0 != 0 }) {
-		if what = "gradient"; !canExamine || !slices.ContainsFunc(step.contributions, hasNonFiniteGradient) {
+		if what = "gradient"; !canExamine || !slices.ContainsFunc(step.contributions, g.hasNonFiniteGradient) {
 			return nil
 		}
 	}
@@ -233,8 +240,11 @@ func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error
 	return Permanent(errors.New(problem + "; " + cmp.Or(reason, "the learning rate may be too high, or the data may contain extreme values")))
 }
 
-func hasNonFiniteGradient(c paramserver.Contribution) bool {
-	return !kernel.Finite(c.Gradient) || len(c.Tables) > 0 && !kernel.Finite(c.Tables[0].Values)
+func (t *trainer) hasNonFiniteGradient(c paramserver.Contribution) bool {
+	if len(c.Tables) == 0 {
+		return t.rejects(c.Gradient, nil)
+	}
+	return t.rejects(c.Gradient, c.Tables[0].Values)
 }
 
 // blame returns the records without which the step would be finite. It covers all replicas, so that every worker finds the
@@ -249,7 +259,7 @@ func (e *examiner) blame(ctx context.Context) ([]inspection.Record, error) {
 		if err != nil {
 			return nil, err
 		}
-		if r.isFinite() {
+		if e.isFinite(r) {
 			continue
 		}
 		batch := slices.Clone(r.records)
@@ -260,7 +270,7 @@ func (e *examiner) blame(ctx context.Context) ([]inspection.Record, error) {
 		batch = slices.DeleteFunc(batch, func(record int) bool {
 			return slices.ContainsFunc(measured, func(m inspection.Record) bool { return m.Record == record+1 && !m.IsFinite() })
 		})
-		if r, err = e.compute(ctx, index, batch); err != nil || !r.isFinite() {
+		if r, err = e.compute(ctx, index, batch); err != nil || !e.isFinite(r) {
 			return nil, err
 		}
 		records = append(records, measured...)

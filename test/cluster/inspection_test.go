@@ -187,12 +187,13 @@ func TestPlantedRecordRanksFirst(t *testing.T) {
 
 func TestAdviceForAStepThatIsNotFinite(t *testing.T) {
 	t.Parallel()
-	batchNorm := edit.First(plantedSpec, "epochs: 1,", "epochs: 1, model: {layers: [{type: dense, units: 4}, {type: batch_norm}]},")
+	batchNorm := edit.First(plantedSpec, "epochs: 1,", "epochs: 1, model: {factors: 2, layers: [{type: dense, units: 4}, {type: batch_norm}]},")
 	for name, test := range map[string]struct {
 		spec, value string
 		batch       int
 	}{
 		"loss":               {plantedSpec, "1e30", 8},
+		"gradient": {plantedSpec, "1e14", 8},
 		"a batch of one":     {edit.First(plantedSpec, "replicas: 2", "replicas: 1"), "1e30", 1},
 		"batch normalization": {batchNorm, "1e30", 8},
 	} {

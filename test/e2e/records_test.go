@@ -1,0 +1,13 @@
+package e2e
+
+import (
+	"testing"
+
+	"github.com/weir-ml/weir/test/python"
+)
+
+func TestPythonStepLeadsToItsRecords(t *testing.T) {
+	t.Parallel()
+	interpreter := python.With(t, "torch")
+	newPythonCluster(t, interpreter).runPython(t, interpreter, t.TempDir(), absPath(t, "testdata", "records.py"))
+}
