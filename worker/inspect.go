@@ -122,7 +122,9 @@ func (e *examiner) examine(ctx context.Context, in *inspection.Inspection) error
 		in.Loss = mean(sum.loss, sum.count)
 	}
 	describe := func(t *inspection.Tensor, gradient []float32) {
-		t.GradientNorm, t.GradientDigest = mean(math.Sqrt(sumOfSquares(gradient)), sum.count), shortDigest(raw.Bytes(gradient))
+		t.GradientNorm = mean(math.Sqrt(sumOfSquares(gradient)), sum.count)
+		raw.InBlocks(len(gradient), func(first, end int) { kernel.Scale(1/float32(max(sum.count, 1)), gradient[first:end]) })
+		t.GradientDigest = shortDigest(raw.Bytes(gradient))
 	}
 	for i, t := range e.model.Tensors() {
 		if t.Offset+t.Size <= e.trained {

@@ -14,7 +14,7 @@ Inspection = dict[str, Any]
 
 def failed_at(run: Run, step: str) -> int:
     """Return the training step at which a step of a run has failed, or 0."""
-    failure = run.content["failure"] or {}
+    failure = run.content.get("failure") or {}
     found = re.search(r"\btraining step (\d+)\b", failure.get("message", "")) if step in ("", failure.get("step")) else None
     return int(found[1]) if found else 0
 
@@ -64,7 +64,7 @@ def diverge(runs: Sequence[Run], step: str, *, quiet: bool) -> dict[str, Any]:
 
 def _training_step(run: Run, name: str) -> dict[str, Any]:
     jobs: list[dict[str, Any]] = [
-        job for job in run.content["steps"] if job["operator"] in ("train", "replicate") and not job["children"] and name in ("", job["name"])
+        job for job in run.content["steps"] if job["operator"] in ("train", "replicate") and not job.get("children") and name in ("", job["name"])
     ]
     if len(jobs) != 1:
         raise ValueError(f"run {run.number}: {len(jobs)} training steps match; select one with 'step'")

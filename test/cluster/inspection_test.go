@@ -116,6 +116,27 @@ func TestInspectionDoesNothingElse(t *testing.T) {
 	})
 }
 
+func TestInspectionSurvivesTheLossOfItsWorker(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newForker(t, trunkSpec)
+		want := f.fork(f.trunk, &weirv1.ForkRequest{At: 15, Inspect: true})
+		run, err := f.start(f.trunk, &weirv1.ForkRequest{At: 15, Inspect: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		killed := false
+		run = f.watch(f.client, run.Id, func(update *weirv1.WatchRunResponse) {
+			if !killed && len(update.Progress) > 0 && update.Progress[0].Version > 0 {
+				killed = slices.ContainsFunc(f.nodes, func(node *launcher) bool { return node.kill(update.Run.Id + "/train/1/worker/0/") })
+			}
+		})
+		if !killed || trained(run, inspection.Output) != trained(want, inspection.Output) {
+			t.Error(describe(run))
+		}
+	})
+}
+
 const plantedSpec = `
 apiVersion: weir/v1
 kind: Workflow
@@ -194,6 +215,8 @@ func TestAdviceForAStepThatIsNotFinite(t *testing.T) {
 	}{
 		"loss":               {plantedSpec, "1e30", 8},
 		"gradient": {plantedSpec, "1e14", 8},
+		"overlap": {edit.First(edit.First(plantedSpec, "categories: [shop]", "ignore: [shop]"), "epochs: 1,", "epochs: 1, model: {layers: "+
+			"[{type: dense, units: 1024}, {type: dense, units: 1024}]},"), "1e30", 16},
 		"a batch of one":     {edit.First(plantedSpec, "replicas: 2", "replicas: 1"), "1e30", 1},
 		"batch normalization": {batchNorm, "1e30", 8},
 	} {
