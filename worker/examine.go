@@ -73,7 +73,9 @@ func mean(sum float64, terms int) *inspection.Number {
 }
 
 // isFinite reports whether the servers would accept a replica's result. They also reject a gradient whose squares overflow.
-func (e *examiner) isFinite(r *replica) bool { return r.loss*0 == 0 && !e.rejects(r.gradient, r.rows.Values) }
+func (e *examiner) isFinite(r *replica) bool {
+	return r.loss*0 == 0 && !e.rejects(r.gradient, r.rows.Values)
+}
 
 func (t *trainer) rejects(gradient, rows []float32) bool {
 	return shard.Rejects(gradient, t.model.NumAverages(), int(t.assignment.GetPartitions()), rows)
@@ -205,9 +207,16 @@ func (t *trainer) noteSkipped(ctx context.Context) {
 // checkFinite fails the job if a step that this worker has just computed is not finite. The servers would fail it too,
 // but cannot name the records.
 func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error {
-	canExamine := !g.isSharded() && g.feed == nil && !g.async && g.local == nil && g.whyUnranked() == "" && !g.overlap.hasPushed()
+	canExamine := !g.isSharded() && g.feed == nil && !g.async && g.local == nil && g.whyUnranked() == ""
 	if !canExamine && g.pool == nil || g.config.Guard().At(step.version+1).SkipNonFinite {
 		return nil
+	}
+	if g.overlap.hasPushed() {
+		if !g.overlap.holdsBack {
+			return nil
+		}
+		g.suspectStep = step.version + 1
+		return paramserver.ErrGone // The responses to the early pushes overwrite the parameters, so the worker rejoins.
 	}
 	what := "loss"
 	if !slices.ContainsFunc(step.contributions, func(c paramserver.Contribution) bool { return c.Loss*0 != 0 }) {

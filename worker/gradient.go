@@ -172,7 +172,7 @@ type replica struct {
 	loss     float64
 	count    int
 	control  *optim.Control // nil for most models
-	reason   string // a program's explanation of a loss that is not finite
+	reason   string         // a program's explanation of a loss that is not finite
 
 	// onFinal is nil unless the gradient is pushed while it is computed; see model.Workspace.OnFinal.
 	onFinal func(first, end int, loss float64)

@@ -113,7 +113,7 @@ func (l *loop) beginStep(ctx context.Context, job job, version uint64) (more boo
 func (l *loop) compute(ctx context.Context, job job, step *trainingStep) (err error) {
 	defer l.meter.End(l.meter.Begin(timing.Compute))
 	step.start = time.Now()
-	pushesEarly := l.overlap.pays()
+	pushesEarly := l.overlap.pays() && l.suspectStep != step.version+1
 	if pushesEarly { // The first push carries the decision.
 		if err := l.decideCheckpoint(job, step); err != nil {
 			return err

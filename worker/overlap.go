@@ -24,6 +24,7 @@ type overlap struct {
 
 	mu            sync.Mutex // guards the fields below
 	unfinished    []int      // by partition, the values that are not final, summed over the replicas
+	holdsBack     bool       // a part of the gradient that is not finite
 	totals        map[int]shard.Totals
 	contributions []paramserver.Contribution // empty before the step's first push
 }
@@ -43,7 +44,7 @@ func (o *overlap) pays() bool { return o != nil && o.client.IsRemote() }
 
 // begin makes the replicas report their progress in a training step, until end.
 func (o *overlap) begin(step uint64, freeze bool) {
-	o.active, o.step, o.freeze = true, step, freeze
+	o.active, o.step, o.freeze, o.holdsBack = true, step, freeze, false
 	o.unfinished, o.contributions = o.unfinished[:0], o.contributions[:0]
 	for _, r := range o.ranges {
 		o.unfinished = append(o.unfinished, (r[1]-r[0])*len(o.set.replicas))
@@ -66,11 +67,13 @@ func (o *overlap) hasPushed() bool { return o != nil && o.active && len(o.contri
 // finish records that the values [first, end) of a replica's gradient are final, and pushes the partitions that they
 // complete.
 func (o *overlap) finish(r *replica, first, end int, loss float64) {
-	if loss*0 != 0 { // The worker first looks for the records that are to blame; see checkFinite.
-		return
-	}
+	isRejected := loss*0 != 0 || shard.Rejects(r.gradient[first:end], 0, 1, nil)
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if isRejected { // The worker first looks for the records that are to blame; see checkFinite.
+		o.holdsBack = true
+		return
+	}
 	o.totals[r.index] = shard.Totals{Records: r.count, Loss: loss}
 	for p, span := range o.ranges {
 		if n := min(end, span[1]) - max(first, span[0]); n > 0 {

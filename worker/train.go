@@ -55,7 +55,8 @@ type trainer struct {
 	timer               checkpointTimer
 	requests            checkpointRequests
 	digestBuffer        atomic.Pointer[[]float32] // reusable buffer for the parameters of a checkpoint
-	notedSkipped bool // see noteSkipped
+	suspectStep         uint64                    // a training step that is computed again without overlap; see checkFinite
+	notedSkipped        bool                      // see noteSkipped
 
 	// State of the ssp and async modes; see async.go.
 	prevReplicas []*replica // replicas under the previous assignment

@@ -158,7 +158,12 @@ class ClusterGang(Gang):
 
     def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
         loading, self.loading = self.loading, 0.0
-        request: dict[str, Any] = {"records": records, "loss": loss if math.isfinite(loss) else None, "control": control, "loading": loading}
+        request: dict[str, Any] = {
+            "records": records,
+            "loss": loss if math.isfinite(loss) else None,
+            "control": control,
+            "loading": loading,
+        }
         if self.indices:
             request["indices"], self.indices = self.indices, ()
         while (response := self._request("step", **request)).get("again") and self.rewrite:

@@ -64,7 +64,9 @@ def diverge(runs: Sequence[Run], step: str, *, quiet: bool) -> dict[str, Any]:
 
 def _training_step(run: Run, name: str) -> dict[str, Any]:
     jobs: list[dict[str, Any]] = [
-        job for job in run.content["steps"] if job["operator"] in ("train", "replicate") and not job.get("children") and name in ("", job["name"])
+        job
+        for job in run.content["steps"]
+        if job["operator"] in ("train", "replicate") and not job.get("children") and name in ("", job["name"])
     ]
     if len(jobs) != 1:
         raise ValueError(f"run {run.number}: {len(jobs)} training steps match; select one with 'step'")
@@ -72,7 +74,9 @@ def _training_step(run: Run, name: str) -> dict[str, Any]:
 
 
 def _metrics_differ(a: Mapping[str, Any], b: Mapping[str, Any]) -> bool:
-    return any(name in a and name in b and str(float(a[name])) != str(float(b[name])) for name in ("loss", "gradient_norm"))  # NaN is equal.
+    return any(
+        name in a and name in b and str(float(a[name])) != str(float(b[name])) for name in ("loss", "gradient_norm")
+    )  # NaN is equal.
 
 
 def _differing(pair: Sequence[Inspection], digest: str) -> list[str]:
@@ -93,5 +97,10 @@ def _differences(runs: Sequence[Run], jobs: Sequence[Mapping[str, Any]]) -> list
 
 def _platform(run: Run, job: Mapping[str, Any]) -> dict[str, str]:
     software = job.get("software") or {}
-    own = {"edition": str(run.content["edition"]), "numerics": run.content["numerics"], "image": job["image"], "python": software.get("python", "")}
+    own = {
+        "edition": str(run.content["edition"]),
+        "numerics": run.content["numerics"],
+        "image": job["image"],
+        "python": software.get("python", ""),
+    }
     return own | {f"package {name}": version for name, version in software.get("packages", {}).items()}

@@ -87,7 +87,8 @@ func TestInspectionAgreesWithTheJob(t *testing.T) {
 					if want := f.series(f.trunk)[step]["loss"]; !near(float64(*in.Loss), want) || !near(sum/float64(len(in.Records)), want) {
 						t.Errorf("step %d: the loss is %s, and %d records have %v in total, want a mean of %v", step, in.Loss, len(in.Records), sum, want)
 					}
-					if in.Verdict != "No record stands out." || *in.Records[0].Loss < *in.Records[1].Loss || *in.Tensors[0].GradientNorm < *in.Tensors[1].GradientNorm {
+					if in.Verdict != "No record stands out." || *in.Records[0].Loss < *in.Records[1].Loss ||
+						*in.Tensors[0].GradientNorm < *in.Tensors[1].GradientNorm {
 						t.Errorf("step %d: %+v", step, in)
 					}
 					if other := f.inspect(f.trunk, step, "workers", "3", "servers", "1"); !reflect.DeepEqual(other, in) {
@@ -213,11 +214,11 @@ func TestAdviceForAStepThatIsNotFinite(t *testing.T) {
 		spec, value string
 		batch       int
 	}{
-		"loss":               {plantedSpec, "1e30", 8},
+		"loss":     {plantedSpec, "1e30", 8},
 		"gradient": {plantedSpec, "1e14", 8},
 		"overlap": {edit.First(edit.First(plantedSpec, "categories: [shop]", "ignore: [shop]"), "epochs: 1,", "epochs: 1, model: {layers: "+
 			"[{type: dense, units: 1024}, {type: dense, units: 1024}]},"), "1e30", 16},
-		"a batch of one":     {edit.First(plantedSpec, "replicas: 2", "replicas: 1"), "1e30", 1},
+		"a batch of one":      {edit.First(plantedSpec, "replicas: 2", "replicas: 1"), "1e30", 1},
 		"batch normalization": {batchNorm, "1e30", 8},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -229,7 +230,8 @@ func TestAdviceForAStepThatIsNotFinite(t *testing.T) {
 				if want := fmt.Sprintf("weir run fork 1 --at %d --skip-records 37", step-1); advice[0] != want || strings.Contains(fmt.Sprint(advice), "rate") {
 					t.Fatalf("the advice is %q, want %q: %s", advice, want, describe(run))
 				}
-				if notes := trained(f.fork(run, &weirv1.ForkRequest{At: step - 1, SkipRecords: []uint64{37}}), "notes"); !strings.Contains(notes, "planted.csv:38") {
+				fork := f.fork(run, &weirv1.ForkRequest{At: step - 1, SkipRecords: []uint64{37}})
+				if notes := trained(fork, "notes"); !strings.Contains(notes, "planted.csv:38") {
 					t.Errorf("the fork's notes are %s", notes)
 				}
 			})
@@ -265,7 +267,9 @@ func TestDivergeNamesThePlantedStepAndTensor(t *testing.T) {
 		}
 		slices.Sort(dense)
 		slices.Sort(all)
-		lowerRate := func(at uint64) *weirv1.Run { return f.fork(f.trunk, &weirv1.ForkRequest{At: at}, "optimizer.learning_rate", "0.01") }
+		lowerRate := func(at uint64) *weirv1.Run {
+			return f.fork(f.trunk, &weirv1.ForkRequest{At: at}, "optimizer.learning_rate", "0.01")
+		}
 		skipped := uint64(f.inspect(f.trunk, 27).Records[0].Record)
 		for name, test := range map[string]struct {
 			run     *weirv1.Run

@@ -25,7 +25,9 @@ func TestRank(t *testing.T) {
 	} {
 		records := make([]Record, 16)
 		for i := range records {
-			value := func(values []float64) *Number { return new(Number(append(values, slices.Repeat([]float64{1}, 16)...)[i])) }
+			value := func(values []float64) *Number {
+				return new(Number(append(values, slices.Repeat([]float64{1}, 16)...)[i]))
+			}
 			records[i] = Record{Record: i + 1, Loss: value(test.losses), GradientNorm: value(test.norms)}
 		}
 		Rank(records, nil)

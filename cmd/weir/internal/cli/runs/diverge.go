@@ -124,7 +124,8 @@ func differences(comparison *weirv1.CompareRunsResponse, runs [2]*weirv1.Run, jo
 	var platforms [2]map[string]string
 	for i, job := range jobs {
 		platforms[i] = map[string]string{
-			"edition": strconv.Itoa(int(runs[i].GetEdition())), "numerics": runs[i].GetNumerics(), "image": job.GetImage(), "python": job.GetSoftware().GetPython(),
+			"edition": strconv.Itoa(int(runs[i].GetEdition())), "numerics": runs[i].GetNumerics(),
+			"image": job.GetImage(), "python": job.GetSoftware().GetPython(),
 		}
 		for name, version := range job.GetSoftware().GetPackages() {
 			platforms[i]["package "+name] = version

@@ -74,7 +74,7 @@ func (opts *recordsOptions) run(ctx context.Context, cmd *cobra.Command, client 
 			opts.step = run.GetFailure().GetStep()
 		}
 		if opts.at = failedAt(run, opts.step); opts.at == 0 {
-			return exitcode.Usagef("--at is missing, and run %d has not failed at a known training step; give the step to examine, such as --at 103", run.GetNumber())
+			return exitcode.Usagef("--at is missing, and run %d has not failed at a known training step; give one, such as --at 103", run.GetNumber())
 		}
 	}
 	replay, err := startInspection(ctx, cmd, client, run, opts.step, opts.at)
