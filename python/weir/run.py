@@ -402,8 +402,9 @@ class Run(Mapping[str, Any]):
             RunFailed: The replay failed.
             ValueError: `at` is less than 1, or is missing although the job has not failed at a known step.
         """
-        if at is None and (at := inspection.failed_at(self.refresh(), step)):
-            step = self.content["failure"]["step"]
+        if at is None:
+            at = inspection.failed_at(self.refresh(), step)
+            step = self.content["failure"]["step"] if at else step
         if at < 1:
             raise ValueError(f"run {self.number}: specify the training step to examine with 'at', counted from 1")
         return inspection.inspect(self, at, step, quiet=quiet)

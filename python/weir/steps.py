@@ -282,6 +282,52 @@ if TYPE_CHECKING:
         micro_batches: int
         """For 'split: pipeline': number of micro-batches per batch, which lets the shards work concurrently. Default: 4."""
 
+    class TrainForkEarlierSchedule(TypedDict, total=False):
+        name: Literal["constant", "step", "cosine", "inverse_sqrt"]
+        """Decay of the learning rate after the warmup. Default: "constant"."""
+        warm_up: int
+        """Warmup: number of training steps over which the learning rate rises linearly to its full value."""
+        steps: int
+        """For the 'step' schedule: number of training steps between decays. For the 'cosine' schedule: number of training steps until the learning rate reaches 0, by default the length of the training job."""
+        factor: float
+        """For the 'step' schedule: factor by which the learning rate is multiplied at each decay. Default: 0.1."""
+
+    class TrainForkEarlier(TypedDict, total=False):
+        until: int
+        """Last training step with these settings."""
+        rate: float
+        """Learning rate."""
+        schedule: TrainForkEarlierSchedule
+        """Learning rate schedule. Default: the job's own."""
+        clip_norm: float
+        """Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping."""
+        non_finite: Literal["fail", "skip"]
+        """Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped. Default: "fail"."""
+
+    class TrainForkSkipSteps(TypedDict, total=False):
+        first: int
+        """First step."""
+        last: int
+        """Last step."""
+
+    class TrainForkSkipRecords(TypedDict, total=False):
+        record: int
+        """Number of the record in the training set."""
+        after: int
+        """Last training step that may use it. Default: 0."""
+
+    class TrainFork(TypedDict, total=False):
+        earlier: Sequence[TrainForkEarlier]
+        """The settings of the steps before each fork, in ascending order."""
+        skip_steps: Sequence[TrainForkSkipSteps]
+        """Training steps whose records are left out, numbered as if none were."""
+        skip_records: Sequence[TrainForkSkipRecords]
+        """Records that are left out of their batches."""
+        scored: Sequence[int]
+        """Training steps to validate besides the regular ones."""
+        inspect: int
+        """Training step to examine, as 'weir run records' does. The job ends before it, and its only output is 'inspection'."""
+
     class DeployCanary(TypedDict, total=False):
         steps: Sequence[float]
         """Fraction of the requests that the candidate receives in each stage. After the last stage, it is promoted. Default: [0.01, 0.1, 0.5]."""
@@ -403,6 +449,52 @@ if TYPE_CHECKING:
         """Columns of the joined table to add. Default: all."""
         otherwise: Literal["keep", "drop", "fail"]
         """Action for a record without a match: 'keep' leaves the added columns empty (left join), 'drop' removes the record (inner join), and 'fail' fails the step. Default: "keep"."""
+
+    class ReplicateForkEarlierSchedule(TypedDict, total=False):
+        name: Literal["constant", "step", "cosine", "inverse_sqrt"]
+        """Decay of the learning rate after the warmup. Default: "constant"."""
+        warm_up: int
+        """Warmup: number of training steps over which the learning rate rises linearly to its full value."""
+        steps: int
+        """For the 'step' schedule: number of training steps between decays. For the 'cosine' schedule: number of training steps until the learning rate reaches 0, by default the length of the training job."""
+        factor: float
+        """For the 'step' schedule: factor by which the learning rate is multiplied at each decay. Default: 0.1."""
+
+    class ReplicateForkEarlier(TypedDict, total=False):
+        until: int
+        """Last training step with these settings."""
+        rate: float
+        """Learning rate."""
+        schedule: ReplicateForkEarlierSchedule
+        """Learning rate schedule. Default: the job's own."""
+        clip_norm: float
+        """Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping."""
+        non_finite: Literal["fail", "skip"]
+        """Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped. Default: "fail"."""
+
+    class ReplicateForkSkipSteps(TypedDict, total=False):
+        first: int
+        """First step."""
+        last: int
+        """Last step."""
+
+    class ReplicateForkSkipRecords(TypedDict, total=False):
+        record: int
+        """Number of the record in the training set."""
+        after: int
+        """Last training step that may use it. Default: 0."""
+
+    class ReplicateFork(TypedDict, total=False):
+        earlier: Sequence[ReplicateForkEarlier]
+        """The settings of the steps before each fork, in ascending order."""
+        skip_steps: Sequence[ReplicateForkSkipSteps]
+        """Training steps whose records are left out, numbered as if none were."""
+        skip_records: Sequence[ReplicateForkSkipRecords]
+        """Records that are left out of their batches."""
+        scored: Sequence[int]
+        """Training steps to validate besides the regular ones."""
+        inspect: int
+        """Training step to examine, as 'weir run records' does. The job ends before it, and its only output is 'inspection'."""
 
     class SqlRead(TypedDict, total=False):
         decimal: Literal[".", ","]
@@ -601,6 +693,7 @@ def train(
     batch: int | None = None,
     accumulate: int | None = None,
     epochs: int | None = None,
+    stop_after: int | None = None,
     order: Literal["shuffled", "file"] | None = None,
     checkpoint_every: int | None = None,
     checkpoint_interval: str | None = None,
@@ -615,6 +708,7 @@ def train(
     double_after: float | None = None,
     codec: Literal["none", "fp16", "bf16", "int8", "topk"] | None = None,
     verify_versions: bool | None = None,
+    fork: TrainFork | None = None,
     **options: Unpack[Options],
 ) -> Train:
     """Train a model on sharded parameter servers. In the 'sync' and 'local' modes, training is deterministic: the result depends only on the settings, the data and the seed, and is unaffected by failures or by the number of workers and servers.
@@ -644,6 +738,7 @@ def train(
     batch: Batch size per replica: the number of records that one replica processes in one training step. Default: 32.
     accumulate: Gradient accumulation for a PyTorch module: number of micro-batches of 'batch' records that a replica computes in one training step. A step then covers batch × accumulate × replicas records, and needs the memory of one micro-batch. Default: 1.
     epochs: Number of passes over the training set. Default: 10.
+    stop_after: End the job after this training step, if its epochs last longer. The learning rate schedule stays the same. Requires mode 'sync'.
     order: Order of the records in an epoch: reshuffled for every epoch, or file order. Default: "shuffled".
     checkpoint_every: Training steps between checkpoints. A checkpoint is also written by time (see 'checkpoint_interval') and after the last step. A checkpoint is skipped if the previous one is still being written. The default has no effect if 'checkpoint_interval' is set or a checkpoint costs more than 1.5 seconds. With a value of 100, a job that keeps two copies of each partition also limits these checkpoints to 1% of its time. Default: 100.
     checkpoint_interval: Time between checkpoints, such as 5m. It bounds the work that a rollback loses, and does not affect the result. Default: at most a minute, or 40 times the cost of a checkpoint if that is longer, up to 10 minutes.
@@ -658,6 +753,7 @@ def train(
     double_after: Same as speculate_after, which is the preferred name.
     codec: Gradient compression. 'fp16' and 'bf16' halve the bytes sent, and 'int8' reduces them to a quarter. Their rounding changes the result, but training remains deterministic. 'topk' sends the largest 1% of the values and carries the rest over to later steps; it requires mode 'ssp' or 'async'. Default: "none".
     verify_versions: Update a running digest of the parameters after every training step, and store it in the checkpoints.
+    fork: The history of a forked job. 'weir run fork' writes it, so that the workflow alone reproduces the result.
     """
     return _add(Train, "train", locals())
 
@@ -1107,6 +1203,7 @@ def replicate(
     checkpoint_keep: int | None = None,
     clip_norm: float | None = None,
     non_finite: Literal["fail", "skip"] | None = None,
+    fork: ReplicateFork | None = None,
     **options: Unpack[Options],
 ) -> Replicate:
     """Run a training script that has its own training loop and data loading. The script runs once per replica, and weir.DistributedOptimizer or weir.kv() aggregates the replicas' updates on sharded parameter servers. After a failure, a restarted script resumes at the training step that the other replicas have reached. See docs/guides/custom-loops.md.
@@ -1126,6 +1223,7 @@ def replicate(
     checkpoint_keep: Number of recent checkpoints to keep. Older ones are deleted. Default: 3.
     clip_norm: Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping.
     non_finite: Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped. Default: "fail".
+    fork: The history of a forked job. 'weir run fork' writes it, so that the workflow alone reproduces the result.
     """
     return _add(Replicate, "replicate", locals())
 
