@@ -84,6 +84,7 @@ func (l *loop) resume(ctx context.Context, job job) (version uint64, err error) 
 		if err := l.storeModelSpec(ctx); err != nil {
 			return 0, err
 		}
+		l.noteSkipped(ctx)
 		if _, err := job.openMetrics(ctx, version); err != nil {
 			return 0, err
 		}
@@ -113,7 +114,7 @@ func (l *loop) beginStep(ctx context.Context, job job, version uint64) (more boo
 func (l *loop) compute(ctx context.Context, job job, step *trainingStep) (err error) {
 	defer l.meter.End(l.meter.Begin(timing.Compute))
 	step.start = time.Now()
-	pushesEarly := l.overlap.pays()
+	pushesEarly := l.overlap.pays() && l.suspectStep != step.version+1
 	if pushesEarly { // The first push carries the decision.
 		if err := l.decideCheckpoint(job, step); err != nil {
 			return err

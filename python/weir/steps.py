@@ -325,6 +325,8 @@ if TYPE_CHECKING:
         """Records that are left out of their batches."""
         scored: Sequence[int]
         """Training steps to validate besides the regular ones."""
+        inspect: int
+        """Training step to examine, as 'weir run records' does. The job ends before it, and its only output is 'inspection'."""
 
     class DeployCanary(TypedDict, total=False):
         steps: Sequence[float]
@@ -491,6 +493,8 @@ if TYPE_CHECKING:
         """Records that are left out of their batches."""
         scored: Sequence[int]
         """Training steps to validate besides the regular ones."""
+        inspect: int
+        """Training step to examine, as 'weir run records' does. The job ends before it, and its only output is 'inspection'."""
 
     class SqlRead(TypedDict, total=False):
         decimal: Literal[".", ","]

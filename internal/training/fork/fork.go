@@ -62,9 +62,12 @@ func Plan(operator string, s Settings, request *weirv1.ForkRequest) (map[string]
 	if err := addSkips(&history.Skips, request, &parent, isLoop); err != nil {
 		return nil, err
 	}
+	if history.Inspect, err = inspectedStep(request, &parent); err != nil {
+		return nil, err
+	}
 	added := make(map[string]string)
 	if child.Fork = &history; !isLoop {
-		if err := checkLength(request.GetAt(), &parent, &child); err != nil {
+		if err := checkLength(request, &parent, &child); err != nil {
 			return nil, err
 		}
 		if every := parent.ScoreEvery(); every != child.ScoreEvery() { // The default interval depends on the length.
@@ -222,8 +225,12 @@ func addSkips(skips *dataloader.Skips, request *weirv1.ForkRequest, parent *work
 }
 
 // checkLength returns an error unless both jobs reach the step of the fork.
-func checkLength(at uint64, parent, child *workflow.TrainConfig) error {
+func checkLength(request *weirv1.ForkRequest, parent, child *workflow.TrainConfig) error {
+	at := request.GetAt()
 	if last := parent.LastVersion(); at > last {
+		if request.GetInspect() {
+			at++ // the examined step
+		}
 		return fmt.Errorf("there is no step %d, because the job ends with step %d", at, last)
 	}
 	if last := child.LastVersion(); at > last || last == 0 {

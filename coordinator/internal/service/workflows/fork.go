@@ -72,6 +72,9 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 		return nil, fmt.Errorf("step %s depends on a step that exports or deploys, and whose result cannot be reused; add --publish", trunk.Name)
 	}
 	branch.Reuse = false // A cached result would have no metrics, and an unchanged fork is meant to compute its steps again.
+	if request.Fork.GetInspect() {
+		makeInspection(run, branch)
+	}
 	return run, c.inheritCheckpoint(ctx, run, branch, parent, trunk)
 }
 
