@@ -1,8 +1,8 @@
-# One of 2,000 synthetic rides has the duration -1, so training fails halfway. A fork finishes the job without that record.
+# One of 2,000 synthetic rides has the duration -1, so training fails at step 122. A fork finishes the job without that record.
 #
 #   weir submit examples/rewind/rewind.yaml --watch     # fails, and names the record and the fork that skips it
 #   weir run records                                    # ranks the records of the failed step
-#   weir run fork 1 --at STEP --skip-records RECORD --publish --watch
+#   weir run fork 1 --at 121 --skip-records 1080 --publish --watch
 #
 # See docs/guides/rewind.md.
 apiVersion: weir/v1

@@ -82,9 +82,9 @@ func predictionEdges(values []float32) []float32 {
 }
 
 func (c *Column) count(values []float32) []uint64 {
-	counts := make([]uint64, len(c.Edges)+2)
+	counted := Column{Edges: c.Edges, Counts: make([]uint64, len(c.Edges)+2)}
 	for _, x := range values {
-		counts[c.NumberBin(x)]++
+		counted.Counts[counted.NumberBin(x)]++
 	}
-	return counts
+	return counted.Counts
 }

@@ -19,6 +19,13 @@ func TestRoundingOfPredictionsIsNoDrift(t *testing.T) {
 	}
 }
 
+func TestPredictionThatIsNaNIsMissing(t *testing.T) {
+	c := NewOutputs([]string{""}, nil, Scored{Predictions: [][]float32{{1, float32(math.NaN()), 2}}}, Scored{}).Predictions[0]
+	if c.Counts[c.MissingBin()] != 1 {
+		t.Errorf("got the counts %v, want one missing value", c.Counts)
+	}
+}
+
 func TestMedianIgnoresMissingValues(t *testing.T) {
 	var s Sampler
 	for i := range 3000 {

@@ -2,7 +2,9 @@ package runs
 
 import (
 	"context"
+	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/run/explain"
+	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/training/fork"
 )
 
@@ -99,8 +102,22 @@ func (opts *forkOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 	}
 	output.Warnings(cmd.ErrOrStderr(), response.GetWarnings())
 	run := response.GetRun()
+	if omitted := omittedSteps(parent.GetRun(), run); len(omitted) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: without --publish, the fork omits %s; 'weir submit --from-run %d' publishes its model later\n",
+			strings.Join(omitted, ", "), run.GetNumber())
+	}
 	if err := output.Printf(cmd.OutOrStdout(), "run %d %s\n", run.GetNumber(), explain.Fork(run.GetFork())); err != nil || !opts.watch {
 		return err
 	}
 	return watchToEnd(ctx, cmd, client, run.GetId())
+}
+
+// omittedSteps returns the names of a parent's steps that its fork lacks.
+func omittedSteps(parent, branch *weirv1.Run) (names []string) {
+	for _, step := range parent.GetSteps() {
+		if runview.Step(branch, step.GetName()) == nil {
+			names = append(names, step.GetName())
+		}
+	}
+	return names
 }
