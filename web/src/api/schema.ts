@@ -2810,7 +2810,7 @@ export interface components {
             fence?: components["schemas"]["Fence"];
             index?: number;
             /** @enum {string} */
-            kind?: "unspecified" | "run" | "step" | "task_started" | "task_lost" | "assigned" | "checkpoint" | "task_late" | "preempted" | "stalled" | "resized" | "straggler" | "restarted";
+            kind?: "unspecified" | "run" | "step" | "task_started" | "task_lost" | "assigned" | "checkpoint" | "task_late" | "preempted" | "stalled" | "resized" | "straggler" | "restarted" | "spike";
             /** @description Human-readable description. */
             message?: string;
             pid?: number;
@@ -5635,6 +5635,16 @@ export interface components {
             /** @description "waited" (for capacity, a retry backoff or the step's processes), "worked", or "rested" (see ShowTimesResponse.rests). */
             what?: string;
         };
+        /** @description Spike is a training step whose loss is far above that of the steps before it, or that "non_finite: skip" has skipped. */
+        Spike: {
+            /** @description The step's loss, and the median loss of the steps before it. Both are 0 if it was skipped. */
+            loss?: number | string;
+            skipped?: boolean;
+            /** @description The training step, counted from 1. */
+            step?: number;
+            /** @description NaN, Infinity and -Infinity are strings. */
+            usual?: number | string;
+        };
         /** @description Start is one trigger of a schedule. */
         Start: {
             /** @description Five-field cron expression. */
@@ -5775,6 +5785,8 @@ export interface components {
             skipped_rounds?: number;
             /** @description The interpreter and packages with which the step ran the user's code. Since log format 6. */
             software?: components["schemas"]["Software"];
+            /** @description The first 20 spikes of a training job. Since log format 8. */
+            spikes?: components["schemas"]["Spike"][];
             /** @description A command is restarted after this long without activity; 0 means never. Since log format 6, as is the next field. */
             stall_ms?: number;
             /** Format: date-time */
@@ -9326,6 +9338,8 @@ export interface operations {
                 after?: number;
                 /** @description Maximum number of points; 0 uses the server's default. */
                 limit?: number;
+                /** @description Returns an outline for a chart, in one page: for each metric, its first and last point, and the lowest and highest in each of up to 500 ranges of steps. after and limit are ignored. */
+                outline?: boolean;
                 /** @description Step name; may be empty if only one step has logged metrics. */
                 step?: string;
             };
