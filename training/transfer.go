@@ -57,7 +57,9 @@ func unless(obstacles ...obstacle) Choice {
 }
 
 // TransferBytes returns the memory that a worker with some replicas needs for overlap and local aggregation.
-func TransferBytes(modelBytes int64, replicas int) int64 { return int64(spareVectors+replicas) * modelBytes }
+func TransferBytes(modelBytes int64, replicas int) int64 {
+	return int64(spareVectors+replicas) * modelBytes
+}
 
 // PlanTransfer plans a job for workers with a limit of memory bytes each; 0 means no limit.
 func PlanTransfer(job Shape, memory uint64) Transfer {

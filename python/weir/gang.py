@@ -13,6 +13,7 @@ import mmap
 import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, TextIO
 
 import numpy as np
@@ -200,7 +201,7 @@ class ClusterGang(Gang):
 def _can_open_worker() -> bool:
     """Report whether this process can open the worker's files. It cannot if it runs as another user."""
     with contextlib.suppress(KeyError, OSError):
-        return os.path.samestat(os.stat(os.environ["WEIR_MEMORY"]), os.fstat(MEMORY))
+        return os.path.samestat(Path(os.environ["WEIR_MEMORY"]).stat(), os.fstat(MEMORY))
     return False
 
 

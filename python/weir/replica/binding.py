@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable
+from pathlib import Path
 
 import torch
 
@@ -64,7 +65,7 @@ def _has_alias(tensor: torch.Tensor) -> bool:
 def _private_files() -> list[range]:
     """Return the addresses at which files are mapped privately, if the system lists them."""
     ranges = []
-    with contextlib.suppress(OSError), open("/proc/self/maps", "rb") as maps:
+    with contextlib.suppress(OSError), Path("/proc/self/maps").open("rb") as maps:
         for addresses, permissions, _, _, inode, *_ in map(bytes.split, maps):
             if permissions.endswith(b"p") and inode != b"0":
                 ranges.append(range(*(int(address, 16) for address in addresses.split(b"-"))))

@@ -13,7 +13,8 @@ except weir.RunFailed as error:
 else:
     raise AssertionError("the poisoned record did no harm")
 
-output = subprocess.check_output("weir run fork 1 --at 121 --skip-records 1080 --publish --watch".split(), text=True)
+command = "weir run fork 1 --at 121 --skip-records 1080 --publish --watch"
+output = subprocess.check_output(command.split(), text=True)
 assert "at step 121, and first replays" in output and "from the checkpoint of step" in output, output
 fork = weir.run(2)
 assert fork["evaluate.rmse"] < 2 and "export.model" in fork, dict(fork)
