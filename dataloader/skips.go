@@ -19,7 +19,8 @@ type StepRange struct {
 	Last  uint64 `json:"last"`
 }
 
-// SkippedRecord is a record of the training set that no step after a given one uses.
+// SkippedRecord is a record of the training set that no step after a given one uses. That step is numbered as in a
+// StepRange, so that the record stays skipped if a later fork skips earlier steps.
 type SkippedRecord struct {
 	// Record counts from 1.
 	Record int    `json:"record"`
@@ -59,6 +60,18 @@ func (s *Skips) AddSteps(ranges ...StepRange) {
 	}
 }
 
+// AddRecord skips a record in the training steps after a given one, counted from 1.
+func (s *Skips) AddRecord(record int, after uint64) {
+	if after > 0 {
+		after = s.Position(after-1) + 1
+	}
+	if i := slices.IndexFunc(s.Records, func(r SkippedRecord) bool { return r.Record == record }); i >= 0 {
+		after = min(after, s.Records[i].After)
+		s.Records = slices.Delete(slices.Clone(s.Records), i, i+1)
+	}
+	s.Records = append(s.Records, SkippedRecord{record, after})
+}
+
 // remaining returns how many of a job's steps are not skipped. s may be nil.
 func (s *Skips) remaining(steps uint64) uint64 {
 	if s == nil {
@@ -80,6 +93,7 @@ func (s *Skips) without(records []int, t uint64) []int {
 	if !s.hasRecords() {
 		return records
 	}
+	t = s.Position(t)
 	return slices.DeleteFunc(records, func(index int) bool {
 		return slices.ContainsFunc(s.Records, func(r SkippedRecord) bool { return r.Record == index+1 && t >= r.After })
 	})

@@ -28,7 +28,7 @@ func TestSkipsMoveNoOtherRecord(t *testing.T) {
 			}
 			count := 0
 			for replica := range plan.Replicas {
-				want := slices.DeleteFunc(full.Draw(nil, original, replica), func(i int) bool { return i+1 == skipped.Record && step >= skipped.After })
+				want := slices.DeleteFunc(full.Draw(nil, original, replica), func(i int) bool { return i+1 == skipped.Record && original >= skipped.After })
 				if got := plan.Draw(nil, step, replica); !slices.Equal(got, want) {
 					t.Fatalf("seed %d, step %d: got %v, want %v", seed, step, got, want)
 				}
@@ -42,5 +42,20 @@ func TestSkipsMoveNoOtherRecord(t *testing.T) {
 		if plan.Steps() != step {
 			t.Fatalf("seed %d: %d steps, want %d", seed, plan.Steps(), step)
 		}
+	}
+}
+
+func TestRecordStaysSkippedIfEarlierStepsAreSkippedToo(t *testing.T) {
+	plan := dataloader.Plan{Records: 10, Replicas: 1, Batch: 1, Epochs: 1, InOrder: true, Skips: new(dataloader.Skips)}
+	plan.Skips.AddSteps(dataloader.StepRange{First: 1, Last: 1})
+	plan.Skips.AddRecord(8, 6)
+	plan.Skips.AddRecord(8, 8)
+	plan.Skips.AddSteps(dataloader.StepRange{First: 3, Last: 5})
+	var got []int
+	for step := range plan.Steps() {
+		got = append(got, plan.Draw(nil, step, 0)...)
+	}
+	if want := []int{1, 5, 6, 8, 9}; !slices.Equal(got, want) || len(plan.Skips.Records) != 1 {
+		t.Errorf("got the records %v without %v, want %v", got, plan.Skips.Records, want)
 	}
 }

@@ -1,9 +1,11 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -147,7 +149,7 @@ func (t *trainer) start(ctx context.Context) (map[string]any, error) {
 // checkSchedule warns of a learning rate schedule that does not fit the number of training steps.
 func (t *trainer) checkSchedule() {
 	step := t.step
-	if end, ok := t.config.Optimizer.Schedule.End(); ok && end < t.plan.Steps() {
+	if end, ok := t.config.Optimizer.Schedule.End(); ok && end < min(t.plan.Steps(), cmp.Or(t.config.StopAfter, math.MaxUint64)) {
 		step.Notes.Notef("the learning rate is 0 from training step %d of %d; remove 'steps' from the cosine schedule to decay over the whole training job",
 			end+1, t.plan.Steps())
 	}

@@ -314,7 +314,7 @@ if TYPE_CHECKING:
         record: int
         """Number of the record in the training set."""
         after: int
-        """Last training step that may use it. Default: 0."""
+        """Last training step that may use it, numbered as in skip_steps. Default: 0."""
 
     class TrainFork(TypedDict, total=False):
         earlier: Sequence[TrainForkEarlier]
@@ -482,7 +482,7 @@ if TYPE_CHECKING:
         record: int
         """Number of the record in the training set."""
         after: int
-        """Last training step that may use it. Default: 0."""
+        """Last training step that may use it, numbered as in skip_steps. Default: 0."""
 
     class ReplicateFork(TypedDict, total=False):
         earlier: Sequence[ReplicateForkEarlier]

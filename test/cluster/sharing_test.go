@@ -109,6 +109,28 @@ func TestCopiesOfARunReadSharedDataWhileItIsShared(t *testing.T) {
 	}
 }
 
+func TestForkNeedsItsDataToBeSharedStill(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		s := newSharingCluster(t)
+		s.add("data", "prep", s.table(40))
+		s.share("data", "prep", true)
+		spec := splitSpec + `  train: {operator: train, with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: 0.1}, epochs: 5}}`
+		request := &weirv1.SubmitRunRequest{Spec: spec, Inputs: map[string]string{"data": `"prep@latest"`}}
+		parent := s.runToEnd(s.speech, request, weirv1.RunState_RUN_STATE_SUCCEEDED)
+		longer := func() *weirv1.SubmitRunRequest {
+			return &weirv1.SubmitRunRequest{Fork: &weirv1.ForkRequest{Run: parent.Id, At: 5}, Settings: map[string]string{"train.epochs": "8"}}
+		}
+		if run := s.runToEnd(s.speech, longer(), weirv1.RunState_RUN_STATE_SUCCEEDED); run.Steps[1].Assignment.GetRestore().GetVersion() != 5 {
+			t.Errorf("the fork could not read its parent's checkpoint: %s", describe(run))
+		}
+		s.share("data", "prep", false)
+		if _, err := s.speech.Control().SubmitRun(t.Context(), longer()); err == nil || !strings.Contains(err.Error(), "no longer shared") {
+			t.Errorf("got %v, want a refusal", err)
+		}
+	})
+}
+
 func TestRetryReadsAnotherSharedVersion(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -89,6 +89,9 @@ func (in *Inspection) Conclude(whyUnranked string) {
 		in.Verdict = fmt.Sprintf("The job ends with step %d, so step %d has no records.", in.Step-1, in.Step)
 	case whyUnranked != "":
 		worst := slices.MinFunc(in.Replicas, func(a, b Replica) int { return worstFirst(a.GradientNorm, b.GradientNorm) })
+		slices.SortStableFunc(in.Records, func(a, b Record) int {
+			return worstFirst(in.Replicas[a.Replica].GradientNorm, in.Replicas[b.Replica].GradientNorm)
+		})
 		in.Verdict = fmt.Sprintf("The records are not ranked, because %s; replica %d has the largest gradient norm (%s).",
 			whyUnranked, worst.Replica, worst.GradientNorm)
 	case len(outliers) > 0:

@@ -219,7 +219,7 @@ func addSkips(skips *dataloader.Skips, request *weirv1.ForkRequest, parent *work
 		if record < 1 || record > uint64(parent.Data.Records) {
 			return fmt.Errorf("cannot skip record %d, because the training set has records 1 to %d; see 'weir run records'", record, parent.Data.Records)
 		}
-		skips.Records = append(skips.Records, dataloader.SkippedRecord{Record: int(record), After: at})
+		skips.AddRecord(int(record), at)
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ var forkSetting = func() Setting {
 			))},
 			Setting{Name: "skip_records", Doc: "Records that are left out of their batches.", Type: listOf(ObjectOf(
 				Setting{Name: "record", Required: true, Type: Type{Kind: Integer, Range: AtLeast(1)}, Doc: "Number of the record in the training set."},
-				Setting{Name: "after", Type: Type{Kind: Integer, Range: Between(0, MaxLoopSteps)}, Doc: "Last training step that may use it. Default: 0."},
+				Setting{Name: "after", Type: Type{Kind: Integer, Range: Between(0, MaxLoopSteps)}, Doc: "Last training step that may use it, numbered as in skip_steps. Default: 0."},
 			))},
 			Setting{Name: "scored", Type: listOf(step), Doc: "Training steps to validate besides the regular ones."},
 			Setting{Name: "inspect", Type: step, Doc: "Training step to examine, as 'weir run records' does. The job ends before it, and its only output is 'inspection'."},
