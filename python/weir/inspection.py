@@ -4,12 +4,25 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
-if TYPE_CHECKING:
-    from weir.run import Run
+from weir.transport import API
 
 Inspection = dict[str, Any]
+
+
+class Run(Protocol):
+    """What this module uses of `weir.Run`."""
+
+    cluster: API
+    content: dict[str, Any]
+    id: str
+    number: int
+
+    def __init__(self, cluster: API, content: dict[str, Any]) -> None: ...
+    def __getitem__(self, output: str) -> Any: ...
+    def points(self, step: str = "") -> Sequence[Mapping[str, Any]]: ...
+    def wait(self, *, quiet: bool = False) -> Run: ...
 
 
 def failed_at(run: Run, step: str) -> int:

@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/run/inspection"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/internal/test/soak"
 )
 
 func (f *forker) inspect(parent *weirv1.Run, step uint64, settings ...string) (in inspection.Inspection) {
@@ -189,7 +190,7 @@ func stepWith(t *testing.T, run *weirv1.Run, plan dataloader.Plan, record int) u
 func TestPlantedRecordRanksFirst(t *testing.T) {
 	t.Parallel()
 	const records, batch = 100_000, 512
-	for seed := range uint64(20) {
+	for seed := range uint64(soak.Size(2, 20)) {
 		synctest.Test(t, func(t *testing.T) {
 			f, random := newIdleForker(t), rand.New(rand.NewPCG(seed, 0))
 			planted, fails := random.IntN(records), seed%2 == 0

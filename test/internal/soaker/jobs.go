@@ -42,7 +42,7 @@ var jobs = []job{
 	{name: "cluster", minutes: 3, contents: "in-process clusters with many faults", tests: map[string]string{
 		"test/cluster": `TestLargeTreesSurviveKills TestPreemptionKeepsDigestAndRepeatsNoStep TestRandomPreemptionsAndKillsDoNotChangeDigest
 			TestSchedulesFireExactlyOnce TestStalledAgentOrLeaderLosesNoTasks TestTrainingSurvivesAKillAtAnyMoment
-			TestTrainingSurvivesManyFaults TestTreesSurviveKills TestOnlyPlantedRecordsCauseSpikes`,
+			TestTrainingSurvivesManyFaults TestTreesSurviveKills TestOnlyPlantedRecordsCauseSpikes TestPlantedRecordRanksFirst`,
 	}},
 	{name: "memory", minutes: 4, contents: "memory with many runs, loop items and embedding rows", tests: map[string]string{
 		"cmd/weir/internal/bench": "TestManyRunsDoNotGrowCoordinatorState",
