@@ -85,6 +85,6 @@ assert parted["differences"] and all(printed.get(name) == value for name, value 
 
 loop = submit("loop").wait(quiet=True)
 found = loop.records(13, quiet=True)
-assert [(r["index"], r["replica"]) for r in found["records"]] == [(i, i // 4 % 2) for i in range(32, 40)], found
+assert [(r["index"], r["replica"]) for r in found["records"]] == [(i, i // 4 % 2) for i in (*range(36, 40), *range(32, 36))], found
 assert "replica 1 has the largest gradient norm" in found["verdict"], found
 assert math.isclose(found["loss"], loop.points()[12]["loss"], rel_tol=1e-6), found

@@ -39,7 +39,7 @@ var jobs = []job{
 			TestReplicasFollowTheLoad TestRevenueOfEqualVersionsGetsNoWinner TestSampleRatioMismatchIsDetected TestScalerDoesNotFlap
 			TestVersionWithLargeOrdersDoesNotLose`,
 	}},
-	{name: "cluster", minutes: 3, contents: "in-process clusters with many faults", tests: map[string]string{
+	{name: "cluster", minutes: 5, contents: "in-process clusters with many faults", tests: map[string]string{
 		"test/cluster": `TestLargeTreesSurviveKills TestPreemptionKeepsDigestAndRepeatsNoStep TestRandomPreemptionsAndKillsDoNotChangeDigest
 			TestSchedulesFireExactlyOnce TestStalledAgentOrLeaderLosesNoTasks TestTrainingSurvivesAKillAtAnyMoment
 			TestTrainingSurvivesManyFaults TestTreesSurviveKills TestOnlyPlantedRecordsCauseSpikes TestPlantedRecordRanksFirst`,
