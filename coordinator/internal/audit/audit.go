@@ -98,12 +98,12 @@ func (l *Log) Run(ctx context.Context) {
 	if l.commit != nil {
 		wg.Go(func() { l.replicateOverdue(ctx) })
 	}
-	for ctx.Err() == nil {
+	for isLast := false; !isLast; {
 		select {
 		case <-l.wakeWriter:
 		case <-ctx.Done():
 		}
-		wait.Sleep(ctx, batchDelay)
+		isLast = !wait.Sleep(ctx, batchDelay)
 		if err := l.Write(context.WithoutCancel(ctx)); err != nil {
 			l.logger.Warn("cannot write the audit log", "error", err)
 			wait.Notify(l.wakeWriter) // retry

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -295,4 +296,27 @@ func FuzzJournals(f *testing.F) {
 			t.Errorf("%d bytes came from %d", read, len(content))
 		}
 	})
+}
+
+// A gateway can be stopped while its journal is not waiting: before the first rotation, or during one.
+func TestStoppedJournalCompletesItsLabels(t *testing.T) {
+	dir, store := t.TempDir(), openStore(t)
+	journal, err := Open(dir, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	journal.RecordRequest(&weirv1.Route{LabelLog: 1}, []byte("records"))
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	if err := errors.Join(journal.Run(stopped), (&LabelUploader{Dir: dir, Store: store}).Upload(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	objects, err := store.List(t.Context(), LabelDir(1))
+	if err != nil || len(objects) != 1 {
+		t.Fatalf("the store has %v, %v; want one segment", objects, err)
+	}
+	content, _ := store.Get(t.Context(), objects[0].Key, 1<<20) // Decoding fails without it.
+	if events, err := DecodeLabelSegment(content); err != nil || len(events.Requests) != 1 || events.Stopped == 0 {
+		t.Errorf("the segment has %v, %v; want the request and the stop", events, err)
+	}
 }

@@ -169,11 +169,12 @@ func (l *labelJournal) addFeedback(route *weirv1.Route, outcomes []*weirv1.Reque
 
 // run completes a file every labelRotation, and a last one when ctx is done.
 func (l *labelJournal) run(ctx context.Context) {
-	for ticks := time.Tick(labelRotation); ctx.Err() == nil; {
+	for ticks, isLast := time.Tick(labelRotation), false; !isLast; {
 		select {
 		case <-ticks:
 		case <-ctx.Done():
 			l.recordStop()
+			isLast = true
 		}
 		if err := l.rotate(); err != nil {
 			l.logger.Error("cannot write the label journal", "error", err)
