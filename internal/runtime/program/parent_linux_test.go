@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -33,6 +34,8 @@ func TestPythonForkedProgramsMatchFreshOnes(t *testing.T) {
 	}
 	want, _, unforkedTime := gradient(cfg)
 	cfg.Parent = openParent(t, cfg.Python)
+	begin := time.Now()
+	isNew := func(file string) bool { info, err := os.Stat(file); return err == nil && info.ModTime().After(begin) }
 	var output bytes.Buffer
 	cfg.Output = &output
 	first, p, _ := gradient(cfg)
@@ -43,6 +46,9 @@ func TestPythonForkedProgramsMatchFreshOnes(t *testing.T) {
 		group, err := unix.Getpgid(p.PID())
 		if err != nil || group != unix.Getpgrp() {
 			t.Errorf("the program is in process group %d, %v", group, err)
+		}
+		if files, _ := filepath.Glob(fmt.Sprintf("/dev/shm/__KMP_REGISTERED_LIB_%d_*", p.PID())); slices.ContainsFunc(files, isNew) {
+			t.Errorf("OpenMP has registered the program in %s, which a kill leaves behind", files)
 		}
 		if err := unix.Kill(p.PID(), unix.SIGKILL); err != nil {
 			t.Fatal(err)

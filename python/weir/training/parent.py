@@ -43,6 +43,9 @@ def main() -> None:
     with contextlib.suppress(OSError):
         os.nice(NICE)
     libc, server_pid = ctypes.CDLL(None, use_errno=True), os.getpid()
+    # Otherwise LLVM's OpenMP registers each child in /dev/shm under its PID. A child that is killed or leaves by _exit keeps
+    # that file, and a later process with the same PID can abort on it.
+    os.environ.setdefault("KMP_INIT_AT_FORK", "FALSE")
     with contextlib.suppress(ImportError):  # The child reports missing packages.
         import torch.onnx._internal.torchscript_exporter.utils  # noqa: F401
 
