@@ -1,7 +1,8 @@
 # Requires Go, git and make. Go downloads everything else.
 export CGO_ENABLED ?= 0
 TOOL := go tool -modfile=tools/go.mod
-VERSION := $(shell git describe --tags --always --dirty 2>/dev/null)
+BUILD := go build -ldflags "-s -w" -o bin/weir
+VERSION := $(shell cat cmd/weir/VERSION)
 
 # missing skips a target whose tool is not installed. In CI (CI=true) it fails instead.
 missing = { echo "make $@: $(if $(filter true,$(CI)),FAILED,SKIPPED): it needs $(1)"; exit $(if $(filter true,$(CI)),1,0); }
@@ -17,12 +18,15 @@ help: ## show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## build bin/weir, a static binary
-	@go build -ldflags "-s -w -X main.version=$(VERSION)" -o bin/weir ./cmd/weir
+	@$(BUILD) ./cmd/weir
 
 build-test: ## build bin/test/weir, which has wider timeouts for tests on a busy machine
-	@go build -ldflags "-s -w -X main.version=$(VERSION) -X github.com/weir-ml/weir/internal/wait/timescale.build=test" -o bin/test/weir ./cmd/weir
+	@go build -ldflags "-s -w -X github.com/weir-ml/weir/internal/wait/timescale.build=test" -o bin/test/weir ./cmd/weir
 
-quickstart: build ## train, recover from a fault and serve, in about a minute
+quickstart: ## build, then train through a fault, serve and rewind
+	@echo "Building bin/weir. The first build takes a few minutes; the demo then takes seconds."
+	@tools/with-progress "modules downloaded" go list -deps ./cmd/weir
+	@tools/with-progress "of $$(go list -deps ./cmd/weir | wc -l | tr -d ' ') packages compiled" $(BUILD) -v ./cmd/weir
 	@bin/weir quickstart
 
 # Packages whose tests all start real processes. Each test binary takes seconds to link, so 'make test' omits them.
@@ -104,7 +108,7 @@ $(PYTHON_TOOLS)/pyproject-build: $(PYTHON_TOOLS)/mypy
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 package: build ## build archives, deb and rpm packages, container images, wheels and checksums in dist/
 	@rm -rf dist/build && mkdir -p dist/build/completions && for p in $(PLATFORMS); do \
-		echo "building for $$p" && GOOS=$${p%/*} GOARCH=$${p#*/} go build -trimpath -ldflags "-s -w -X main.version=$(VERSION)" \
+		echo "building for $$p" && GOOS=$${p%/*} GOARCH=$${p#*/} go build -trimpath -ldflags "-s -w" \
 			-o dist/build/$${p%/*}_$${p#*/}/weir ./cmd/weir || exit 1; done
 	@bin/weir manual dist/build/man > dist/build/manual.log && bin/weir completion bash > dist/build/completions/weir.bash && \
 		bin/weir completion zsh > dist/build/completions/_weir && bin/weir completion fish > dist/build/completions/weir.fish
@@ -114,7 +118,7 @@ package: build ## build archives, deb and rpm packages, container images, wheels
 	@rm -r dist/build && ls -sh dist
 
 python: build $(PYTHON_TOOLS)/pyproject-build ## build the Python wheel for this machine, with bin/weir in it, in dist/
-	@WEIR_VERSION=$(VERSION) WEIR_BINARY=$(CURDIR)/bin/weir $(PYTHON_TOOLS)/pyproject-build -q --outdir dist python && ls dist
+	@WEIR_BINARY=$(CURDIR)/bin/weir $(PYTHON_TOOLS)/pyproject-build -q --outdir dist python && ls dist
 
 DOCS_TOOLS := .tools/docs/bin
 $(DOCS_TOOLS)/mkdocs:
@@ -151,6 +155,7 @@ bench: build ## run all benchmarks, each beside a baseline
 generate: ## regenerate generated code and reference pages
 	$(TOOL) buf generate
 	go generate ./workflow ./...
+	sed -E -i.old 's/^(version|appVersion): .*/\1: $(VERSION)/' deploy/helm/weir/Chart.yaml && rm deploy/helm/weir/Chart.yaml.old
 
 check-generated: generate ## fail if generated files are stale
 	@git diff --exit-code || { echo "make: generated code is not current: run 'make generate' and commit"; exit 1; }

@@ -1,17 +1,15 @@
-"""Add the weir binary to the wheel, and derive the version from git so that it matches the binary's.
+"""Add the weir binary to the wheel, and give the wheel the binary's version.
 
 WEIR_BINARY selects the binary: the path of one that is already built, or "none" for the client alone. By default it is
-built with Go.
+built with Go. Outside the repository, WEIR_VERSION gives the version.
 """
 
 import os
-import re
 import shutil
 import struct
 import subprocess
 import sys
 import tempfile
-from functools import cache
 from pathlib import Path
 
 from setuptools import setup
@@ -32,23 +30,11 @@ MACH_O_TAGS = {0x01000007: "macosx_12_0_x86_64", 0x0100000C: "macosx_12_0_arm64"
 scratch = tempfile.TemporaryDirectory(prefix="weir-build-")
 
 
-@cache
-def describe() -> str:
-    """Return v1.2.0, v1.2.0-3-gfb8299c (three commits after the tag), fb8299c (before the first tag), or ""."""
-    if text := os.environ.get("WEIR_VERSION", ""):
-        return text
-    command = ["git", "describe", "--tags", "--always", "--dirty"]
-    return subprocess.run(command, cwd=HERE, capture_output=True, text=True, check=False).stdout.strip() if shutil.which("git") else ""
-
-
 def version() -> str:
     about = HERE / "PKG-INFO"
     if about.exists():  # a source distribution
         return next(line.partition(" ")[2] for line in about.read_text("utf-8").splitlines() if line.startswith("Version: "))
-    found = re.fullmatch(r"(?:v(\d+(?:\.\d+)*)(?:-(\d+)-g)?)?([0-9a-f]{7,})?(-dirty)?", describe())
-    tag, since, commit, dirty = found.groups() if found else (None,) * 4
-    local = ".".join(filter(None, [commit and f"g{commit}", dirty and "dirty"]))
-    return f"{tag or '0.1.dev0'}{f'.post{since}' if since else ''}{f'+{local}' if local else ''}"
+    return os.environ.get("WEIR_VERSION") or (HERE.parent / "cmd" / "weir" / "VERSION").read_text("utf-8").strip()
 
 
 def find_binary() -> Path | None:
@@ -65,7 +51,7 @@ def find_binary() -> Path | None:
     if not shutil.which("go"):
         sys.exit(f"weir: building the binary from source needs Go; install it from https://go.dev/dl/, or install a wheel; {CLIENT_ONLY}")
     binary = Path(scratch.name, "weir")
-    command = ["go", "build", "-ldflags", f"-s -w -X main.version={describe()}", "-o", str(binary), "./cmd/weir"]
+    command = ["go", "build", "-ldflags", "-s -w", "-o", str(binary), "./cmd/weir"]
     if subprocess.run(command, cwd=HERE.parent, env={**os.environ, "CGO_ENABLED": "0"}, check=False).returncode != 0:
         sys.exit(f"weir: 'go build' failed; see its output above; {CLIENT_ONLY}")
     return binary

@@ -4,14 +4,18 @@
 package main
 
 import (
+	_ "embed"
 	"os"
+	"strings"
 
 	"github.com/weir-ml/weir/cmd/weir/internal/cli"
 )
 
-// version is set by the linker: -ldflags "-X main.version=v0.1.0".
+// version is Weir's semantic version. The packages, the wheel, the chart and the changelog take it from the same file.
+//
+//go:embed VERSION
 var version string
 
 func main() {
-	os.Exit(cli.Main(version))
+	os.Exit(cli.Main(strings.TrimSpace(version)))
 }

@@ -71,7 +71,7 @@ func (r release) image(p platform, b binary) error {
 	if err != nil {
 		return err
 	}
-	tag, err := name.NewTag("weir:" + tagOf(r.version))
+	tag, err := name.NewTag("weir:" + r.version)
 	if err != nil {
 		return err
 	}
@@ -85,9 +85,4 @@ func rootOf(image v1.Image) v1.RootFS {
 		return v1.RootFS{} // unreachable: the image is in memory
 	}
 	return config.RootFS
-}
-
-// tagOf converts a version to a valid image tag.
-func tagOf(version string) string {
-	return string(bytes.ReplaceAll([]byte(version), []byte("+"), []byte("-")))
 }

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -22,8 +21,6 @@ type release struct {
 	out           string
 	version       string
 	commitTime    time.Time
-	// described is the version as 'git describe' prints it.
-	described string
 	// wheelBuilder is the path of pyproject-build; empty omits the wheels.
 	wheelBuilder string
 }
@@ -34,25 +31,15 @@ func main() {
 	flag.StringVar(&r.source, "source", "../..", "repository root")
 	flag.StringVar(&r.built, "built", "", "directory that contains the binaries (as OS_ARCH/weir), man and completions")
 	flag.StringVar(&r.out, "out", "", "output directory")
-	flag.StringVar(&r.described, "version", "", "version, such as v1.2.3, or a commit hash before the first release")
+	flag.StringVar(&r.version, "version", "", "semantic version, such as 1.2.3")
 	flag.Int64Var(&seconds, "time", 0, "commit time in Unix seconds, which makes the packages reproducible")
 	flag.StringVar(&r.wheelBuilder, "wheel-builder", "", "path of pyproject-build; without it, no Python wheels are built")
 	flag.Parse()
 	r.commitTime = time.Unix(seconds, 0).UTC()
-	r.version = packageVersion(r.described, r.commitTime)
 	if err := r.write(r.notices); err != nil {
 		fmt.Fprintln(os.Stderr, "package:", err)
 		os.Exit(1)
 	}
-}
-
-// packageVersion returns a version that package managers sort correctly: 1.2.3, or one derived from the commit time if
-// there is no release tag.
-func packageVersion(version string, commitTime time.Time) string {
-	if v := strings.TrimPrefix(version, "v"); v != "" && v[0] >= '0' && v[0] <= '9' && strings.Contains(v, ".") {
-		return strings.ReplaceAll(v, "-", "+") // commits since the last tag
-	}
-	return commitTime.Format("0.20060102.150405") + "+" + cmp.Or(version, "unknown")
 }
 
 // platform is a GOOS and GOARCH pair.

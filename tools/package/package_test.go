@@ -157,14 +157,3 @@ func TestDebContents(t *testing.T) {
 		t.Errorf("%v: package version = %s, want 1.2.3", err, version)
 	}
 }
-
-func TestPackageVersion(t *testing.T) {
-	at := time.Date(2026, 12, 24, 16, 39, 3, 0, time.UTC)
-	for described, want := range map[string]string{
-		"v1.2.3": "1.2.3", "v1.2.3-14-gabcdef0": "1.2.3+14+gabcdef0", "fa95979": "0.20261224.163903+fa95979", "1234567": "0.20261224.163903+1234567",
-	} {
-		if got := packageVersion(described, at); got != want {
-			t.Errorf("packageVersion(%s) = %s, want %s", described, got, want)
-		}
-	}
-}

@@ -46,7 +46,8 @@ func (r release) systemPackage(kind, path string, p platform, b binary) error {
 		})
 	}
 	info := nfpm.WithDefaults(&nfpm.Info{
-		Name: "weir", Arch: p.goarch, Platform: p.goos, Version: r.version, VersionSchema: "none", Release: "1",
+		Name: "weir", Arch: p.goarch, Platform: p.goos, Version: r.version, VersionSchema: "none",
+		Release: r.commitTime.Format("20060102150405"), // Builds of one version upgrade each other in order.
 		Section: "science", Priority: "optional", Maintainer: "Weir <weir@localhost>", License: "Apache-2.0", MTime: r.commitTime, DisableGlobbing: true,
 		Description:  "Fault-tolerant training, evaluation and serving of ML models.\nOne binary provides the coordinator, the agent and the CLI.",
 		Overridables: nfpm.Overridables{Contents: contents},

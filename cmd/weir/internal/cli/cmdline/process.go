@@ -1,7 +1,7 @@
 package cmdline
 
 import (
-	"cmp"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -67,7 +67,7 @@ func SelectKernels() error {
 	return nil
 }
 
-// BuildVersion is the version that the linker set in package main, or "". It is assigned once, by cli.Main.
+// BuildVersion is the semantic version, such as 1.2.3. It is assigned once, by cli.Main.
 var BuildVersion string
 
 // VersionInfo is the output of 'weir version'.
@@ -87,12 +87,23 @@ func CurrentVersion() VersionInfo {
 		Numerics: kernel.Numerics, CPU: kernel.ISA(),
 	}
 	if build, ok := debug.ReadBuildInfo(); ok {
-		info.Version = cmp.Or(info.Version, build.Main.Version)
-		for _, setting := range build.Settings {
-			if setting.Key == "vcs.revision" {
-				info.Commit = setting.Value
-			}
-		}
+		info.Version, info.Commit = describeBuild(info.Version, build)
 	}
 	return info
+}
+
+// describeBuild returns the commit of a build. Unless that is tagged with the version, the version gets it as build
+// metadata, so that different builds in a cluster can be told apart.
+func describeBuild(version string, build *debug.BuildInfo) (described, commit string) {
+	settings := make(map[string]string)
+	for _, setting := range build.Settings {
+		settings[setting.Key] = setting.Value
+	}
+	if commit = settings["vcs.revision"]; commit == "" || build.Main.Version == "v"+version {
+		return version, commit
+	}
+	if described = fmt.Sprintf("%s+%.8s", version, commit); settings["vcs.modified"] == "true" {
+		described += ".dirty"
+	}
+	return described, commit
 }
