@@ -20,6 +20,9 @@ type Overrides struct {
 	// Deploy is the name under which the model is deployed unconditionally. If it is nil, the model is deployed under
 	// Name if it beats the baseline. If it is empty, the model is not deployed.
 	Deploy *string
+	// CannotDeploy is set if the user's role does not allow deployments. If Deploy is nil, the deploy step is then
+	// commented out.
+	CannotDeploy bool
 	// Settings override the proposed settings, as JSON by names such as "train.epochs".
 	Settings map[string]string
 }

@@ -126,7 +126,7 @@ const descentTemplate = `{{define "descent"}}
 
 const workflowTemplate = splitTemplate + descentTemplate +
 	`# Trains a {{if .Retrieval}}retrieval model{{else if .Deviation}}regression model{{else}}classifier{{end}} on {{.Data}}
-{{- if not .Deploy}} and deploys it if it beats a baseline{{else if deref .Deploy}} and deploys it{{end}}.
+{{- if not .Deploy}}{{if not .CannotDeploy}} and deploys it if it beats a baseline{{end}}{{else if deref .Deploy}} and deploys it{{end}}.
 #
 #   weir submit workflow.yaml --watch
 {{- range .Warnings}}
@@ -194,12 +194,14 @@ seed: 1 # Deterministic: the same seed, data and settings produce the same model
     operator: export
     with: {model: "${steps.{{if .Refits}}refit{{else}}train{{end}}.model}", name: {{quote .Name}}}
 
-{{- if not .Deploy}}
-
-  deploy:
-    operator: deploy
-    when: {{.Bar.Condition}} # {{.Bar.Why}}
-    with: {model: "${steps.export.model}", name: {{quote .Name}}}
+{{- if not .Deploy}}{{$off := ""}}
+{{if .CannotDeploy}}{{$off = "# "}}
+  # Deploying requires the role operator. A member who has it can run 'weir deploy {{.Name}}', or enable this step:
+{{- end}}
+  {{$off}}deploy:
+  {{$off}}  operator: deploy
+  {{$off}}  when: {{.Bar.Condition}} # {{.Bar.Why}}
+  {{$off}}  with: {model: "${steps.export.model}", name: {{quote .Name}}}
 {{- else if deref .Deploy}}
 
   deploy:

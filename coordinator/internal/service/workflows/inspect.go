@@ -74,7 +74,10 @@ func (h Handler) InspectData(ctx context.Context, request *weirv1.InspectDataReq
 		response.Problem = strings.TrimPrefix(err.Error(), data+": ")
 		return response, nil
 	}
-	response.Label, response.Workflow = p.Label, p.Workflow(nameOfData(data))
+	if response.Workflow, err = p.WorkflowFor(proposal.Overrides{Name: nameOfData(data), CannotDeploy: !c.mayDeploy()}); err != nil {
+		response.Problem = err.Error()
+	}
+	response.Label = p.Label
 	response.Notes = slices.Concat(response.Notes, profile.Notes, p.Warnings)
 	return response, nil
 }
@@ -110,6 +113,7 @@ func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWor
 	}
 	overrides := proposal.Overrides{
 		Name: cmp.Or(request.GetName(), nameOfData(name)), Class: request.GetClass(), Deploy: request.Deploy, Settings: request.GetSettings(),
+		CannotDeploy: !c.mayDeploy(),
 	}
 	text, err := p.WorkflowFor(overrides)
 	if err != nil {

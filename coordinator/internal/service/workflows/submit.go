@@ -129,10 +129,14 @@ func (c *call) compileFrom(ctx context.Context, request *weirv1.SubmitRunRequest
 	return run, err
 }
 
+func (c *call) mayDeploy() bool {
+	return c.Caller() == nil || c.Caller().HasRole(rbac.Operator, c.Team())
+}
+
 // checkDeployPermission rejects a workflow with a deploy or alias step, directly or nested, unless the caller has the
 // operator role.
 func (c *call) checkDeployPermission(request *weirv1.SubmitRunRequest) error {
-	if c.Caller() == nil || c.Caller().HasRole(rbac.Operator, c.Team()) {
+	if c.mayDeploy() {
 		return nil
 	}
 	names := &nameResolver{call: c.forTeam(c.Team())} // for steps that run a registered workflow

@@ -74,6 +74,12 @@ func TestFailedWriteKeepsExistingFile(t *testing.T) {
 	}
 }
 
+func TestMain(m *testing.M) {
+	os.Setenv("WEIR_CONTEXT", os.DevNull) // 'weir init' must not ask the developer's cluster.
+	os.Unsetenv("WEIR_ADDR")
+	m.Run()
+}
+
 // run executes a command line of 'weir data' or 'weir init' and returns its combined output.
 func run(t *testing.T, args ...string) (string, error) {
 	t.Helper()

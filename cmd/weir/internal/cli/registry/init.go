@@ -16,8 +16,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/exitcode"
-	"github.com/weir-ml/weir/internal/host/shell"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/workflow/proposal"
 )
 
@@ -39,6 +39,9 @@ test set, or a sample of them if the table is large, and prints the leaderboard.
 models on later records if the table is in order of time, and on new entities if a column
 such as patient_id repeats.
 
+If you are logged in to a cluster with a role that cannot deploy, the deploy step is
+commented out, and the command prints how to deploy the model.
+
 The command reads all records; 'weir data inspect' shows the statistics that it collects.
 For very large data, --records reads only the first records and skips the comparison, but
 you may then have to adjust the workflow for values that appear only later in the data.`,
@@ -48,6 +51,7 @@ you may then have to adjust the workflow for values that appear only later in th
   weir init digits --data digits.csv --class net:Net  # train your own PyTorch module`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			opts.standing = askStanding(cmd.Context())
 			return writeWorkflow(cmd.Context(), args[0], opts, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
@@ -69,6 +73,7 @@ type initOptions struct {
 	// model restricts the comparison to one kind of model.
 	model        string
 	noComparison bool
+	standing     standing
 	readOptions
 }
 
@@ -118,7 +123,8 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 			return err
 		}
 	}
-	text, err := p.WorkflowFor(proposal.Overrides{Name: proposal.NameOf(filepath.Base(absDir)), Class: opts.class})
+	name := proposal.NameOf(filepath.Base(absDir))
+	text, err := p.WorkflowFor(proposal.Overrides{Name: name, Class: opts.class, CannotDeploy: opts.standing.lacks(rbac.Operator)})
 	if err != nil && opts.class != "" {
 		return exitcode.Wrap(exitcode.Usage, err)
 	}
@@ -131,11 +137,12 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 	if err := os.WriteFile(target, []byte(text), 0o644); err != nil {
 		return err
 	}
-	return printProposal(p, out, target, profile)
+	printProposal(p, out, target, profile)
+	return output.Printf(out, "\nNext:\n%s", opts.standing.nextSteps(target, name))
 }
 
 // printProposal summarizes the generated workflow and prints its warnings.
-func printProposal(p *proposal.Proposal, out io.Writer, target string, profile *dataloader.Profile) error {
+func printProposal(p *proposal.Proposal, out io.Writer, target string, profile *dataloader.Profile) {
 	kind := fmt.Sprintf("%d classes", p.Classes)
 	if p.Deviation > 0 {
 		kind = "regression"
@@ -164,8 +171,6 @@ func printProposal(p *proposal.Proposal, out io.Writer, target string, profile *
 	if text := proposal.HeaderWarning(profile); text != "" {
 		fmt.Fprintln(out, text)
 	}
-	return output.Printf(out, "\nNext:\n  weir dev    # in another terminal, unless a cluster is already running\n  weir submit %s --watch\n",
-		shell.Quote(target))
 }
 
 func relativePath(directory, file string) (string, error) {

@@ -1,0 +1,56 @@
+package registry
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/host/shell"
+	"github.com/weir-ml/weir/internal/security/login"
+	"github.com/weir-ml/weir/internal/security/rbac"
+)
+
+// standing is what the caller may do in the current cluster. Without a running cluster it is zero: the next step is then
+// 'weir dev', whose user may do everything.
+type standing struct {
+	isConnected bool
+	role        rbac.Role
+}
+
+func (s standing) lacks(role rbac.Role) bool { return s.isConnected && s.role < role }
+
+// askStanding asks the current cluster for the caller's role. The command also works offline, so it waits only briefly.
+func askStanding(ctx context.Context) (s standing) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	_ = login.WithCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error { // An error leaves s zero.
+		caller, err := client.GetCaller(ctx, &weirv1.GetCallerRequest{})
+		if err != nil {
+			return err
+		}
+		s = standing{isConnected: true, role: rbac.Role(caller.Everywhere)}
+		for team, right := range caller.Rights {
+			if team == caller.Team || caller.Team == "" { // A member of several teams can choose one later.
+				s.role = max(s.role, rbac.Role(right))
+			}
+		}
+		return nil
+	})
+	return s
+}
+
+// nextSteps returns the commands that take the workflow in target to a deployed model.
+func (s standing) nextSteps(target, name string) string {
+	submit := fmt.Sprintf("  weir submit %s --watch", shell.Quote(target))
+	deploy := fmt.Sprintf("  weir deploy %s    # by a member with the role operator; you have the role %s\n", name, s.role)
+	switch {
+	case !s.isConnected:
+		return "  weir dev    # in another terminal, unless a cluster is already running\n" + submit + "\n"
+	case s.lacks(rbac.Submitter):
+		return submit + "    # by a member with the role submitter\n" + deploy
+	case s.lacks(rbac.Operator):
+		return submit + "\n" + deploy
+	}
+	return submit + "\n"
+}
