@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/examples"
+	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -35,13 +36,13 @@ func NewQuickstartCommand() *cobra.Command {
 	var opts quickstartOptions
 	cmd := &cobra.Command{
 		Use:   "quickstart",
-		Short: "Run a one-minute demo of training, fault recovery and serving",
+		Short: "Run a short demo of training, fault recovery, serving and rewinding",
 		Long: `Run a self-contained demo on a temporary local cluster.
 
 The demo trains a handwritten digit classifier and kills a parameter server halfway
-through. It deploys the model and requests a prediction. It then trains again without
-the fault and verifies that the two models are bit-for-bit identical. The cluster and
-its files are deleted at the end.`,
+through. It deploys the model and requests a prediction. It then rewinds the job to a
+step before the fault, trains on from there, and verifies that the two models are
+bit-for-bit identical. The cluster and its files are deleted at the end.`,
 		Example: `  weir quickstart
   weir quickstart -v       # show every scheduler event
   weir quickstart -o json  # print only the results`,
@@ -83,6 +84,8 @@ type quickstartResult struct {
 	// Versions is the number of training steps.
 	Versions uint64 `json:"versions"`
 	Restarts uint32 `json:"restarts"`
+	// RolledBack is set if the job returned to a checkpoint after the fault. Otherwise it repeated at most one step.
+	RolledBack bool `json:"rolled_back"`
 	// FenceBefore and FenceAfter are the fences of the assignments before and after the fault.
 	FenceBefore uint64     `json:"fence_before"`
 	FenceAfter  uint64     `json:"fence_after"`
@@ -91,7 +94,7 @@ type quickstartResult struct {
 	Pids map[string][]uint32 `json:"pids"`
 	// Contributions is the number of gradients that the parameter servers accepted from each worker.
 	Contributions map[string]uint64 `json:"contributions"`
-	// TrainSeconds is the duration of the fault-free training. RecoverySeconds is the time from the kill to the next
+	// TrainSeconds is the duration of the fault-free training, from the fork. RecoverySeconds is the time from the kill to the next
 	// training step.
 	TrainSeconds    float64 `json:"train_seconds"`
 	RecoverySeconds float64 `json:"recovery_seconds"`
@@ -135,6 +138,9 @@ The temporary cluster has been deleted. To train on your own data:
 	return &d.result, nil
 }
 
+// stepsBeforeFault places the fork between two checkpoints, to show that any step can be reached.
+const stepsBeforeFault = 12
+
 // demo holds the state of the quickstart while its cluster runs.
 type demo struct {
 	out     io.Writer
@@ -149,7 +155,7 @@ func (d *demo) run(ctx context.Context, client weirv1.ControlClient) error {
 		return err
 	}
 	w, request := submission.Workflow, submission.Request
-	request.Fresh = true // Bypass the step cache: both runs must really train.
+	request.Settings = map[string]string{"train.copies": "2"} // This is the default only on several nodes.
 	plan, test, err := d.planTraining(ctx, w, request.GetFiles())
 	if err != nil {
 		return err
@@ -166,13 +172,18 @@ func (d *demo) run(ctx context.Context, client weirv1.ControlClient) error {
 	if err := d.recordFaultyRun(faulty); err != nil {
 		return err
 	}
+	recovery := "The other server took over, with no rollback: at most one step was repeated."
+	if d.result.RolledBack {
+		recovery = "The other server had no complete copy yet, so the job returned to its last checkpoint."
+	}
+	fmt.Fprintf(d.out, "\n  %s\n", recovery)
 	if err := d.predict(ctx, client, test); err != nil {
 		return err
 	}
 
-	fmt.Fprint(d.out, "\n[4/5] Training again, without the fault\n\n")
-	request.RequestId, request.Faults = cmdline.NewRequestID(), nil
-	clean, err := d.submit(ctx, client, request)
+	fork := &weirv1.ForkRequest{Run: faulty.GetId(), At: d.result.Killed.Version - stepsBeforeFault}
+	fmt.Fprintf(d.out, "\n[4/5] Rewinding to step %d, and training on from there without the fault\n\n", fork.At)
+	clean, err := d.submit(ctx, client, &weirv1.SubmitRunRequest{RequestId: cmdline.NewRequestID(), Fork: fork})
 	if err != nil {
 		return err
 	}
@@ -211,6 +222,9 @@ func (d *demo) submit(ctx context.Context, client weirv1.ControlClient, request 
 	response, err := client.SubmitRun(ctx, request)
 	if err != nil {
 		return nil, err
+	}
+	if fork := response.GetRun().GetFork(); fork != nil {
+		fmt.Fprintf(d.out, "  Run %d %s.\n\n", response.GetRun().GetNumber(), explain.Fork(fork))
 	}
 	view := &demoWatcher{demo: d, lines: runs.NewWatcher(d.out, d.verbose)}
 	run, err := runs.Follow(ctx, client, response.GetRun().GetId(), view)
@@ -283,7 +297,7 @@ func (r *recoveryTimer) observe(run *weirv1.Run, progress []*weirv1.Progress) {
 // recordFaultyRun copies the processes, fences, digest and accuracy of the faulty run into the result.
 func (d *demo) recordFaultyRun(run *weirv1.Run) error {
 	train := runview.Step(run, "train")
-	d.result.Restarts = train.GetRestarts()
+	d.result.Restarts, d.result.RolledBack = train.GetRestarts(), train.GetLedger().GetRepeatedSeconds() > 0
 	d.result.Pids = make(map[string][]uint32)
 	for _, event := range run.GetEvents() {
 		if event.GetStep() != train.GetName() {
