@@ -218,7 +218,8 @@ This page lists the metrics that coordinators and agents export at ` + "`/metric
 ` + "`weir_build_info` and the standard `go_*` and `process_*`" + ` metrics. For the scrape configuration, alerts and the Grafana
 dashboard, see [Monitoring](../operations/monitoring.md).
 
-No metric has a run label, because the number of series would grow without bound. For a single run, use ` + "`weir run show`" + `.
+Only the gauges of running training jobs have a run label, which keeps the number of series bounded. For a single
+run, use ` + "`weir run show`" + `.
 `
 
 // metricsSections holds the heading and the introduction of each table of the metrics page.
