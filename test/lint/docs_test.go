@@ -14,7 +14,9 @@ import (
 const (
 	maxPageBytes = 25_000
 	// A guide shows how to do one job. Exact rules and limits belong in the reference.
-	maxGuideBytes, maxAllGuidesBytes = 10_000, 250_000
+	maxGuideBytes = 10_000
+	// maxManualBytes limits all pages under docs/ that are not generated.
+	maxManualBytes = 678_000
 )
 
 var (
@@ -94,15 +96,15 @@ func TestLinksResolve(t *testing.T) {
 	}
 }
 
+func isGeneratedPage(page string) bool { return strings.HasPrefix(page, "<!-- Generated") }
+
 func TestPagesAreShortAndIndexed(t *testing.T) {
-	pages, allGuides := textFiles(t, ".md"), 0
+	pages := textFiles(t, ".md")
 	for name, page := range pages {
-		if strings.HasPrefix(name, "docs/guides/") {
-			if allGuides += len(page); len(page) > maxGuideBytes {
-				t.Errorf("%s has %d bytes, the limit is %d; move exact rules to docs/reference", name, len(page), maxGuideBytes)
-			}
+		if strings.HasPrefix(name, "docs/guides/") && len(page) > maxGuideBytes {
+			t.Errorf("%s has %d bytes, the limit is %d; move exact rules to docs/reference", name, len(page), maxGuideBytes)
 		}
-		if len(page) > maxPageBytes && !strings.HasPrefix(page, "<!-- Generated") {
+		if len(page) > maxPageBytes && !isGeneratedPage(page) {
 			t.Errorf("%s has %d bytes; split it into pages of at most %d", name, len(page), maxPageBytes)
 		}
 		if relative, ok := strings.CutPrefix(name, "docs/"); ok && relative != "index.md" &&
@@ -110,7 +112,16 @@ func TestPagesAreShortAndIndexed(t *testing.T) {
 			t.Errorf("%s is missing from the tables in docs/index.md", name)
 		}
 	}
-	if allGuides > maxAllGuidesBytes {
-		t.Errorf("the guides have %d bytes, the limit is %d", allGuides, maxAllGuidesBytes)
+}
+
+func TestManualIsShort(t *testing.T) {
+	total := 0
+	for name, page := range textFiles(t, ".md") {
+		if strings.HasPrefix(name, "docs/") && !isGeneratedPage(page) {
+			total += len(page)
+		}
+	}
+	if total == 0 || total > maxManualBytes {
+		t.Errorf("the hand-written pages in docs/ have %d bytes, want 1 to %d; state each rule once, and link to it", total, maxManualBytes)
 	}
 }
