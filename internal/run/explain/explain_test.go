@@ -149,6 +149,23 @@ func TestActiveRunReportsProgress(t *testing.T) {
 	}
 }
 
+func TestInspectionReportsItsOwnProgress(t *testing.T) {
+	run := &weirv1.Run{
+		State: weirv1.RunState_RUN_STATE_RUNNING, Steps: []*weirv1.Step{{Name: "train", State: weirv1.StepState_STEP_STATE_RUNNING, StartedAt: at(0)}},
+		Fork: &weirv1.Fork{Step: "train", At: 5099, Inspects: true, Checkpoint: &weirv1.Checkpoint{Version: 5000}},
+	}
+	for version, want := range map[uint64]string{
+		0:    "train has replayed 0 of 100 steps",
+		5025: "train has replayed 25 of 100 steps, about 30 s left",
+		5100: "train has replayed 100 of 100 steps",
+	} {
+		progress := []*weirv1.Progress{{Step: "train", Version: version, TotalVersions: 1_000_000}}
+		if r := Explain(Facts{Run: run, Progress: progress, Now: noon.Add(10 * time.Second)}); r.Sentence != want {
+			t.Errorf("at step %d: got %q, want %q", version, r.Sentence, want)
+		}
+	}
+}
+
 func TestSuccessfulRunIsComparedWithEarlierRun(t *testing.T) {
 	run := &weirv1.Run{Number: 7, State: weirv1.RunState_RUN_STATE_SUCCEEDED, Steps: []*weirv1.Step{{Name: "evaluate", Outputs: map[string]string{"log_loss": "0.25"}}}}
 	facts := Facts{

@@ -43,6 +43,9 @@ func HasLoss(p *weirv1.Progress) bool {
 	return p.GetLoss() != 0 || p.GetEpoch() > 0 || p.GetTotalRounds() > 0
 }
 
+// replayedSteps is the unit of an inspection's progress, from its checkpoint to the step that it examines.
+const replayedSteps = "replayed steps"
+
 // progress returns the progress of the running steps.
 func (f Facts) progress() []*weirv1.Headway {
 	var list []*weirv1.Headway
@@ -59,6 +62,11 @@ func (f Facts) progress() []*weirv1.Headway {
 				h.Done, h.Total, h.Unit = p.GetVersion(), p.GetTotalVersions(), "training steps"
 				if p.GetTotalRounds() > 0 {
 					h.Done, h.Total, h.Unit = uint64(p.GetRound()), uint64(p.GetTotalRounds()), "rounds"
+				}
+				if fork := f.Run.GetFork(); fork.GetInspects() && fork.GetStep() == step.GetName() { // The report counts the parent's whole job.
+					restored := fork.GetCheckpoint().GetVersion()
+					h.Total, h.Unit = fork.GetAt()+1-restored, replayedSteps
+					h.Done = min(max(h.Done, restored)-restored, h.Total)
 				}
 				h.Speed, h.SpeedUnit = p.GetExamplesPerSecond(), workflow.ThroughputUnit(step)
 				h.ScoreName, h.Score, h.BestScore = p.GetScoreName(), p.GetScore(), p.GetBestScore()
@@ -100,6 +108,8 @@ func (f Facts) describeActive(waits []*weirv1.Wait, progress []*weirv1.Headway) 
 		switch h.Unit {
 		case "runs":
 			summary = fmt.Sprintf("%s: %d of %d runs finished", h.Step, h.Done, h.Total)
+		case replayedSteps:
+			summary = fmt.Sprintf("%s has replayed %d of %s", h.Step, h.Done, humanize.Amount(int(h.Total), "step"))
 		case "training steps":
 			summary = fmt.Sprintf("%s is at step %s of %s", h.Step, humanize.Count(h.Done), humanize.Count(h.Total))
 		}

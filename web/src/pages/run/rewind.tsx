@@ -120,13 +120,15 @@ function Replay({ run }: { run: Run }) {
   const number = String(run.number)
   const isActive = !hasEnded(run)
   const { data } = useGet('/runs/{run}/cause', { run: number }, { enabled: run.state !== 'succeeded', pollMs: isActive ? 2000 : undefined })
-  const progress = data?.headway?.find((item) => item.step === run.fork?.step) // Its total is that of the whole job.
+  const progress = data?.headway?.find((item) => item.step === run.fork?.step)
   return (
     <div role="status">
       <p>
         <Link href={`/runs/${number}`}>Run {number}</Link> {describeReplay(run.fork ?? {})}. {isActive && !progress && data?.sentence}
       </p>
-      {isActive && progress && <Progress progress={{ done: progress.done, unit: progress.unit, total: run.fork?.at }} run={number} alone />}
+      {isActive && progress && (
+        <Progress progress={{ done: progress.done, unit: progress.unit, total: progress.total }} run={number} alone />
+      )}
       {!isActive && run.state !== 'succeeded' && data && <Notice kind="error">{data.sentence}</Notice>}
     </div>
   )
