@@ -83,7 +83,7 @@ func (s *host) assign(a *weirv1.Assignment) error {
 	close(s.changed)
 	s.changed = make(chan struct{})
 	s.mu.Unlock()
-	s.cfg.Logger.Info("assignment applied", "fence", next.fence, "lineage", a.GetLineage(), "partitions", len(next.partitions))
+	s.cfg.Logger.Debug("assignment applied", "fence", next.fence, "lineage", a.GetLineage(), "partitions", len(next.partitions))
 	s.cfg.Faults.At(fault.AssignmentInForce, fault.LatestVersion)
 	return nil
 }

@@ -57,7 +57,7 @@ func (t *trainer) runAssignment(taskCtx context.Context, a *weirv1.Assignment) (
 	t.clients.follow(a) // Clients that read checkpoints in the background outlive a membership.
 	t.progress.resetWindow()
 	assigned := t.assignedIndices(a)
-	t.cfg.Logger.Info("assignment applied", "fence", a.GetFence().GetIndex(), "lineage", a.GetLineage(), "replicas", assigned)
+	t.cfg.Logger.Debug("assignment applied", "fence", a.GetFence().GetIndex(), "lineage", a.GetLineage(), "replicas", assigned)
 	t.cfg.Faults.At(fault.ReplicasReceived, fault.LatestVersion)
 	t.meter.Set(timing.Start, len(assigned) > 0)
 	t.scripts.retain(assigned)

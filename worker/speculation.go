@@ -203,7 +203,7 @@ func (sp *speculator) computeMissing(client *paramserver.Client, version uint64,
 		if len(adopted) > 0 {
 			t.cfg.Logger.Info("computed a gradient on behalf of a lost worker", "replica", replicas[0], "step", version+1)
 		} else {
-			t.cfg.Logger.Info("speculatively computed a gradient on behalf of a straggler", "replicas", replicas, "step", version+1)
+			t.cfg.Logger.Debug("speculatively computed a gradient on behalf of a straggler", "replicas", replicas, "step", version+1)
 			t.cfg.metrics.speculated.Add(float64(len(replicas)))
 		}
 		if replicas[0] == 0 {

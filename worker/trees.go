@@ -188,7 +188,7 @@ func (t *treeTrainer) restoreRanges(ctx context.Context, client *paramserver.Cli
 	}
 	if rounds := ranges[0].Rounds(); rounds > 0 {
 		recomputed := slices.MaxFunc(ranges, func(a, b *rowRange) int { return a.recomputed - b.recomputed }).recomputed
-		t.cfg.Logger.Info("scores restored", "replicas", len(missing), "rounds", rounds, "recomputed", recomputed, "took", time.Since(start))
+		t.cfg.Logger.Debug("scores restored", "replicas", len(missing), "rounds", rounds, "recomputed", recomputed, "took", time.Since(start))
 		t.savedRounds = min(t.savedRounds, rounds-recomputed)
 	}
 	t.ranges = append(t.ranges, ranges...)

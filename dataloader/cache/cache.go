@@ -132,7 +132,7 @@ func (f *Folder) build(ctx context.Context, open dataloader.Opener, d dataloader
 		_ = os.Remove(file.Name()) // Otherwise the next builder or eviction removes it.
 		return f.classifyError(ctx, file, err)
 	}
-	f.Logger.Info("dataset decoded into the node's shared cache", "records", d.Records, "bytes", size, "seconds", time.Since(start).Seconds())
+	f.Logger.Debug("dataset decoded into the node's shared cache", "records", d.Records, "bytes", size, "seconds", time.Since(start).Seconds())
 	return nil
 }
 

@@ -51,7 +51,7 @@ func (f *Folder) evict(path string, size int64) error {
 		if removed, err := removeUnused(e.path); err != nil {
 			return &Error{err}
 		} else if removed {
-			f.Logger.Info("dataset evicted from the cache", "path", e.path, "bytes", e.bytes, "last used", e.lastUsed)
+			f.Logger.Debug("dataset evicted from the cache", "path", e.path, "bytes", e.bytes, "last used", e.lastUsed)
 			total -= e.bytes
 		}
 	}

@@ -115,7 +115,8 @@ func localOnly(handler http.HandlerFunc) http.HandlerFunc {
 
 // Serve serves handler at address (host:port) until stop is called, which also closes active connections. An empty
 // address disables serving. guard authenticates remote callers; if it is nil, they can reach only the health endpoints.
-func Serve(address string, handler http.Handler, guard *Guard, logger *slog.Logger) (stop func(), err error) {
+// Serve logs its URL at the given level.
+func Serve(address string, handler http.Handler, guard *Guard, logger *slog.Logger, level slog.Level) (stop func(), err error) {
 	if address == "" {
 		return func() {}, nil
 	}
@@ -129,7 +130,7 @@ func Serve(address string, handler http.Handler, guard *Guard, logger *slog.Logg
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = server.Serve(guard.listen(listener)) }) // returns when stop is called
-	logger.Info("serving metrics and health", "url", fmt.Sprintf("http://%s/metrics", listener.Addr()))
+	logger.Log(context.Background(), level, "serving metrics and health", "url", fmt.Sprintf("http://%s/metrics", listener.Addr()))
 	return func() {
 		_ = server.Close() // Errors from closing connections do not matter.
 		wg.Wait()

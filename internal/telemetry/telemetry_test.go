@@ -59,11 +59,11 @@ func TestProfilesAreLocalOnly(t *testing.T) {
 }
 
 func TestServeRespondsUntilStopped(t *testing.T) {
-	if _, err := Serve("no address", nil, nil, slog.New(slog.DiscardHandler)); err == nil {
+	if _, err := Serve("no address", nil, nil, slog.New(slog.DiscardHandler), slog.LevelInfo); err == nil {
 		t.Error("an invalid address was accepted")
 	}
 	var log strings.Builder
-	stop, err := Serve("127.0.0.1:0", http.NotFoundHandler(), nil, slog.New(slog.NewTextHandler(&log, nil)))
+	stop, err := Serve("127.0.0.1:0", http.NotFoundHandler(), nil, slog.New(slog.NewTextHandler(&log, nil)), slog.LevelInfo)
 	if err != nil {
 		t.Fatal(err)
 	}

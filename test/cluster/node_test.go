@@ -248,7 +248,7 @@ func (l *launcher) runTask(ctx context.Context, p *process, launch agent.Launch)
 			l.cluster.t.Errorf("task %s: %v", spec.TaskId, err)
 		}
 	})
-	logger := slog.New(slog.NewTextHandler(launch.Stderr, nil))
+	logger := slog.New(slog.NewTextHandler(launch.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	switch spec.Role {
 	case weirv1.Role_ROLE_WORKER:
 		return worker.Run(ctx, worker.Config{TaskID: spec.TaskId, Store: l.cluster.blobs, Dial: p.host.Dial, Logger: logger}, session)

@@ -41,6 +41,21 @@ func TestAgentExportsTaskMetrics(t *testing.T) {
 	}
 }
 
+func TestTaskLogsShowResultsWithoutInternals(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t) // Cached steps have no logs.
+	c.mustSucceed(t, filepath.Join("..", "..", "examples", "digits", "digits.yaml"))
+	logs := c.weir(t, "run", "logs", "--follow").stdout
+	for _, want := range []string{`msg="train finished" loss=0\.\d+ `, `msg="evaluate finished" accuracy=0\.\d{1,6} `} {
+		if !regexp.MustCompile(want).MatchString(logs) {
+			t.Errorf("no line matches %s in\n%s", want, logs)
+		}
+	}
+	if noise := regexp.MustCompile(`/metrics|fence=|map\[|\.\d{10}`).FindString(logs); noise != "" {
+		t.Errorf("found %q in\n%s", noise, logs)
+	}
+}
+
 // metricsURL returns the metrics URL that the named process logged most recently.
 func (c *cluster) metricsURL(t *testing.T, process string) string {
 	t.Helper()

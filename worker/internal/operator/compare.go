@@ -62,7 +62,6 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 	}
 	outputs["difference"], outputs["low"], outputs["high"] = result.Difference, result.Low, result.High
 	outputs["better"] = isBetter(result, config.AtLeast, config.Tolerance) && !fair.favorsModel
-	step.Logger.Info("models compared", "outputs", outputs)
 	return outputs, nil
 }
 

@@ -80,7 +80,6 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 			"this record alone causes %.0f%% of the loss on %d records, and without it %s would be %.4g instead of %.4g; "+
 				"check its values and its label", 100*d.Share, records, d.Metric, d.Without, outputs[d.Metric])))
 	}
-	step.Logger.Info("model evaluated", "metrics", outputs)
 	if len(categories) > 0 {
 		if outputs["slices"], err = s.scoreSlices(ctx, data, categories); err != nil {
 			return nil, DataError(fmt.Errorf("slices: %w", err))

@@ -89,7 +89,6 @@ func evaluateCatalog(ctx context.Context, step Step, config workflow.EvaluateCon
 		step.Notes.Notef("%d of %d records repeat an item of the user's history, and count as not retrieved; if users choose items again, set catalog.repeats",
 			ranker.Repeated, data.Records)
 	}
-	step.Logger.Info("model evaluated", "metrics", outputs)
 	return outputs, nil
 }
 

@@ -38,7 +38,6 @@ func evaluateOwnLoss(ctx context.Context, step Step, config workflow.EvaluateCon
 	}
 	outputs := metricsOf(evaluation, s.Table.Records())
 	outputs["tokens"], outputs["model_digest"] = evaluation.Tokens(), config.Model.Digest
-	step.Logger.Info("model evaluated", "metrics", outputs)
 	if len(slices) > 0 {
 		if outputs["slices"], err = s.scoreSlices(ctx, data, slices); err != nil {
 			return nil, DataError(fmt.Errorf("slices: %w", err))

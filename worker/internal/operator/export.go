@@ -92,7 +92,7 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	if err := storeTrainingRecords(ctx, step, trained, prefix); err != nil {
 		return nil, err
 	}
-	step.Logger.Info("model exported", "model", config.Name, "prefix", prefix, "digest", trained.Digest)
+	step.Logger.Info("model exported", "model", config.Name, "digest", trained.Digest)
 	outputs := map[string]any{"model": model.Exported{Name: config.Name, Prefix: prefix, Digest: trained.Digest}}
 	if trained.Refit != nil {
 		outputs["refit_of"] = trained.Refit.Of

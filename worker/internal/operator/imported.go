@@ -48,7 +48,7 @@ func exportFile(ctx context.Context, step Step, file cas.File, config importSett
 	if err != nil {
 		return nil, err
 	}
-	step.Logger.Info("model exported", "model", config.Name, "prefix", exported.Prefix, "digest", exported.Digest, "runtime", exported.Runtime)
+	step.Logger.Info("model exported", "model", config.Name, "digest", exported.Digest, "runtime", exported.Runtime)
 	return map[string]any{"model": exported}, nil
 }
 

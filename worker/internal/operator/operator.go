@@ -20,7 +20,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
+	"strconv"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -86,8 +88,8 @@ func decodeSettings[Config any](step Step) (config Config, err error) {
 // Lookup returns the operator with the given name, or nil if this package has none.
 func Lookup(name string) Operator { return registry[name] }
 
-// Run expands the model and dataset references in the step's settings, calls op, and adds the step's warnings to the
-// outputs. It sets step.Notes.
+// Run expands the model and dataset references in the step's settings, calls op, logs its result, and adds the step's
+// warnings to the outputs. It sets step.Notes.
 func Run(ctx context.Context, op Operator, step Step) (map[string]any, error) {
 	step.Notes = &Notes{logger: step.Logger}
 	config, err := resolveSettings(ctx, step)
@@ -97,8 +99,28 @@ func Run(ctx context.Context, op Operator, step Step) (map[string]any, error) {
 	step.Spec = proto.CloneOf(step.Spec)
 	step.Spec.Config = config
 	outputs, err := op(ctx, step)
+	if err == nil {
+		logOutputs(step, outputs)
+	}
 	step.Notes.addTo(outputs)
 	return outputs, err
+}
+
+// logOutputs logs the numbers and booleans among a step's outputs in one line, with six significant digits.
+func logOutputs(step Step, outputs map[string]any) {
+	var attrs []any
+	for _, name := range slices.Sorted(maps.Keys(outputs)) {
+		switch value := slog.AnyValue(outputs[name]); value.Kind() {
+		case slog.KindBool, slog.KindInt64, slog.KindUint64:
+			attrs = append(attrs, name, value)
+		case slog.KindFloat64:
+			rounded, _ := strconv.ParseFloat(strconv.FormatFloat(value.Float64(), 'g', 6, 64), 64) // A formatted number always parses.
+			attrs = append(attrs, name, rounded)
+		}
+	}
+	if len(attrs) > 0 {
+		step.Logger.Info(step.Spec.GetOperator()+" finished", attrs...)
+	}
 }
 
 // notesOutput is the name of the output that lists the warnings of a successful step.

@@ -77,7 +77,7 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	if p.invalid > 0 {
 		step.Notes.Notef("%d records have no valid prediction; the first is %s: %v", p.invalid, p.firstInvalid, errNotFinite)
 	}
-	step.Logger.Info("predictions written", "records", output.encoder.Records, "bytes", table.Bytes)
+	step.Logger.Debug("predictions written", "records", output.encoder.Records, "bytes", table.Bytes)
 	outputs := map[string]any{"table": table, "records": output.encoder.Records}
 	if p.values > 0 {
 		outputs["unknown_share"] = float64(p.unknown) / float64(p.values)

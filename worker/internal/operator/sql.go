@@ -45,7 +45,7 @@ func runSQL(ctx context.Context, step Step, config workflow.SQLConfig) (map[stri
 	if records == 0 {
 		step.Notes.Notef("the query returned no records; check its conditions and parameters")
 	}
-	step.Logger.Info("query finished", "records", records, "bytes", table.Bytes)
+	step.Logger.Debug("query finished", "records", records, "bytes", table.Bytes)
 	return map[string]any{"table": table, "records": records}, nil
 }
 

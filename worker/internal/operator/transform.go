@@ -71,7 +71,7 @@ func transform(ctx context.Context, step Step, config workflow.TransformConfig, 
 	if t.unique != nil && t.unique.dropped > 0 && config.HidesSort() {
 		step.Notes.Notef("%s", workflow.UniqueBeforeSort)
 	}
-	step.Logger.Info("table transformed", "from", t.read, "records", output.encoder.Records, "bytes", table.Bytes)
+	step.Logger.Debug("table transformed", "from", t.read, "records", output.encoder.Records, "bytes", table.Bytes)
 	return map[string]any{"table": table, "records": output.encoder.Records}, nil
 }
 

@@ -28,23 +28,23 @@ import (
 func serveMetrics(
 	ctx context.Context, address string, series prometheus.Gatherer, checks []telemetry.Check, guard *telemetry.Guard, logger *slog.Logger,
 ) (stop func(), err error) {
-	stop, err = telemetry.Serve(address, telemetry.Handler(ctx, series, checks, logger), guard, logger)
+	stop, err = telemetry.Serve(address, telemetry.Handler(ctx, series, checks, logger), guard, logger, slog.LevelInfo)
 	if err != nil {
 		return nil, fmt.Errorf("%w; set a different address with --metrics-listen, or \"\" to disable metrics", err)
 	}
 	return stop, nil
 }
 
-// startTaskMetrics serves a task's metrics and debug endpoints on a random loopback port, which it logs, and
-// periodically writes the metrics to the file $WEIR_METRICS for the agent. Failures are not fatal. stop writes the
-// metrics a last time.
+// startTaskMetrics serves a task's metrics and debug endpoints on a random loopback port, which it logs at the debug
+// level, and periodically writes the metrics to the file $WEIR_METRICS for the agent. Failures are not fatal. stop writes
+// the metrics a last time.
 func startTaskMetrics(ctx context.Context, logger *slog.Logger) (registry prometheus.Registerer, stop func()) {
 	path := os.Getenv("WEIR_METRICS")
 	if path == "" {
 		return nil, func() {}
 	}
 	series := telemetry.NewTaskRegistry()
-	stopServing, err := telemetry.Serve("127.0.0.1:0", telemetry.Handler(ctx, series, nil, logger), nil, logger)
+	stopServing, err := telemetry.Serve("127.0.0.1:0", telemetry.Handler(ctx, series, nil, logger), nil, logger, slog.LevelDebug)
 	if err != nil {
 		logger.Warn("cannot start the task's metrics and debug endpoint", "error", err)
 		stopServing = func() {}
