@@ -1,10 +1,11 @@
+import { useIsFetching } from '@tanstack/react-query'
 import { Component, type ReactNode, Suspense, useEffect, useState } from 'react'
 import { Link, Route, Switch, useLocation } from 'wouter'
 import { ConnectionBanner } from './connectionbanner'
 import { Palette, ShortcutList } from './palette'
 import { navLinks, pages } from './routes'
 import { Empty, Notice, Page, Skeleton, useShortcuts } from './ui'
-import { UserMenu } from './usermenu'
+import { Team, UserMenu } from './usermenu'
 
 /** ErrorBoundary shows a page's rendering error instead of unmounting the whole console. */
 class ErrorBoundary extends Component<{ children: ReactNode }, { error?: Error }> {
@@ -16,6 +17,12 @@ class ErrorBoundary extends Component<{ children: ReactNode }, { error?: Error }
     if (!this.state.error) return this.props.children
     return <Notice kind="error">{`This page failed to render: ${this.state.error.stack ?? this.state.error.message}`}</Notice>
   }
+}
+
+/** LoadingBar shows that some part of the page still waits for its first response. It ignores refreshes. */
+function LoadingBar() {
+  const pending = useIsFetching({ predicate: ({ state }) => state.status === 'pending' && !state.errorUpdateCount })
+  return pending > 0 && <div className="loading-bar" role="progressbar" aria-label="Loading the page" />
 }
 
 export function App() {
@@ -35,6 +42,11 @@ export function App() {
   return (
     <>
       <nav className="sidebar" aria-label="Main navigation">
+        <div className="brand">
+          <img src="/icon.svg" alt="" width={18} height={18} />
+          Weir
+        </div>
+        <Team />
         {navLinks.map(({ path, name }) => (
           <Link key={path} href={path} aria-current={(path === '/' ? location === '/' : location.startsWith(path)) ? 'page' : undefined}>
             {name}
@@ -46,6 +58,7 @@ export function App() {
         <UserMenu />
       </nav>
       <main>
+        <LoadingBar />
         <ConnectionBanner />
         <ErrorBoundary key={location}>
           <Suspense fallback={<Skeleton />}>

@@ -116,7 +116,7 @@ export function Palette({ onClose }: { onClose: () => void }) {
               {result.shortcut ? <kbd>{result.shortcut}</kbd> : <small>{result.kind}</small>}
             </div>
           ))}
-          {found.length === 0 && <p className="faint">No results.</p>}
+          {found.length === 0 && <p className="faint">{runs.isLoading || models.isLoading ? 'Searching…' : 'No results.'}</p>}
         </div>
       </div>
     </Dialog>

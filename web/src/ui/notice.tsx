@@ -35,6 +35,7 @@ export function Empty({ children, command }: { children: ReactNode; command?: st
 export function Skeleton({ rows = 5 }: { rows?: number }) {
   return (
     <div className="waiting" aria-busy="true" role="status" aria-label="Loading">
+      Loading…
       {Array.from({ length: rows }, (_, i) => (
         // biome-ignore lint/suspicious/noArrayIndexKey: the rows are interchangeable
         <i key={i} style={{ width: `${90 - ((i * 17) % 40)}%` }} />

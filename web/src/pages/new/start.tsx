@@ -2,7 +2,7 @@
 import { useState } from 'react'
 import { Link, useLocation } from 'wouter'
 import { useGet } from '../../api'
-import { Empty, Notice, Page, StateMark, Time } from '../../ui'
+import { Empty, Notice, Page, Skeleton, StateMark, Time } from '../../ui'
 import { DropZone, FileButton } from '../data/filepicker'
 import { newestOf } from '../data/list'
 import { datasetName, useUpload } from '../data/upload'
@@ -46,6 +46,7 @@ export function Start({ onText }: { onText: (text: string) => void }) {
     >
       {(error || problem || runs.error) && <Notice kind="error">{error || problem || runs.error?.message}</Notice>}
       <DropZone label="Drop a workflow file to edit, or a data file to train on" onFile={openFile}>
+        {(runs.isLoading || versions.isLoading) && <Skeleton />}
         {isEmpty && (
           <Empty command="weir submit examples/digits/digits.yaml --watch">
             No successful runs yet. Drop a data file, such as a CSV file, here to generate a starter workflow, or run an example:

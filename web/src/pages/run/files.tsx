@@ -2,7 +2,7 @@
 import { lazy, Suspense } from 'react'
 import { Link } from 'wouter'
 import { type ApiResponse, apiURL, useGet } from '../../api'
-import { Bytes, Empty, Figure, formatNumber, MiddleEllipsis, Time, useParameter } from '../../ui'
+import { Bytes, Empty, Figure, formatNumber, MiddleEllipsis, QueryView, Time, useParameter } from '../../ui'
 import { describeOutput } from './outputs'
 import type { FileRef } from './preview/content'
 import type { Run } from './types'
@@ -98,7 +98,9 @@ export function Files({ run, logged, total, step, active }: FilesProps) {
         </Suspense>
       )}
       {files.length + scalars.length + points.length + inputFiles.length + logged.length === 0 && (
-        <Empty>{step ? `Step ${step} has no outputs.` : 'This run has no input or output files.'}</Empty>
+        <QueryView query={checkpoints}>
+          {() => <Empty>{step ? `Step ${step} has no outputs.` : 'This run has no input or output files.'}</Empty>}
+        </QueryView>
       )}
       {files.length > 0 && (
         <section>
