@@ -17,7 +17,8 @@ test('a sweep marks its best run and links to the editor for the settings of chi
 
 test('a pruned trial is shown as pruned, with the reason', async ({ page, weir }) => {
   await weir('submit', 'web/test/sweep/pruned.yaml', '--watch')
-  await page.goto('/runs/last') // A search opens on its trials.
+  await page.goto('/runs/last')
+  await page.getByRole('tab', { name: 'Trials' }).click()
   const trial = page.getByRole('region', { name: 'Trials of trial' }).locator('.run-child').filter({ hasText: 'loss=3' })
   await expect(trial.getByRole('img', { name: 'pruned' })).toBeVisible()
   await trial.getByRole('link').click()

@@ -1,9 +1,10 @@
-// The evaluation reports on the Metrics tab of a run.
+// The evaluation reports on the Result and Metrics tabs of a run.
 import { Link } from 'wouter'
 import { useGet } from '../../api'
 import ReportView from '../../report'
 import { formatMetric } from '../../report/metrics'
 import { Command, DataTable, Empty, Notice, QueryView, stateLabel, useParameter } from '../../ui'
+import { outputsOf } from './opening'
 import type { Step } from './types'
 
 /** Evaluation shows the report of one of a run's evaluate steps, by default the last that has one. */
@@ -12,7 +13,7 @@ export default function Evaluation({ run, steps }: { run: string; steps: Step[] 
   const step = steps.find(({ name }) => name === selected) ?? steps.findLast(hasReport) ?? steps.at(-1)
   if (!step) return null
   return (
-    <section aria-label="Evaluation">
+    <section aria-label={`Evaluation of run ${run}`}>
       <h2>Evaluation{steps.length === 1 && `: step ${step.name}`}</h2>
       {steps.length > 1 && (
         <div className="chart-tools">
@@ -31,7 +32,6 @@ export default function Evaluation({ run, steps }: { run: string; steps: Step[] 
   )
 }
 
-const outputsOf = (step: Step) => (step.outputs ?? {}) as Record<string, unknown>
 const hasReport = (step: Step) => !step.children && Boolean(outputsOf(step).report)
 
 function StepReport({ run, step }: { run: string; step: string }) {

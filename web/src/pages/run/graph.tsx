@@ -1,60 +1,67 @@
-// The dependency graph of a run's steps, laid out left to right. It is only shown for workflows that branch.
-import dagre from '@dagrejs/dagre'
-import { useMemo } from 'react'
+// The dependency graph of a run's steps. It is only shown for workflows that branch.
+import { useLayoutEffect, useMemo, useRef, useState } from 'react'
 import { MiddleEllipsis, StateMark } from '../../ui'
 import { needsOf } from './dependencies'
+import { layOut, nodeHeight } from './layout'
 import type { Run } from './types'
 
-const width = 132
-const height = 26
+/** A taller graph would push the result off the screen, so it starts collapsed. */
+const maxOpenHeight = 340
 
 export default function Graph({ run, selected, onSelect }: { run: Run; selected: string; onSelect: (step: string) => void }) {
+  const frame = useRef<HTMLElement>(null)
+  const [available, setAvailable] = useState(0)
+  useLayoutEffect(() => {
+    const element = frame.current
+    if (!element) return
+    const measure = () => setAvailable(element.clientWidth)
+    const observer = new ResizeObserver(measure)
+    observer.observe(element)
+    measure()
+    return () => observer.disconnect()
+  }, [])
   const shape = (run.steps ?? []).map((step) => `${step.name}<${step.needs?.join(',')}`).join(';')
   // biome-ignore lint/correctness/useExhaustiveDependencies: the layout depends on the graph's shape, not on step states
-  const { nodes, edges, size } = useMemo(() => layout(run), [shape])
-  return (
-    <nav className="run-graph" aria-label="Step dependency graph">
-      <div style={{ width: size.width, height: size.height }}>
-        <svg width={size.width} height={size.height} aria-hidden>
-          {edges.map((d) => (
-            <path key={d} d={d} />
-          ))}
-        </svg>
-        {nodes.map(({ name, x, y }) => (
+  const layout = useMemo(() => (available > 0 ? layOut(needsOf(run), available) : undefined), [shape, available])
+  const drawing = layout && (
+    <div className="run-drawing" style={{ width: layout.width, height: layout.height }}>
+      <svg width={layout.width} height={layout.height} aria-hidden>
+        <marker id="run-arrow" markerWidth="5" markerHeight="6" refX="5" refY="3">
+          <polygon points="0,0 5,3 0,6" />
+        </marker>
+        {layout.edges.map((d) => (
+          <path key={d} d={d} markerEnd="url(#run-arrow)" />
+        ))}
+      </svg>
+      {layout.nodes.map(({ name, x, y, width }) => {
+        const state = run.steps?.find((step) => step.name === name)?.state
+        return (
           <button
             className="run-node"
             key={name}
             type="button"
+            data-state={state}
             aria-pressed={selected === name}
             onClick={() => onSelect(selected === name ? '' : name)}
-            style={{ left: x - width / 2, top: y - height / 2, width, height }}
+            style={{ left: x, top: y, width, height: nodeHeight }}
           >
-            <StateMark state={run.steps?.find((step) => step.name === name)?.state} />
+            <StateMark state={state} />
             <MiddleEllipsis text={name} />
           </button>
-        ))}
-      </div>
+        )
+      })}
+    </div>
+  )
+  return (
+    <nav ref={frame} className="run-graph" aria-label="Step dependency graph">
+      {layout && layout.height > maxOpenHeight ? (
+        <details>
+          <summary>Graph of {layout.nodes.length} steps</summary>
+          {drawing}
+        </details>
+      ) : (
+        drawing
+      )}
     </nav>
   )
-}
-
-function layout(run: Run) {
-  const graph = new dagre.graphlib.Graph()
-  graph.setGraph({ rankdir: 'LR', nodesep: 8, ranksep: 36, marginx: 1, marginy: 1 })
-  graph.setDefaultEdgeLabel(() => ({}))
-  const steps = run.steps ?? []
-  for (const step of steps) graph.setNode(step.name ?? '', { width, height })
-  for (const [name, needs] of needsOf(run)) for (const need of needs) graph.setEdge(need, name)
-  dagre.layout(graph)
-  const { width: all = 0, height: high = 0 } = graph.graph()
-  return {
-    size: { width: all, height: high },
-    nodes: graph.nodes().map((name) => ({ name, x: graph.node(name).x, y: graph.node(name).y })),
-    edges: graph.edges().map((edge) => {
-      const [from, to] = [graph.node(edge.v), graph.node(edge.w)]
-      const [x1, x2] = [from.x + width / 2, to.x - width / 2]
-      const bend = (x2 - x1) / 2
-      return `M${x1} ${from.y}C${x1 + bend} ${from.y} ${x2 - bend} ${to.y} ${x2} ${to.y}`
-    }),
-  }
 }

@@ -1,6 +1,7 @@
-import { useLocation } from 'wouter'
+import { Link, useLocation } from 'wouter'
 import { usePost } from '../../api'
 import { Button, Duration, Menu, Notice, StateMark, Time, useShortcuts } from '../../ui'
+import { wallClock } from '../../ui/wallclock'
 import { useAdvice } from './advice'
 import { type Explanation, hasEnded, type Run } from './types'
 
@@ -14,10 +15,36 @@ export function Header({ run }: { run: Run }) {
       <span className="run-notes">
         {run.pruned && <span>pruned {run.pruned}</span>}
         {run.user && <span>{run.user}</span>}
+        {run.team && run.team !== 'default' && <span>team {run.team}</span>}
         <Time at={run.submitted_at} />
         {(run.started_at || !run.ended_at) && <Duration from={run.started_at ?? run.submitted_at} to={run.ended_at} />}
       </span>
     </span>
+  )
+}
+
+/** LogicalDate shows the time and the data interval that a run is for, unless that is merely the time of its submission. */
+export function LogicalDate({ run }: { run: Run }) {
+  const { time, interval_start: start, interval_end: end, zone, backfill } = run.logical_time ?? {}
+  if (!time) return null
+  const isChosen = !run.parent && Math.abs(Date.parse(time) - Date.parse(run.submitted_at ?? '')) > 60_000
+  if (!run.schedule && start === end && !isChosen) return null
+  return (
+    <p className="run-labels run-date">
+      <span>
+        Logical date <strong>{wallClock(time)}</strong> {zone}
+      </span>
+      {start !== end && (
+        <span>
+          Data from {wallClock(start)} to {wallClock(end)}
+        </span>
+      )}
+      {run.schedule && (
+        <span>
+          {backfill ? 'Backfill of schedule' : 'Schedule'} <Link href={`/schedules/${run.schedule}`}>{run.schedule}</Link>
+        </span>
+      )}
+    </p>
   )
 }
 

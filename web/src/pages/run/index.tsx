@@ -1,17 +1,19 @@
-// The page of one run: a status panel, the steps, and tabs for logs, metrics, parameters and outputs.
+// The page of one run: a status panel, the steps, and tabs for the result, logs, metrics, parameters and outputs.
 import { useQueryClient } from '@tanstack/react-query'
 import { lazy, Suspense, useEffect, useState } from 'react'
-import { useParams } from 'wouter'
+import { useParams, useSearchParams } from 'wouter'
 import { useGet } from '../../api'
+import { useCurves } from '../../chart'
 import { Empty, Notice, Page, QueryView, Skeleton, useParameter, useShortcuts } from '../../ui'
 import { PendingApprovals } from '../approvals/pending'
 import { hasBranches } from './dependencies'
 import { Files, type FilesProps } from './files'
 import { ForkOrigin } from './fork'
-import { Header, useActions } from './header'
+import { Header, LogicalDate, useActions } from './header'
 import { InspectionResult } from './inspection'
 import { EditLabels, Labels } from './labels'
 import { Log } from './log'
+import { hasResult, isSearch, openingTab, pointsIntoLog } from './opening'
 import { RerunDialog } from './rerun'
 import { Settings } from './settings'
 import { RunStatus } from './status'
@@ -21,6 +23,7 @@ import { hasEnded, type Run } from './types'
 import './run.css'
 
 const Graph = lazy(() => import('./graph'))
+const Result = lazy(() => import('./result'))
 const Evaluation = lazy(() => import('./evaluation'))
 const Resources = lazy(() => import('./resources'))
 const Profile = lazy(() => import('./profile'))
@@ -48,6 +51,33 @@ export default function RunPage() {
 /** isBuiltIn reports whether the metrics of a step, or of the run if step is empty, come from the train operator. */
 const isBuiltIn = (run: Run, step: string) => Boolean(run.steps?.some((item) => item.operator === 'train' && (!step || item.name === step)))
 
+/** useView returns the open tab and the selected step. The tab is empty until it is known whether the run has a result. */
+function useView(run: Run) {
+  const [query, setQuery] = useSearchParams()
+  const [chosen, setTab] = useParameter('tab')
+  const mayHaveResult = !run.logged?.alone && !run.fork?.inspects
+  const hasSteps = Boolean(run.steps?.some(hasResult))
+  // Only the curves tell whether a command has logged metrics.
+  const curves = useCurves({ runs: mayHaveResult && !hasSteps && run.state === 'succeeded' ? [String(run.number)] : [] })
+  const showsResult = mayHaveResult && (hasSteps || Boolean(curves.data?.runs?.[0]?.curves?.length) || chosen === 'result')
+  const step = query.get('step') ?? ''
+  // The log stays open when its search or selection is cleared.
+  const [readsLog, setReadsLog] = useState(false)
+  if (!readsLog && !run.logged?.alone && pointsIntoLog(query, location.hash)) setReadsLog(true)
+  const tab = chosen || (readsLog ? 'log' : curves.isLoading ? '' : openingTab(run, showsResult, step))
+  const setStep = (name: string) => {
+    const next = new URLSearchParams(query)
+    if (name) next.set('step', name)
+    else next.delete('step')
+    // A step opens on its logs, unless it has something for the results or curves that the user is looking at.
+    const stays = (tab === 'result' || tab === 'metrics') && run.steps?.some((item) => item.name === name && hasResult(item))
+    if (stays) next.set('tab', tab)
+    else if (tab === 'result') next.delete('tab')
+    setQuery(next, { replace: true })
+  }
+  return { tab, setTab, step, setStep, showsResult }
+}
+
 function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged']; total: number }) {
   const logged = Boolean(run.logged?.alone) // A run logged by an external program has no steps or processes.
   const number = String(run.number)
@@ -61,13 +91,8 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
     if (explainedState !== run.state)
       void client.invalidateQueries({ predicate: ({ queryKey }) => String(queryKey[0]).startsWith('/runs/{run}') })
   }, [explainedState, run.state, client])
-  const searches = (run.steps ?? []).filter((item) => item.children?.best)
-  const isBranch = Boolean(run.fork && !run.fork.inspects) && run.state !== 'failed'
-  const [tab, setTab] = useParameter(
-    'tab',
-    logged || isBranch ? 'metrics' : searches.length > 0 && run.state !== 'failed' ? 'trials' : 'log',
-  )
-  const [step, setStep] = useParameter('step')
+  const searches = (run.steps ?? []).filter(isSearch)
+  const { tab, setTab, step, setStep, showsResult } = useView(run)
   const evaluations = (run.steps ?? []).filter((item) => item.operator === 'evaluate' && (!step || item.name === step))
   const jobs = (run.steps ?? []).filter(
     (item) => ['train', 'replicate'].includes(item.operator ?? '') && item.started_at && !item.reused_from && !item.children,
@@ -87,6 +112,7 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
   })
   return (
     <Page title={`${run.workflow} ${run.logged?.name ?? ''} ${number}`} head={<Header run={run} />} actions={actions}>
+      <LogicalDate run={run} />
       <Labels run={run} />
       {run.fork && <ForkOrigin run={run} />}
       {problem}
@@ -106,6 +132,19 @@ function RunDetails({ run, files, total }: { run: Run; files: FilesProps['logged
           open={tab}
           onOpen={setTab}
           tabs={[
+            ...(showsResult
+              ? [
+                  {
+                    key: 'result',
+                    name: 'Result',
+                    body: () => (
+                      <Suspense fallback={<Skeleton rows={8} />}>
+                        <Result run={run} step={step} />
+                      </Suspense>
+                    ),
+                  },
+                ]
+              : []),
             ...(searches.length === 0
               ? []
               : [

@@ -1,6 +1,6 @@
 // A Gantt chart of a run's steps, which shows their order, duration and result on one time axis.
 
-import { useEffect, useState } from 'react'
+import { type CSSProperties, useEffect, useState } from 'react'
 import { Link } from 'wouter'
 import { formatDuration, formatNumber, MiddleEllipsis, StateMark, stateLabel } from '../../ui'
 import { Axis, type Span } from './axis'
@@ -24,8 +24,9 @@ export function Steps({ run, times, fetchedAt, selected, onSelect }: StepsProps)
   const order = new Map(times?.steps?.map((step, i) => [step.step, i]))
   const last = order.size
   const steps = [...(run.steps ?? [])].sort((a, b) => (order.get(a.name) ?? last) - (order.get(b.name) ?? last))
+  const longestName = Math.max(0, ...steps.map(({ name = '' }) => name.length))
   return (
-    <section className="run-steps" aria-label="Steps">
+    <section className="run-steps" aria-label="Steps" style={{ '--name': `min(${Math.max(8, longestName)}ch, 50%)` } as CSSProperties}>
       <ul>
         {steps.map((step) => {
           const timing = times?.steps?.find((item) => item.step === step.name)
@@ -225,7 +226,7 @@ function LargeItem({ step, item, best }: { step: Step; item: Item; best?: Item }
 }
 
 /** bestOf returns the child run that a sweep selected: the best of its last round, or the first of them in a tie. */
-function bestOf(children: Step['children']) {
+export function bestOf(children: Step['children']) {
   const { list = [], score = '', best } = children ?? {}
   if (!best) return undefined
   const last = Math.max(0, ...list.map((child) => child.round ?? 0))
@@ -239,7 +240,7 @@ function score(value: unknown): string {
 }
 
 /** formatLoopValue formats a child run's JSON loop value: "rate=0.1, units=64". */
-function formatLoopValue(json = ''): string {
+export function formatLoopValue(json = ''): string {
   if (!json) return ''
   const value: unknown = JSON.parse(json)
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return typeof value === 'string' ? value : json

@@ -1,4 +1,5 @@
 import { type KeyboardEvent, type ReactNode, useRef } from 'react'
+import { Skeleton } from '../../ui'
 
 export interface Tab {
   key: string
@@ -7,6 +8,7 @@ export interface Tab {
   body: (active: boolean) => ReactNode
 }
 
+/** Tabs shows a placeholder while open is empty. */
 export function Tabs({ tabs, open, onOpen }: { tabs: Tab[]; open: string; onOpen: (key: string) => void }) {
   const seen = useRef(new Set<string>())
   seen.current.add(open)
@@ -37,6 +39,7 @@ export function Tabs({ tabs, open, onOpen }: { tabs: Tab[]; open: string; onOpen
           </button>
         ))}
       </div>
+      {!open && <Skeleton rows={8} />}
       {tabs.map(({ key, body }) => (
         <div key={key} role="tabpanel" id={`panel-${key}`} aria-labelledby={`tab-${key}`} hidden={key !== open}>
           {seen.current.has(key) && body(key === open)}

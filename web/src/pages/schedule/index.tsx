@@ -1,15 +1,13 @@
 import { Link, useParams } from 'wouter'
 import { type Schemas, useGet } from '../../api'
 import { Button, type DataColumn, DataTable, Duration, Empty, Notice, Page, QueryView, StateMark, stateLabel, useParameter } from '../../ui'
+import { wallClock } from '../../ui/wallclock'
 import { BackfillButton, BackfillProgress } from './backfill'
 import './schedule.css'
 
 type Interval = Schemas['Interval']
 
 const pageSize = 50
-
-/** wallClock formats an RFC 3339 time as it is written, in the schedule's zone instead of the browser's. */
-const wallClock = (time = '') => time.slice(0, time.slice(17, 19) === '00' ? 16 : 19).replace('T', ' ')
 
 function summarize(schedule: Schemas['Schedule'] | undefined, intervals: Interval[]): string {
   if (!schedule) return ''

@@ -14,6 +14,12 @@ export function letterOf(process: number): string {
   return (process >= 26 ? letterOf(Math.floor(process / 26) - 1) : '') + String.fromCharCode(65 + (process % 26))
 }
 
+/** withoutPreamble shortens a record of Weir's own processes to its message. A search shows the whole line, which it matches. */
+function withoutPreamble(text: string): string {
+  const [whole, level, quoted, bare] = /^time=\S+Z level=([A-Z]+) msg=(?:"([^"\\]*)"|([^\s"]+))/.exec(text) ?? []
+  return whole ? `${level === 'INFO' ? '' : `${level} `}${quoted ?? bare} ${text.slice(whole.length)}` : text
+}
+
 export interface LogLineProps {
   line?: Line
   /** The timestamp of the previous line. */
@@ -65,7 +71,7 @@ export const LogLine = memo(function LogLine(props: LogLineProps) {
           {letterOf(line.process ?? 0)}
         </button>
       )}
-      <span className="log-text">{renderLine(line.text ?? '', search)}</span>
+      <span className="log-text">{renderLine(search ? (line.text ?? '') : withoutPreamble(line.text ?? ''), search)}</span>
       {line.time && (
         <span className="log-time" aria-hidden>
           {milliseconds(line.time)}
