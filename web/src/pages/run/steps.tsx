@@ -157,7 +157,7 @@ function Idle({ step }: { step: Step }) {
     ? `cached from run ${step.reused_from.split('/')[0]}`
     : step.state === 'waiting' && step.needs?.length
       ? `waiting for ${step.needs.join(', ')}`
-      : step.reason || stateLabel(step.state ?? '')
+      : (step.state !== 'skipped' && step.reason) || stateLabel(step.state ?? '')
   return <span className="run-idle faint">{label}</span>
 }
 
