@@ -1,3 +1,5 @@
+import { formatNumber } from '../ui/numbers'
+
 import type { Paint } from './paint'
 
 /** Series is one curve of a chart. Its arrays have equal lengths, and x is ascending. */
@@ -133,8 +135,6 @@ export function digitsFor(range: number): number {
 
 /** formatValue formats a value with enough digits to distinguish it within a range of the given size. */
 export function formatValue(value: number, range: number): string {
-  if (!Number.isFinite(value)) return String(value)
-  if (value !== 0 && (Math.abs(value) < 1e-4 || Math.abs(value) >= 1e9)) return value.toExponential(2)
-  const digits = digitsFor(range)
-  return value.toLocaleString('en-US', { minimumFractionDigits: digits, maximumFractionDigits: digits })
+  const needed = digitsFor(range) + Math.floor(Math.log10(Math.abs(value))) + 1
+  return formatNumber(value, Number.isFinite(needed) && range > 0 ? Math.min(8, Math.max(4, needed)) : undefined)
 }

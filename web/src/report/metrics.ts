@@ -65,7 +65,7 @@ export const formatMetric = (value: number | undefined): string => (value === un
 export function formatLike(value: number, other: number): string {
   const size = Math.abs(other)
   if (size >= 1e15 || (size > 0 && size < 1e-3)) return value.toExponential(2)
-  const digits = size < 10 ? 4 : size < 1000 ? 2 : 0
+  const digits = size > 0 && size < 0.1 ? 3 - Math.floor(Math.log10(size)) : size < 10 ? 4 : size < 1000 ? 2 : 0
   return (Number(value.toFixed(digits)) || 0).toLocaleString('en-US', { minimumFractionDigits: digits, maximumFractionDigits: digits })
 }
 

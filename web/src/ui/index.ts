@@ -27,6 +27,7 @@ export { useCoarsePointer, useNarrow } from './media'
 export { Menu, type MenuItem } from './menu'
 export { parameterName } from './names'
 export { Empty, Notice, QueryView, Skeleton } from './notice'
+export { formatNumber, formatPercent, formatterFor } from './numbers'
 export { Page, Sentence } from './page'
 export { useParameter } from './parameter'
 export { activeShortcuts, type Shortcuts, useShortcuts } from './shortcuts'
@@ -38,8 +39,6 @@ export {
   Figure,
   formatBytes,
   formatDuration,
-  formatNumber,
-  formatPercent,
   formatTime,
   Share,
   Time,

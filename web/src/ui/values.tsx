@@ -1,4 +1,5 @@
 import { useEffect, useState } from 'react'
+import { formatNumber, formatPercent } from './numbers'
 
 /** formatDuration formats a duration with at most two units: "3 min 20 s". */
 export function formatDuration(milliseconds: number): string {
@@ -48,15 +49,6 @@ export function Time({ at }: { at?: string }) {
   )
 }
 
-/** formatNumber formats a number with thousands separators and four significant digits, keeping all integer digits. */
-export function formatNumber(value: number): string {
-  if (!Number.isFinite(value)) return String(value)
-  const size = Math.abs(value)
-  if (size !== 0 && (size < 1e-4 || size >= 1e15)) return value.toExponential(2)
-  if (Number.isInteger(value)) return value.toLocaleString('en-US')
-  return value.toLocaleString('en-US', { maximumSignificantDigits: Math.max(4, Math.ceil(Math.log10(size))) })
-}
-
 export function Figure({ value }: { value?: number }) {
   if (value === undefined) return null
   return <span title={String(value)}>{formatNumber(value)}</span>
@@ -73,11 +65,6 @@ export function formatBytes(value: number): string {
 export function Bytes({ value }: { value?: number }) {
   if (value === undefined) return null
   return <span title={`${value} bytes`}>{formatBytes(value)}</span>
-}
-
-/** formatPercent formats a fraction as a percentage: "12.5%". */
-export function formatPercent(value: number): string {
-  return `${formatNumber(Math.round(value * 1000) / 10)}%`
 }
 
 export function Share({ value }: { value?: number }) {

@@ -1,6 +1,5 @@
 import { useMemo } from 'react'
-import { type Column, parameterName, StateMark, Table } from '../../ui'
-import { formatterFor } from './format'
+import { type Column, formatterFor, parameterName, StateMark, Table } from '../../ui'
 import { type Comparison, informativeMetrics, informativeSettings, lastPart, valueOfMetric } from './order'
 
 /** The number of metric columns in addition to the ranking metric. */

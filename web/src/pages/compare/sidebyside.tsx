@@ -1,7 +1,6 @@
 import { Link } from 'wouter'
 import { assignPaints, Swatch } from '../../chart'
-import { parameterName, StateMark } from '../../ui'
-import { formatterFor } from './format'
+import { formatterFor, parameterName, StateMark } from '../../ui'
 import { type Comparison, informativeMetrics, type Setting, valueOfMetric } from './order'
 
 /** SideBySide is a table with one column per run. It lists the parameters, input data and metrics that differ. */

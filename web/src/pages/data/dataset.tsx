@@ -24,7 +24,7 @@ const isTime = (c: DataColumn) => c.type === 'date' || c.type === 'time'
 
 /** formatBound formats a histogram bin boundary as a date or a number. */
 function formatBound(c: DataColumn, value: number): string {
-  return isTime(c) ? new Date(value * 1000).toISOString().slice(0, 10) : formatNumber(Number(value.toPrecision(4)))
+  return isTime(c) ? new Date(value * 1000).toISOString().slice(0, 10) : formatNumber(value)
 }
 
 /** Distribution shows a histogram for numeric and time columns, and the most frequent values for other columns. */

@@ -142,7 +142,7 @@ function Form({ name, signature, onNext }: { name: string; signature: Signature;
 function Field({ input, value, onChange }: { input: Input; value: unknown; onChange: (value: unknown) => void }) {
   const name = input.name ?? ''
   const structured = typeof value === 'object' && value !== null
-  const rounded = (value: unknown, digits: number) => formatNumber(Number(Number(value).toPrecision(digits)))
+  const rounded = (value: unknown, digits: number) => formatNumber(Number(value), digits)
   const hint = input.deviation
     ? `Training mean ± standard deviation: ${rounded(input.mean, 3)} ± ${rounded(input.deviation, 2)}`
     : input.kind
@@ -183,7 +183,7 @@ const topClasses = (classes: Schemas['ClassProbability'][] = []) =>
 
 /** Contributions shows the SHAP values of a prediction. */
 function Contributions({ explanation }: { explanation: Schemas['PredictionExplanation'] }) {
-  const format = (value: number) => formatNumber(Number(value.toPrecision(3)))
+  const format = (value: number) => formatNumber(value)
   const rows = (explanation.contributions ?? []).map(({ column = '', value }) => ({ name: column, value: Number(value ?? 0) }))
   const bias = Number(explanation.bias ?? 0)
   return (
@@ -207,7 +207,7 @@ function Result({ response, truth, label }: { response: PredictResponse; truth?:
   const p = response.predictions?.[0]
   if (!p) return null
   const value = p.value === undefined || p.value === null ? undefined : Number(p.value)
-  const prediction = value !== undefined ? formatNumber(Number(value.toPrecision(5))) : p.label
+  const prediction = value !== undefined ? formatNumber(value, 5) : p.label
   const isCorrect = value === undefined && truth ? truth.trim() === p.label : undefined
   return (
     <div className="models-prediction" aria-live="polite">

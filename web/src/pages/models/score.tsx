@@ -13,7 +13,7 @@ export const lastPart = (metric = ''): string => metric.slice(metric.lastIndexOf
 export function Score({ version, before, head }: { version: Version; before?: Version; head?: string }) {
   if (!version.metric) return null
   const score = Number(version.score)
-  const text = formatNumber(Number(score.toPrecision(4)))
+  const text = formatNumber(score)
   let change = ''
   const comparable = before?.metric === version.metric && !version.direction_unknown && Number.isFinite(score - Number(before?.score))
   if (comparable && Number(before?.score) !== score)

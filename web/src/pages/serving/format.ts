@@ -4,8 +4,8 @@ import { formatNumber } from '../../ui'
 /** toNumber converts an API float, which may be absent or a string such as "NaN". */
 export const toNumber = (value?: number | string): number => Number(value ?? 0)
 
-/** rounded formats a value with three significant digits. */
-export const rounded = (value: number): string => formatNumber(Number(value.toPrecision(3)))
+/** rounded formats a noisy measurement, such as a rate or a latency. */
+export const rounded = (value: number): string => formatNumber(value, 3)
 
 export const perSecond = (value: number): string => (value > 0 ? rounded(value) : '0')
 

@@ -119,7 +119,7 @@ function Interval({ comparison: c }: { comparison: Comparison }) {
   const reach = 1.15 * Math.max(Math.abs(low), Math.abs(high), margin, 1e-9)
   const x = (value: number) => `${50 + (50 * value) / reach}%`
   const [left, right] = c.lower_is_better ? ['better', 'worse'] : ['worse', 'better']
-  const signed = (value: number) => `${value > 0 ? '+' : ''}${formatNumber(Number(value.toPrecision(2)))}`
+  const signed = (value: number) => `${value > 0 ? '+' : ''}${formatNumber(value, 2)}`
   return (
     <figure className="serving-interval">
       <figcaption>
