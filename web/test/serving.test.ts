@@ -138,8 +138,37 @@ test('feedback appears as the live accuracy of a version', async ({ page, reques
   await expect(await request.post(`${gateway}/v1/models/fruit:predict`, { data: { id: 'basket', instances } })).toBeOK()
   await expect(await request.post(`${gateway}/v2/models/fruit/feedback`, { data: { id: 'basket', labels: ['apple', 'plum'] } })).toBeOK()
   await expect(live.getByRole('row', { name: /^version 1 2 50(\.0)?%/i })).toBeVisible()
-  await live.getByLabel('Class').selectOption('plum')
+  await expect(live.getByRole('row', { name: 'plum version 1 1 – 0%' })).toBeVisible()
+  await expect(live).toContainText('too short a time to show a trend')
+  await expect(live.getByRole('slider')).toHaveCount(0)
+
+  // An hour of labels is a trend. The test cannot wait for it, so it repeats the period.
+  await page.route('**/deployments/fruit/summary', async (route) => {
+    const json = await (await route.fetch()).json()
+    for (const v of json.feedback.versions) v.history = [3600, 1800, 0].map((age) => ({ ...v.history[0], start: v.history[0].start - age }))
+    await route.fulfill({ json })
+  })
+  await live.getByLabel('Class', { exact: true }).selectOption('plum')
   await expect(live).toContainText('Recall of plum')
+  await page.unrouteAll({ behavior: 'ignoreErrors' })
+})
+
+test('drift leads the list and the page of a deployment, and is shown by column', async ({ page, checkPage }) => {
+  await weir('deploy', 'fruit@1', '--name', 'scales')
+  const heavy = table().replace(/^\d+/gm, (weight) => String(Number(weight) + 500))
+  await weir('predict', 'scales', '--file', write('heavy.csv', heavy))
+  await page.goto('/serving')
+  const attention = page.getByRole('region', { name: 'Needs attention' })
+  await expect(attention).toContainText('Drift detected in weight')
+  await expect(page.getByRole('table', { name: 'Deployments' }).getByRole('row').nth(1)).toContainText(/scales.*1 input/)
+  await checkPage('serving-drift')
+  await attention.getByRole('link', { name: 'scales' }).click()
+  const columns = page.getByRole('table', { name: 'Drift by column' })
+  await expect(columns.getByRole('row', { name: /^weight Drift \d.*in 100% of records/ })).toBeVisible()
+  await expect(columns.getByRole('row', { name: /^colour No drift/ })).toBeVisible()
+  await expect(page.getByRole('slider', { name: /^Throughput/ })).toBeVisible()
+  await expect(page.getByRole('slider')).toHaveCount(2) // no errors, and no trend of drift yet
+  await checkPage('deployment-drift')
 })
 
 test('the queue shows why a step is waiting', async ({ page, checkPage }) => {

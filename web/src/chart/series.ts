@@ -1,5 +1,4 @@
 import { formatNumber } from '../ui/numbers'
-
 import type { Paint } from './paint'
 
 /** Series is one curve of a chart. Its arrays have equal lengths, and x is ascending. */
@@ -135,6 +134,8 @@ export function digitsFor(range: number): number {
 
 /** formatValue formats a value with enough digits to distinguish it within a range of the given size. */
 export function formatValue(value: number, range: number): string {
-  const needed = digitsFor(range) + Math.floor(Math.log10(Math.abs(value))) + 1
-  return formatNumber(value, Number.isFinite(needed) && range > 0 ? Math.min(8, Math.max(4, needed)) : undefined)
+  const [size, digits] = [Math.abs(value), digitsFor(range)]
+  const losesDigits = size !== 0 && (size < 1e-4 || size < 10 ** (2 - digits))
+  if (!Number.isFinite(value) || losesDigits || size >= 1e15) return formatNumber(value)
+  return value.toLocaleString('en-US', { minimumFractionDigits: digits, maximumFractionDigits: digits })
 }

@@ -4,10 +4,11 @@ const shapes: Record<string, string> = {
   running: 'M8 3.5a4.5 4.5 0 1 0 0 9a4.5 4.5 0 1 0 0-9',
   succeeded: 'M3.5 8.5l3 3l6-7',
   failed: 'M4 4l8 8M12 4l-8 8',
+  warning: 'M8 2.5l6 10.5h-12zM8 6.75v2.25M8 11v.01',
   cancelled: 'M8 3.5a4.5 4.5 0 1 0 0 9a4.5 4.5 0 1 0 0-9M5 11l6-6',
 }
 
-// Maps the other API states to the five shapes.
+// Maps the other API states to the shapes.
 const kinds: Record<string, string> = {
   pending: 'waiting',
   queued: 'waiting',
@@ -29,7 +30,7 @@ export function stateLabel(state: string): string {
   return state.replaceAll('_', ' ')
 }
 
-/** StateMark is the icon for a state. The shape identifies the state; only running and failed also have a color. */
+/** StateMark is the icon for a state. The shape identifies the state; only running, warning and failed also have a color. */
 export function StateMark({ state = 'waiting', title }: { state?: string; title?: string }) {
   const kind = shapes[state] ? state : (kinds[state] ?? 'waiting')
   const label = title ?? stateLabel(state)

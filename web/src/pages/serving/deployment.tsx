@@ -1,12 +1,15 @@
 import { useState } from 'react'
 import { Link } from 'wouter'
 import { type Schemas, useGet } from '../../api'
-import { Button, type Column, Command, formatPercent, Menu, Notice, Page, QueryView, Table, Time } from '../../ui'
+import { Button, Command, type DataColumn, DataTable, formatPercent, Menu, Page, QueryView, Time } from '../../ui'
 import { ActionButton } from './action'
+import { Attention } from './attention'
 import { DeployDialog } from './deploy'
 import { RemoveDialog, ScaleDialog } from './dialogs'
 import { Drift } from './drift'
 import { Feedback } from './feedback'
+import { Figures } from './figures'
+import { findingsOf } from './findings'
 import { eventName, toNumber } from './format'
 import { Labels } from './labels'
 import { TrafficCharts } from './traffic'
@@ -19,6 +22,7 @@ type Note = Schemas['DeploymentNote']
 export function Deployment({ name }: { name: string }) {
   const query = useGet('/deployments/{name}/summary', { name }, { pollMs: 2000 })
   const signature = useGet('/models/{model}/signature', { model: name })
+  const records = useGet('/deployments/{name}/records', { name }, { pollMs: 15_000 })
   const [open, setOpen] = useState<'deploy' | 'scale' | 'remove'>()
   const d = query.data?.deployment
   const notes = d?.notes ?? []
@@ -50,7 +54,8 @@ export function Deployment({ name }: { name: string }) {
       <QueryView query={query}>
         {(summary) => (
           <>
-            <Rejections versions={summary.versions ?? []} />
+            <Attention findings={findingsOf(summary, records.data)} />
+            <Figures summary={summary} records={records.data} />
             {d?.shards ? <p className="faint">Each replica divides the embedding table among {d.shards} shards.</p> : null}
             <Rollout summary={summary} />
             {before && (
@@ -62,19 +67,13 @@ export function Deployment({ name }: { name: string }) {
                 command={`weir deployment rollback ${name}`}
               />
             )}
+            <Drift name={name} query={records} muted={d?.settings?.drift?.mute ?? []} />
             <TrafficCharts name={name} command={signature.data?.curl} notes={notes} />
             <Feedback name={name} model={d?.model} feedback={summary.feedback} />
             <Labels name={name} status={summary.labels} />
-            <Drift name={name} />
             <section aria-label="History">
               <h2>History</h2>
-              <Table
-                name="History"
-                rows={notes.toReversed()}
-                columns={columns}
-                rowKey={(note) => `${note.time} ${note.what} ${note.version}`}
-                keyboard={false}
-              />
+              <DataTable name="History" rows={notes.toReversed()} columns={columns} />
             </section>
             <section aria-label="Endpoints">
               <h2>Endpoints</h2>
@@ -106,36 +105,16 @@ export function Deployment({ name }: { name: string }) {
   )
 }
 
-/** Rejections reports the recent 4xx responses of each version, with the most frequent error. */
-function Rejections({ versions }: { versions: Schemas['VersionFigures'][] }) {
-  return versions.map(
-    (v) =>
-      v.top_rejection && (
-        <Notice key={`${v.version} ${v.shadow}`}>
-          Version {v.version} rejected {formatPercent(toNumber(v.rejected))} of its recent requests as invalid. Most frequent error:{' '}
-          <code>
-            {v.top_rejection.status} {v.top_rejection.message}
-          </code>
-        </Notice>
-      ),
-  )
-}
-
 const plural = (n: number, singular: string, pluralForm: string) => (n === 1 ? `1 ${singular}` : `${n} ${pluralForm}`)
 
 const detailsOf = (note: Note) => note.text?.replace(/^promoted\b/, 'promoted from candidate')
 
-const columns: Column<Note>[] = [
-  { key: 'time', head: 'Time', width: '100px', cell: (note) => <Time at={note.time} /> },
-  { key: 'version', head: 'Version', width: '56px', align: 'right', cell: (note) => note.version },
-  { key: 'what', head: 'Event', width: '104px', cell: (note) => eventName(note.what) },
-  {
-    key: 'by',
-    head: 'Initiated by',
-    width: '96px',
-    cell: (note) => (note.run ? <Link href={`/runs/${note.run}`}>run {note.run}</Link> : note.user || '–'),
-  },
-  { key: 'text', head: 'Details', width: 'minmax(80px, 1fr)', cell: (note) => <span title={detailsOf(note)}>{detailsOf(note)}</span> },
+const columns: DataColumn<Note>[] = [
+  { head: 'Time', cell: (note) => <Time at={note.time} /> },
+  { head: 'Version', align: 'right', cell: (note) => note.version },
+  { head: 'Event', cell: (note) => eventName(note.what) },
+  { head: 'Initiated by', cell: (note) => (note.run ? <Link href={`/runs/${note.run}`}>run {note.run}</Link> : note.user || '–') },
+  { head: 'Details', cell: detailsOf },
 ]
 
 /** Returns the URLs at which clients reach a deployment's gateways. */

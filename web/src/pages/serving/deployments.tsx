@@ -1,28 +1,62 @@
-import { useQueryClient } from '@tanstack/react-query'
+import { useQueries, useQueryClient } from '@tanstack/react-query'
 import { useDeferredValue } from 'react'
 import { Link } from 'wouter'
-import { prefetch, type Schemas, useGet } from '../../api'
+import { get, prefetch, type Schemas, useGet } from '../../api'
 import { Button, type Column, Empty, formatPercent, Page, QueryView, StateMark, Table, useParameter } from '../../ui'
-import { milliseconds, perSecond, toNumber } from './format'
+import { Attention } from './attention'
+import { rateOf, worstOf } from './figures'
+import { driftLabel, type Finding, findingsOf, type Records } from './findings'
+import { milliseconds, perSecond } from './format'
 import './serving.css'
 import { stateOf } from './state'
 
 type DeploymentSummary = Schemas['ShowDeploymentResponse']
 
-const rateOf = (d: DeploymentSummary) =>
-  (d.versions ?? []).filter((v) => !v.shadow).reduce((sum, v) => sum + toNumber(v.requests_per_second), 0)
-const worstOf = (d: DeploymentSummary, field: 'failed' | 'rejected' | 'p99_seconds') =>
-  Math.max(0, ...(d.versions ?? []).map((v) => toNumber(v[field])))
+interface Row extends DeploymentSummary {
+  records?: Records
+  findings: Finding[]
+}
 
-const columns: Column<DeploymentSummary>[] = [
-  { key: 'state', head: '', width: '16px', cell: (d) => <StateMark state={stateOf(d)} title={stateTitles[stateOf(d)]} /> },
+/** In a longer list, only the deployments with traffic are checked for drift, because each check is a request to a gateway. */
+const maxIdleChecked = 20
+const maxFindings = 8
+
+/** statusOf returns a deployment's summary without its name, or the traffic split of its rollout. */
+function statusOf({ summary = '', deployment, trial, versions: [current, candidate] = [] }: Row): string {
+  if (trial && candidate) {
+    const share = formatPercent(Number(candidate.share ?? 0))
+    return `Version ${current?.version}; ${share} ${candidate.shadow ? 'mirrored to' : 'to'} version ${candidate.version}.`
+  }
+  const prefix = `${deployment?.name} is `
+  return summary.startsWith(prefix) ? summary.charAt(prefix.length).toUpperCase() + summary.slice(prefix.length + 1) : summary
+}
+
+function Mark({ row }: { row: Row }) {
+  const state = row.findings[0]?.state ?? stateOf(row)
+  return <StateMark state={state} title={row.findings[0]?.text ?? stateTitles[state]} />
+}
+
+const columns: Column<Row>[] = [
+  { key: 'state', head: '', width: '16px', cell: (d) => <Mark row={d} /> },
   {
     key: 'name',
     head: 'Name',
-    width: 'minmax(90px, 1fr)',
+    width: 'minmax(110px, 1fr)',
     cell: (d) => <Link href={`/serving/${encodeURIComponent(d.deployment?.name ?? '')}`}>{d.deployment?.name}</Link>,
   },
-  { key: 'how', narrow: 2, head: 'Status', width: 'minmax(120px, 5fr)', cell: (d) => <span title={d.summary}>{d.summary}</span> },
+  { key: 'how', narrow: 2, head: 'Status', width: 'minmax(120px, 4fr)', cell: (d) => <span title={d.summary}>{statusOf(d)}</span> },
+  {
+    key: 'drift',
+    narrow: 2,
+    head: 'Drift',
+    width: '104px',
+    cell: ({ records }) =>
+      records && (
+        <span className="serving-status" data-drift={records.drift === 'drift'}>
+          {driftLabel(records)}
+        </span>
+      ),
+  },
   { key: 'rate', narrow: 1, head: 'Requests/s', align: 'right', width: '76px', cell: (d) => perSecond(rateOf(d)) },
   {
     key: 'failed',
@@ -30,7 +64,7 @@ const columns: Column<DeploymentSummary>[] = [
     head: 'Errors',
     align: 'right',
     width: '56px',
-    cell: (d) => (rateOf(d) > 0 ? formatPercent(worstOf(d, 'failed')) : ''),
+    cell: (d) => (rateOf(d) > 0 ? formatPercent(worstOf(d, 'failed', 'refused')) : ''),
   },
   {
     key: 'rejected',
@@ -50,7 +84,7 @@ const columns: Column<DeploymentSummary>[] = [
   },
 ]
 
-const stateTitles: Record<string, string> = { running: 'rollout in progress', succeeded: 'serving', failed: 'unavailable' }
+const stateTitles: Record<string, string> = { running: 'rollout in progress', succeeded: 'serving' }
 
 /** Deployments lists the deployments, 100 per page. */
 export function Deployments() {
@@ -61,6 +95,23 @@ export function Deployments() {
   const query = useGet('/deployments', { shown: true, limit: 100, name: search || undefined, after: after || undefined }, { pollMs: 5000 })
   const deployments = query.data?.shown ?? []
   const total = query.data?.total ?? 0
+  const records = useQueries({
+    queries: deployments.map((d) => {
+      const parameters = { name: d.deployment?.name ?? '' }
+      return {
+        queryKey: ['/deployments/{name}/records', parameters],
+        queryFn: ({ signal }: { signal: AbortSignal }) => get('/deployments/{name}/records', parameters, signal),
+        enabled: deployments.length <= maxIdleChecked || rateOf(d) > 0,
+        refetchInterval: 30_000,
+      }
+    }),
+    combine: (results) => results.map(({ data }) => data),
+  })
+  const urgency = (row: Row) => ['running', 'warning', 'failed'].indexOf(row.findings[0]?.state ?? stateOf(row))
+  const rows = deployments
+    .map((d, i): Row => ({ ...d, records: records[i], findings: findingsOf(d, records[i]) }))
+    .sort((a, b) => urgency(b) - urgency(a))
+  const findings = rows.flatMap((row) => row.findings.slice(0, 1).map((finding) => ({ ...finding, deployment: row.deployment?.name })))
   return (
     <Page title="Serving" sentence={query.data && total > 0 && summarize(deployments, total)}>
       <QueryView query={query}>
@@ -72,6 +123,7 @@ export function Deployments() {
             </Empty>
           ) : (
             <>
+              <Attention findings={findings.slice(0, maxFindings)} />
               {(total > 100 || search) && (
                 <input
                   className="serving-search"
@@ -89,7 +141,7 @@ export function Deployments() {
               )}
               <Table
                 name="Deployments"
-                rows={deployments}
+                rows={rows}
                 columns={columns}
                 rowKey={(d) => d.deployment?.name ?? ''}
                 href={(d) => `/serving/${encodeURIComponent(d.deployment?.name ?? '')}`}

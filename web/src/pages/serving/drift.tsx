@@ -1,23 +1,44 @@
-import { type Schemas, useGet } from '../../api'
+import { useState } from 'react'
+import { type ApiError, type Schemas, useGet } from '../../api'
 import { Curves, Histogram } from '../../chart'
-import { formatNumber, formatPercent, QueryView } from '../../ui'
-import { keyOf, paintsFor, rounded, toNumber, versionName } from './format'
+import { Button, type DataColumn, DataTable, formatNumber, formatPercent, QueryView, StateMark } from '../../ui'
+import { type ColumnDrift, driftByColumn, isTrend, predictionName, type Records } from './findings'
+import { keyOf, paintsFor, toNumber, versionName } from './format'
 
 type Figures = Schemas['RecordFigures']
 
 /** Drift shows how a deployment's inputs and predictions differ from the training data. */
-export function Drift({ name }: { name: string }) {
-  const query = useGet('/deployments/{name}/records', { name }, { pollMs: 15_000 })
+export function Drift({ name, query, muted }: { name: string; query: { data?: Records; error: ApiError | null }; muted: string[] }) {
+  const [chosen, choose] = useState<number>()
+  const versions = query.data?.versions ?? []
+  const shown = versions.find((v) => v.version === chosen) ?? versions[0]
   return (
     <section aria-label="Data drift">
-      <h2>Data drift</h2>
+      <div className="serving-heading">
+        <h2>Data drift</h2>
+        {versions.length > 1 && (
+          <span className="serving-spans">
+            {versions.map((v) => (
+              <button key={v.version} type="button" aria-pressed={v === shown} onClick={() => choose(v.version)}>
+                {versionName(v)}
+              </button>
+            ))}
+          </span>
+        )}
+      </div>
       <QueryView query={query} rows={2}>
         {(data) => (
           <>
-            <p>{data.summary}</p>
-            {data.versions?.map((v) => (
-              <Version key={v.version} figures={v} several={(data.versions?.length ?? 0) > 1} />
-            ))}
+            {/* The summary covers the current version, and repeats the table if there is drift. */}
+            {shown === versions[0] && data.drift !== 'drift' ? (
+              <p>{data.summary}</p>
+            ) : (
+              <p className="faint">
+                {formatNumber(shown?.drift_records ?? 0)} recent records, compared with the training data. A population stability index
+                (PSI) above 0.25 is a large change.
+              </p>
+            )}
+            {shown && Boolean(shown.records) && <Version key={shown.version} figures={shown} muted={muted} />}
           </>
         )}
       </QueryView>
@@ -26,15 +47,18 @@ export function Drift({ name }: { name: string }) {
   )
 }
 
-/** History plots the checks for drift of the last six hours. */
+/** History plots the checks for drift of the last six hours, if any found drift. */
 function History({ name }: { name: string }) {
   const { data } = useGet('/deployments/{name}/load', { name }, { pollMs: 30_000 })
   const paints = paintsFor(data?.versions ?? [])
-  const versions = (data?.versions ?? []).filter((v) => v.drift?.length)
-  if (versions.length === 0) return null
+  const versions = (data?.versions ?? []).filter((v) => isTrend((v.drift ?? []).map((check) => toNumber(check.time))))
+  const parts = (['inputs', 'predictions'] as const).filter((part) =>
+    versions.some((v) => v.drift?.some((check) => toNumber(check[part]) > 0)),
+  )
+  if (parts.length === 0) return null
   return (
     <div className="serving-charts">
-      {(['inputs', 'predictions'] as const).map((part) => (
+      {parts.map((part) => (
         <Curves
           key={part}
           title={`Largest drift of the ${part}`}
@@ -50,79 +74,99 @@ function History({ name }: { name: string }) {
           x="time"
           zero
           peaks
-          height={180}
+          height={120}
           group="drift"
-          legend={part === 'inputs'}
+          legend={part === parts[0]}
         />
       ))}
     </div>
   )
 }
 
-function Version({ figures: v, several }: { figures: Figures; several: boolean }) {
+/** The table is cut to this many rows until the user expands it. Columns with drift are always shown. */
+const maxRows = 10
+
+const share = (value: number) => (value > 0 ? formatPercent(value) : '–')
+
+const columns: DataColumn<ColumnDrift>[] = [
+  { head: 'Column', cell: ({ name }) => (name === predictionName ? <i>Predictions</i> : name) },
+  {
+    head: 'Status',
+    cell: ({ status, psi }) => (
+      <span className="serving-status" data-drift={psi !== undefined}>
+        <span aria-hidden="true">
+          <StateMark state={psi !== undefined ? 'warning' : status === 'No drift' ? 'succeeded' : 'waiting'} />
+        </span>{' '}
+        {status}
+      </span>
+    ),
+  },
+  {
+    head: 'PSI',
+    cell: ({ psi }) =>
+      psi !== undefined && (
+        <span className="serving-psi">
+          {psi.toFixed(2)} <i style={{ width: `${Math.min(psi, 1) * 80}px` }} />
+        </span>
+      ),
+  },
+  { head: 'Largest change', cell: (row) => row.detail },
+  { head: 'Missing', align: 'right', cell: (row) => share(row.missing) },
+  { head: 'Unknown values', align: 'right', cell: (row) => share(row.unknown) },
+]
+
+function Version({ figures: v, muted }: { figures: Figures; muted: string[] }) {
+  const [isExpanded, expand] = useState(false)
+  const signature = useGet('/models/{model}/signature', { model: `${v.model}@${v.version}` })
+  const rows = driftByColumn(v, signature.data?.takes?.map((input) => input.name ?? '') ?? [], muted)
+  const shown = rows.filter((row, i) => isExpanded || i < maxRows || row.psi !== undefined)
+  const hasDrift = rows.some((row) => row.psi !== undefined)
   const scores = v.scores ?? []
-  const shares = (values?: Record<string, number | string>) => Object.entries(values ?? {}).filter(([, value]) => toNumber(value) > 0.001)
-  const rows: { what: string; value: string; level: number }[] = [
-    ...(v.drifted ?? []).map((d) => ({
-      what: `Drift detected in ${d.name}`,
-      value: `PSI ${rounded(toNumber(d.psi))}`,
-      level: toNumber(d.psi),
-    })),
-    ...(v.drifted_prediction ? [v.drifted_prediction] : []).map((d) => ({
-      what: 'Drift detected in the predictions',
-      value: `PSI ${rounded(toNumber(d.psi))}`,
-      level: toNumber(d.psi),
-    })),
-    ...shares(v.unknown).map(([column, value]) => ({
-      what: `Values of ${column} unknown to the model`,
-      value: formatPercent(toNumber(value)),
-      level: toNumber(value),
-    })),
-    ...shares(v.missing).map(([column, value]) => ({
-      what: `Missing values in ${column}`,
-      value: formatPercent(toNumber(value)),
-      level: toNumber(value),
-    })),
-  ]
   const metrics = Object.entries(v.metrics ?? {})
-  if (rows.length + metrics.length + scores.length === 0) return null
   return (
-    <div className="serving-drift">
-      {several && <h3>Version {v.version}</h3>}
-      {scores.length > 0 && (
-        <div>
-          <p>Distribution of predictions</p>
-          <Histogram
-            name="predictions"
-            width={240}
-            height={32}
-            bars={scores.map((s) => ({ name: `up to ${formatNumber(toNumber(s.up_to))}`, value: s.records ?? 0 }))}
+    <>
+      <div className="serving-wide">
+        <DataTable name="Drift by column" rows={shown} columns={hasDrift ? columns : columns.toSpliced(2, 2)} />
+      </div>
+      {shown.length < rows.length && (
+        <Button kind="quiet" onClick={() => expand(true)}>
+          Show {formatNumber(rows.length - shown.length)} more
+        </Button>
+      )}
+      <div className="serving-drift">
+        {scores.length > 1 && (
+          <div>
+            <p>Distribution of predictions</p>
+            <Histogram
+              name="predictions"
+              width={240}
+              height={32}
+              bars={scores.map((s, i) => ({
+                name:
+                  i < scores.length - 1
+                    ? `up to ${formatNumber(toNumber(s.up_to))}`
+                    : `above ${formatNumber(toNumber(scores[i - 1]?.up_to))}`,
+                value: s.records ?? 0,
+              }))}
+            />
+            <p className="serving-scores faint">
+              <span>≤ {formatNumber(toNumber(scores[0]?.up_to))}</span>
+              <span>{formatNumber(v.records ?? 0)} predictions</span>
+              <span>&gt; {formatNumber(toNumber(scores.at(-2)?.up_to))}</span>
+            </p>
+          </div>
+        )}
+        {metrics.length > 0 && (
+          <DataTable
+            name="Custom metrics"
+            rows={metrics}
+            columns={[
+              { head: 'Custom metric', cell: ([metric]) => metric },
+              { head: 'Mean', align: 'right', cell: ([, { mean }]) => (mean === undefined ? 'no data' : formatNumber(toNumber(mean))) },
+            ]}
           />
-          <p className="serving-scores faint">
-            <span>≤ {formatNumber(toNumber(scores[0]?.up_to))}</span>
-            <span>{formatNumber(v.records ?? 0)} predictions</span>
-            <span>{scores.length > 1 && `> ${formatNumber(toNumber(scores.at(-2)?.up_to))}`}</span>
-          </p>
-        </div>
-      )}
-      {rows.length + metrics.length > 0 && (
-        <dl>
-          {rows.map((row) => (
-            <div key={row.what}>
-              <dt>{row.what}</dt>
-              <dd>
-                <i style={{ width: `${Math.min(row.level / 0.5, 1) * 60}px` }} /> {row.value}
-              </dd>
-            </div>
-          ))}
-          {metrics.map(([metric, mean]) => (
-            <div key={metric}>
-              <dt>{metric}</dt>
-              <dd>{mean.mean === undefined ? 'no data' : `mean ${rounded(toNumber(mean.mean))}`}</dd>
-            </div>
-          ))}
-        </dl>
-      )}
-    </div>
+        )}
+      </div>
+    </>
   )
 }

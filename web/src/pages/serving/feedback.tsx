@@ -1,15 +1,15 @@
 import type { Schemas } from '../../api'
 import { type DataColumn, DataTable, formatNumber, formatPercent, Notice } from '../../ui'
-import { rounded, toNumber, versionName } from './format'
-import { Comparison, History } from './quality'
+import { toNumber, versionName } from './format'
+import { Classes, Comparison, History } from './quality'
 
 type Version = Schemas['LiveVersion']
 
 const metrics = [
   { key: 'accuracy', title: 'Accuracy', format: formatPercent },
-  { key: 'auc', title: 'AUC', format: rounded },
-  { key: 'mae', title: 'MAE', format: rounded },
-  { key: 'rmse', title: 'RMSE', format: rounded },
+  { key: 'auc', title: 'AUC', format: formatNumber },
+  { key: 'mae', title: 'MAE', format: formatNumber },
+  { key: 'rmse', title: 'RMSE', format: formatNumber },
 ] as const
 
 /** Feedback shows each version's live accuracy, which the true labels that clients report determine. */
@@ -26,9 +26,10 @@ export function Feedback({ name, model, feedback }: { name: string; model?: stri
   })
   const measured = metrics.filter(({ key }) => versions.some((v) => v.total?.[key] !== undefined))
   const period = (part: 'total' | 'recent', suffix: string) => [
-    figure(`Labeled records\n${suffix}`, (v) => v[part]?.records ?? 0, formatNumber),
-    ...measured.map(({ key, title, format }) => figure(`${title}\n${suffix}`, (v) => v[part]?.[key], format)),
+    figure(`Labeled records${suffix}`, (v) => v[part]?.records ?? 0, formatNumber),
+    ...measured.map(({ key, title, format }) => figure(`${title}${suffix}`, (v) => v[part]?.[key], format)),
   ]
+  const hasOlder = versions.some((v) => v.total?.records !== v.recent?.records)
   const valueNames = [...new Set(versions.flatMap((v) => Object.keys(v.values ?? {})))].sort()
   return (
     <section aria-label="Live accuracy">
@@ -39,19 +40,24 @@ export function Feedback({ name, model, feedback }: { name: string; model?: stri
           <code>/v2/models/{name}/feedback</code>.
         </p>
       )}
-      {feedback?.comparison && <Comparison comparison={feedback.comparison} />}
-      {versions.length > 0 && (
-        <DataTable
-          name="Live accuracy"
-          rows={versions}
-          columns={[
-            { head: 'Version', cell: (v) => versionName(v, model) },
-            ...period('total', 'in total'),
-            ...period('recent', 'last 24 h'),
-            ...valueNames.map((value) => figure(`${value}\nmean`, (v) => v.values?.[value]?.mean, rounded)),
-          ]}
-        />
-      )}
+      <div className="serving-tables">
+        {feedback?.comparison && <Comparison comparison={feedback.comparison} />}
+        {versions.length > 0 && (
+          <div>
+            {feedback?.comparison && <h3>Lifetime totals, which cover different records</h3>}
+            <DataTable
+              name="Live accuracy"
+              rows={versions}
+              columns={[
+                { head: 'Version', cell: (v) => versionName(v, model) },
+                ...(hasOlder ? [...period('total', '\nin total'), ...period('recent', '\nlast 24 h')] : period('total', '')),
+                ...valueNames.map((value) => figure(`${value}\nmean`, (v) => v.values?.[value]?.mean, formatNumber)),
+              ]}
+            />
+          </div>
+        )}
+        {!feedback?.comparison && <Classes versions={versions} model={model} />}
+      </div>
       <History versions={versions} model={model} />
       {feedback && versions.length === 0 && <p>No feedback matches a prediction yet.</p>}
       {feedback?.notes?.map((note) => (

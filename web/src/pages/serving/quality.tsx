@@ -2,6 +2,7 @@
 import type { Schemas } from '../../api'
 import { Curves } from '../../chart'
 import { DataTable, formatNumber, formatPercent, useParameter } from '../../ui'
+import { isTrend } from './findings'
 import { keyOf, paintsFor, rounded, toNumber, versionName } from './format'
 
 type Metrics = Schemas['LiveMetrics']
@@ -32,7 +33,7 @@ const classesOf = (m?: Metrics): string[] =>
 function format(metric: Metric, m?: Metrics): string {
   const value = metric.of(m)
   const number = toNumber(value)
-  return value === undefined ? '–' : (metric.isShare ? formatPercent : Number.isInteger(number) ? formatNumber : rounded)(number)
+  return value === undefined ? '–' : (metric.isShare ? formatPercent : formatNumber)(number)
 }
 
 /** Comparison shows both versions of a rollout on the same records or in the same period. */
@@ -51,7 +52,7 @@ export function Comparison({ comparison: c }: { comparison: Schemas['LiveCompari
   )
   const rows = [...metricsFor(classes), ...counts].filter((metric) => (metric.of(c.current) ?? metric.of(c.candidate)) !== undefined)
   return (
-    <>
+    <div>
       <h3>{title}</h3>
       <p>
         The candidate’s {isAccuracy ? 'accuracy' : 'MAE'} differs by {signed(c.difference)}
@@ -63,8 +64,27 @@ export function Comparison({ comparison: c }: { comparison: Schemas['LiveCompari
         rows={rows}
         columns={[{ head: 'Metric', cell: (metric) => metric.title }, side('Current', c.current), side('Candidate', c.candidate)]}
       />
-      <h3>Lifetime totals, which cover different records</h3>
-    </>
+    </div>
+  )
+}
+
+/** Classes shows the precision and recall of each class of each version. */
+export function Classes({ versions, model }: { versions: Schemas['LiveVersion'][]; model?: string }) {
+  const rows = versions.flatMap((v) => (v.total?.classes ?? []).map((c) => ({ ...c, version: versionName(v, model) })))
+  const percent = (value?: number | string) => (value === undefined ? '–' : formatPercent(toNumber(value)))
+  if (rows.length === 0) return null
+  return (
+    <DataTable
+      name="Live accuracy by class"
+      rows={rows}
+      columns={[
+        { head: 'Class', cell: (row) => row.name },
+        { head: 'Version', cell: (row) => row.version },
+        { head: 'Records', align: 'right', cell: (row) => formatNumber(toNumber(row.records)) },
+        { head: 'Precision', align: 'right', cell: (row) => percent(row.precision) },
+        { head: 'Recall', align: 'right', cell: (row) => percent(row.recall) },
+      ]}
+    />
   )
 }
 
@@ -75,6 +95,8 @@ export function History({ versions, model }: { versions: Schemas['LiveVersion'][
   const paints = paintsFor(versions)
   const charts = metricsFor([chosen]).filter((metric) => versions.some((v) => v.history?.some((p) => metric.of(p.metrics) !== undefined)))
   if (charts.length === 0) return null
+  if (!versions.some((v) => isTrend((v.history ?? []).map((p) => toNumber(p.start)))))
+    return <p className="serving-note faint">The labels cover too short a time to show a trend.</p>
   return (
     <>
       <div className="serving-heading">
@@ -108,7 +130,7 @@ export function History({ versions, model }: { versions: Schemas['LiveVersion'][
             }))}
             x="time"
             peaks
-            height={180}
+            height={140}
             group="quality"
             legend={i === 0}
           />

@@ -13,7 +13,7 @@ const spans = [
   { name: '6 h', seconds: '21600' },
 ]
 
-/** TrafficCharts plots each version's throughput, error rates and p99 latency on a shared time axis. */
+/** TrafficCharts plots each version's throughput, p99 latency and, if there are any, errors on a shared time axis. */
 export function TrafficCharts({ name, command, notes }: { name: string; command?: string; notes: Note[] }) {
   const [span, setSpan] = useParameter('span', '3600')
   const [zoom, setZoom] = useZoom()
@@ -31,15 +31,18 @@ export function TrafficCharts({ name, command, notes }: { name: string; command?
         y: times.map((_, i) => value(v, i)),
       }))
     const hasRequests = (v: Loads, i: number) => toNumber(v.p99_seconds?.[i]) > 0
-    return [
-      { title: 'Throughput', unit: 'requests/s', series: curves((v, i) => toNumber(v.requests_per_second?.[i])) },
+    const errors = [
       { title: 'Errors (5xx, 429)', unit: '%', series: curves((v, i) => 100 * (toNumber(v.failed?.[i]) + toNumber(v.refused?.[i]))) },
       { title: 'Invalid requests (4xx)', unit: '%', series: curves((v, i) => 100 * toNumber(v.rejected?.[i])) },
+    ]
+    return [
+      { title: 'Throughput', unit: 'requests/s', series: curves((v, i) => toNumber(v.requests_per_second?.[i])) },
       {
         title: 'p99 latency',
         unit: 'ms',
         series: curves((v, i) => (hasRequests(v, i) ? 1000 * toNumber(v.p99_seconds?.[i]) : Number.NaN)),
       },
+      ...errors.filter(({ series }) => series.some(({ y }) => Array.from(y).some((value) => value > 0))),
     ]
   }, [data, name])
   const first = (data?.times?.[0] ?? 0) * 1000
@@ -51,7 +54,7 @@ export function TrafficCharts({ name, command, notes }: { name: string; command?
   return (
     <section aria-label="Traffic">
       <div className="serving-heading">
-        <h2>Traffic</h2>
+        <h2>Traffic {first > 0 && charts.length === 2 && <span className="faint">no errors or invalid requests in this range</span>}</h2>
         <span className="serving-spans">
           {spans.map(({ name, seconds }) => (
             <button key={seconds} type="button" aria-pressed={span === seconds} onClick={() => setSpan(seconds)}>
@@ -73,7 +76,7 @@ export function TrafficCharts({ name, command, notes }: { name: string; command?
                   x="time"
                   zero
                   peaks
-                  height={180}
+                  height={140}
                   group="load"
                   zoom={zoom ?? fullRange}
                   onZoom={setZoom}
