@@ -65,12 +65,12 @@ test('a sweep is one expandable row', async ({ page, weir, write }) => {
 test('new runs are listed only on request', async ({ page, weir }) => {
   await weir('submit', 'examples/hello/hello.yaml', '--watch')
   await page.goto('/runs')
-  const first = page.getByRole('table', { name: 'Runs' }).getByRole('row').nth(1)
-  const text = await first.innerText()
+  const first = page.getByRole('table', { name: 'Runs' }).getByRole('link').first()
+  const text = (await first.textContent()) ?? ''
   await weir('submit', 'examples/hello/hello.yaml', '--watch')
   const waiting = page.getByRole('button', { name: '1 new run' })
   await expect(waiting).toBeVisible()
-  expect(await first.innerText()).toBe(text)
+  expect(await first.textContent()).toBe(text)
   await waiting.click()
   await expect(first).not.toHaveText(text)
 })
@@ -86,11 +86,46 @@ test('metrics keep their digits, and bars compare the runs of one workflow', asy
   }
   await page.goto(`/runs?q=${encodeURIComponent("workflow like 'scale-%'")}`)
   const cell = (value: number) => page.getByTitle(`fit.rmse ${value}`)
-  await expect(cell(0.3512)).toHaveText('0.3512')
-  await expect(cell(22193.4)).toHaveText('22,193')
-  await expect(cell(3.75)).toHaveText('3.75')
-  await expect(cell(3.75).locator('i')).toHaveCSS('width', '4px')
-  await expect(cell(3.51).locator('i')).toHaveCSS('width', '48px')
-  await expect(cell(0.3512).locator('i')).toHaveCount(0)
+  await expect(cell(0.3512)).toHaveText('rmse0.3512')
+  await expect(cell(22193.4)).toHaveText('rmse22,193')
+  await expect(cell(3.75)).toHaveText('rmse3.750')
+  await expect(cell(3.51)).toHaveText('lowest of 2rmse3.510')
+  await expect(page.locator('.runs-metric i')).toHaveCount(0)
   await checkPage('runs-scales')
+
+  await page.getByRole('button', { name: 'scale-medium' }).click()
+  await expect(page.getByRole('columnheader', { name: 'rmse' })).toBeVisible()
+  await expect(cell(3.75).locator('i')).toHaveCSS('width', '4px')
+  await expect(cell(3.51).locator('i')).toHaveCSS('width', '96px')
+})
+
+test('a mixed list shows the parameters that vary within each workflow', async ({ page, weir, write }) => {
+  for (const [name, input] of Object.entries({ 'mixed-trees': 'leaves', 'mixed-net': 'units' })) {
+    const file = await write(
+      `${name}.yaml`,
+      `{apiVersion: weir/v1, kind: Workflow, name: ${name}, inputs: {${input}: {type: integer}, owner: {type: string, default: ${name}}},
+        steps: {fit: {operator: command, with: {command: [echo, "\${inputs.${input}}", "\${inputs.owner}"]}}}}`,
+    )
+    for (const value of [8, 16]) await weir('submit', file, '-p', `${input}=${value}`, '--watch')
+  }
+  await page.goto(`/runs?q=${encodeURIComponent("workflow like 'mixed-%'")}`)
+  await expect(page.locator('.runs-parameter')).toHaveText(['units 16', 'units 8', 'leaves 16', 'leaves 8'])
+})
+
+test('pushes displace no experiment, and stay reachable', async ({ page, weir, write, checkPage }) => {
+  const spec = (name: string) =>
+    `{apiVersion: weir/v1, kind: Workflow, name: ${name}, steps: {a: {operator: command, with: {command: [echo]}}}}`
+  await weir('submit', await write('experiment.yaml', spec('experiment')), '--watch')
+  const push = await write('push.yaml', spec('push'))
+  for (let i = 0; i < 11; i++) await weir('submit', push, '--watch')
+  await page.goto('/')
+  const results = page.getByRole('region', { name: 'Results' })
+  await expect(results.getByRole('listitem').first()).toContainText('experiment')
+  await checkPage('home-results')
+  await results.getByRole('link', { name: '11 model pushes' }).click()
+  const rows = page.getByRole('table', { name: 'Runs' }).getByRole('row')
+  await expect(rows.filter({ hasText: /^succeededpush / })).toHaveCount(11)
+  await page.getByRole('button', { name: 'All workflows' }).click()
+  await expect(rows.nth(1)).toContainText('experiment')
+  await expect(page.getByRole('button', { name: 'Model pushes (11)' })).toBeVisible()
 })

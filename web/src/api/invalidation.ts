@@ -39,6 +39,7 @@ const rules: Record<string, Rule> = {
   approvals: (changes) => nonEmpty(changes.runs) || Boolean(changes.more_runs),
   alerts: (changes) => nonEmpty(changes.deployments),
   axis: () => false, // not an endpoint; see useAxisName
+  varied: () => false, // not an endpoint; see useVariedParameters
   files: () => false,
   filter: () => false,
   me: () => false,

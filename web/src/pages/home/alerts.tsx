@@ -31,7 +31,7 @@ export function Dismiss({
   )
 }
 
-const states: Record<string, string> = { drift: 'waiting', promoted: 'succeeded', 'rolled back': 'cancelled' }
+const states: Record<string, string> = { drift: 'warning', promoted: 'succeeded', 'rolled back': 'cancelled' }
 
 function describe({ kind, version, text }: Alert): string {
   if (kind === 'drift') return text ?? ''

@@ -6,17 +6,19 @@ import { Command, Duration, formatNumber, Page, QueryView, StateMark, Time, useS
 import { lastVisit } from '../../visits'
 import { PendingApprovals } from '../approvals/pending'
 import { DeploymentAlerts, Dismiss } from './alerts'
+import { Results } from './results'
 import './home.css'
 
 type Overview = ApiResponse<'/overview'>
 type Activity = NonNullable<Overview['failed']>[number]
 
 /** headline summarizes recent activity: "1 run failed, 2 in progress, 5 succeeded". */
-function headline(failed: number, running: number, finished: number): string {
+function headline(failed: number, running: number, finished: number, drifting: number): string {
   const parts = Object.entries({ failed, 'in progress': running, succeeded: finished })
     .filter(([, n]) => n > 0)
     .map(([state, n], i) => `${n.toLocaleString('en-US')} ${i > 0 ? '' : n === 1 ? 'run ' : 'runs '}${state}`)
-  return parts.join(', ') || 'No new activity'
+  const drift = drifting > 0 ? `${drifting} ${drifting === 1 ? 'deployment has' : 'deployments have'} drift` : ''
+  return [parts.join(', '), drift].filter(Boolean).join('; ') || 'No new activity'
 }
 
 /** RunSummary is a one-sentence status of a run, with the step's name in bold. */
@@ -115,7 +117,7 @@ function ClusterLine() {
 
 /** moveFocus moves the keyboard focus by the given number of rows, across all lists. */
 function moveFocus(by: number) {
-  const links = [...document.querySelectorAll<HTMLElement>('.activity li a')]
+  const links = [...document.querySelectorAll<HTMLElement>('.activity li > a')]
   const at = links.indexOf(document.activeElement as HTMLElement)
   links[Math.min(links.length - 1, Math.max(0, at + by))]?.focus()
 }
@@ -135,8 +137,9 @@ export default function Home() {
     total_finished = 0,
   } = overview.data ?? {}
   if (overview.data && total === 0 && !alerts.data?.alerts?.length) return <GettingStarted />
+  const drifting = alerts.data?.alerts?.filter(({ kind }) => kind === 'drift').length ?? 0
   return (
-    <Page title="Home" head={overview.data ? headline(total_failed, total_running, total_finished) : 'Home'}>
+    <Page title="Home" head={overview.data ? headline(total_failed, total_running, total_finished, drifting) : 'Home'}>
       <QueryView query={overview}>
         {() => (
           <>
@@ -150,7 +153,7 @@ export default function Home() {
             </List>
             <DeploymentAlerts {...alerts.data} />
             <List title="Running" all={running} total={total_running} filter="state in ('running', 'pending')" />
-            <List title="Succeeded since your last visit" all={finished} total={total_finished} filter="state = 'succeeded'" />
+            {total_finished > 0 && <Results since={since} />}
             {failed.length + running.length + finished.length === 0 && (
               <p>
                 No active runs, and no new results since your last visit. <Link href="/runs">View all runs</Link>

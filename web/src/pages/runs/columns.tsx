@@ -1,6 +1,6 @@
 import type { ReactNode } from 'react'
 import { Link } from 'wouter'
-import { type Column, Duration, formatDuration, formatNumber, parameterName, StateMark, Time } from '../../ui'
+import { type Column, Duration, formatDuration, formatNumber, formatterFor, parameterName, StateMark, Time } from '../../ui'
 import { userTags } from '../run/types'
 import type { Row, Summary } from './list'
 
@@ -16,6 +16,7 @@ export const lastPart = (name: string) => name.slice(name.lastIndexOf('.') + 1)
 function formatValue(value: unknown): ReactNode {
   if (value === undefined || value === null) return null
   if (typeof value === 'string' && /^\/|:\/\//.test(value)) return <span title={value}>{value.replace(/\/+$/, '').split('/').at(-1)}</span>
+  if (typeof value === 'number' && !Number.isInteger(value)) return <span title={String(value)}>{formatNumber(value)}</span>
   return typeof value === 'object' ? JSON.stringify(value) : String(value)
 }
 
@@ -40,44 +41,96 @@ function primaryMetric(run: Summary): number | undefined {
   return typeof value === 'number' ? value : undefined
 }
 
-/**
- * commonMetricName returns the most frequent short name among the rows' primary metrics. These can differ: a sweep has
- * the metric of its best run, and an active run may only have its loss.
- */
-function commonMetricName(rows: readonly (Row | undefined)[]): string | undefined {
-  const votes = new Map<string, number>()
+/** Only runs with the same key are compared: those of one workflow with the same primary metric, or the children of one run. */
+const peerKey = ({ run, child }: Row) => [child ? run.parent?.split('/')[0] : '', run.workflow, run.main_metric].join(' ')
+
+/** scalesOf returns the range and the format of the primary metric among each set of comparable runs. */
+function scalesOf(rows: readonly Row[]) {
+  const peers = new Map<string, number[]>()
   for (const row of rows) {
-    if (!row || primaryMetric(row.run) === undefined) continue
-    const name = lastPart(row.run.main_metric ?? '')
-    votes.set(name, (votes.get(name) ?? 0) + 1)
+    const value = primaryMetric(row.run)
+    if (value !== undefined) peers.set(peerKey(row), [...(peers.get(peerKey(row)) ?? []), value])
   }
-  return [...votes].sort(([, a], [, b]) => b - a)[0]?.[0]
+  return new Map(
+    [...peers].map(([key, values]) => [
+      key,
+      { low: Math.min(...values), high: Math.max(...values), count: values.length, format: formatterFor(values) },
+    ]),
+  )
 }
 
-/** scaleOf returns the most common primary metric, and its range in each workflow, since only those runs are comparable. */
-function scaleOf(rows: readonly (Row | undefined)[]) {
-  const name = commonMetricName(rows)
-  const ranges = new Map<string | undefined, { low: number; high: number }>()
-  rows.forEach((row) => {
-    const value = row && primaryMetric(row.run)
-    if (!row || value === undefined || lastPart(row.run.main_metric ?? '') !== name) return
-    const { low, high } = ranges.get(row.run.workflow) ?? { low: value, high: value }
-    ranges.set(row.run.workflow, { low: Math.min(low, value), high: Math.max(high, value) })
-  })
-  return { name, ranges }
+/** metricColumn shows the primary metric. Bars would invite a comparison across workflows, so a mixed list only marks the extremes. */
+function metricColumn(rows: readonly Row[], isMixed: boolean, isComplete: boolean, sort: (field: string) => Column<Row>['sort']) {
+  const scales = scalesOf(rows)
+  const scored = rows.filter(({ run }) => primaryMetric(run) !== undefined)
+  if (scored.length === 0) return false
+  // Within a workflow, an active run may only have its loss.
+  const first = scored.find(({ run }) => run.state === 'succeeded') ?? scored[0]
+  const common = isMixed ? undefined : lastPart(first?.run.main_metric ?? '')
+  const cell = (row: Row) => {
+    const { run } = row
+    const [value, scale, name] = [primaryMetric(run), scales.get(peerKey(row)), lastPart(run.main_metric ?? '')]
+    if (value === undefined || !scale) return null
+    const isRanked = scale.low < scale.high && !run.main_metric_direction_unknown
+    const merit = (run.main_metric_lower ? scale.high - value : value - scale.low) / (scale.high - scale.low)
+    const isFirst = isRanked && isComplete && merit === 1
+    const hasBar = isRanked && name === common
+    const note = hasBar ? '. A longer bar is better.' : isFirst ? `. No listed run of ${run.workflow} is better.` : ''
+    return (
+      <span className="runs-metric" title={`${run.main_metric} ${value}${note}`}>
+        {hasBar && <i style={{ width: `${Math.round(4 + 92 * merit)}px` }} data-first={isFirst} />}
+        {isFirst && isMixed && (
+          <small>
+            {run.main_metric_lower ? 'lowest' : 'highest'} of {scale.count}
+          </small>
+        )}
+        {name !== common && <span className="faint">{name}</span>}
+        <span className="runs-value">{isFirst ? <b>{scale.format(value)}</b> : scale.format(value)}</span>
+      </span>
+    )
+  }
+  const column: Column<Row> = {
+    key: 'metric',
+    head: common ?? 'Result',
+    width: isMixed ? 'var(--result-width)' : 'minmax(120px, 184px)',
+    align: 'right',
+    plain: isMixed,
+    cell,
+  }
+  return common ? { ...column, sort: sort(`metrics.${common}`) } : column
 }
 
-/** formatWithin formats a value with four significant digits, or with more to distinguish it within a range of the given size. */
-function formatWithin(value: number, spread: number): string {
-  const decimalsFor = (size: number, digits: number) => digits - 1 - Math.floor(Math.log10(size))
-  const decimals = Math.min(6, decimalsFor(spread, 3))
-  const needsMore = spread > 0 && decimals > Math.max(0, decimalsFor(Math.abs(value), 4))
-  return needsMore ? value.toFixed(decimals) : formatNumber(value)
+/** logicalDate returns the time for which a scheduled run ran, in the zone of its schedule. */
+const logicalDate = (run: Summary) => run.logical_time?.time?.slice(0, 16).replace('T', ' ')
+
+/** repeatsDate reports whether a parameter is only a bound of the run's data interval. */
+const repeatsDate = ({ logical_time: at }: Summary, value: unknown) =>
+  value !== undefined && [at?.time, at?.interval_start, at?.interval_end].includes(value as string)
+
+/** Details sets a run apart from the others of its workflow: by its failure, or by its logical date and parameters. */
+function Details({ run, parameters }: { run: Summary; parameters: [string, unknown][] }) {
+  if (run.failure)
+    return (
+      <span className="runs-failure" title={run.failure}>
+        {run.failure}
+      </span>
+    )
+  return [['date', logicalDate(run)] as const, ...parameters.toSorted(([a], [b]) => a.localeCompare(b))].map(
+    ([name, value]) =>
+      value !== undefined &&
+      !repeatsDate(run, value) && (
+        <span key={name} className="runs-parameter">
+          <span className="faint">{parameterName(name, lastPart(name))}</span> {formatValue(value)}{' '}
+        </span>
+      ),
+  )
 }
 
 export interface ColumnOptions {
   rows: readonly (Row | undefined)[]
   distinguishing: readonly string[]
+  /** Set if the list mixes workflows: the parameters to show for each run, by its ID. */
+  varied?: ReadonlyMap<string | undefined, Record<string, unknown> | undefined>
   extra: readonly string[]
   opened: ReadonlySet<string>
   onToggle: (id: string) => void
@@ -87,8 +140,14 @@ export interface ColumnOptions {
 }
 
 /** columnsOf returns the columns of the run table. */
-export function columnsOf({ rows, distinguishing, extra, opened, onToggle, sorted, onSort }: ColumnOptions): Column<Row>[] {
-  const scale = scaleOf(rows)
+export function columnsOf({ rows, distinguishing, varied, extra, opened, onToggle, sorted, onSort }: ColumnOptions): Column<Row>[] {
+  const loaded = rows.filter((row) => row !== undefined)
+  const automatic = [...new Set([...distinguishing, ...loaded.flatMap((row) => row.telling ?? [])])].filter(
+    (field) => !loaded.some(({ run }) => repeatsDate(run, run.params?.[splitField(field).name])),
+  )
+  const fields = varied ? extra : [...automatic, ...extra]
+  const parametersOf = ({ run, telling }: Row): [string, unknown][] =>
+    telling?.map((field) => splitField(field).name).map((name) => [name, run.params?.[name]]) ?? Object.entries(varied?.get(run.id) ?? {})
   const sort = (field: string) => ({ by: sorted?.field === field ? sorted.by : undefined, onSort: () => onSort(field) })
   const field = (name: string): Column<Row> => ({
     key: name,
@@ -108,7 +167,7 @@ export function columnsOf({ rows, distinguishing, extra, opened, onToggle, sorte
     {
       key: 'workflow',
       head: 'Run',
-      width: 'minmax(160px, 3fr)',
+      width: 'minmax(140px, 2fr)',
       cell: ({ run, child }) => (
         <span className="runs-name" data-child={child}>
           <Link href={`/runs/${run.number}`}>
@@ -133,38 +192,26 @@ export function columnsOf({ rows, distinguishing, extra, opened, onToggle, sorte
         </span>
       ),
     },
-    ...[...new Set([...distinguishing, ...extra])].filter((name) => name !== 'user').map(field),
-    scale.name !== undefined && {
-      key: 'metric',
-      head: scale.name,
-      width: '136px',
-      align: 'right',
-      sort: sort(`metrics.${scale.name}`),
-      cell: ({ run }) => {
-        const value = primaryMetric(run)
-        if (value === undefined) return null
-        const own = lastPart(run.main_metric ?? '')
-        if (own !== scale.name || run.main_metric_direction_unknown)
-          return (
-            <span title={`${run.main_metric} ${value}`}>
-              <span className="faint">{own}</span> {formatNumber(value)}
-            </span>
-          )
-        const { low, high } = scale.ranges.get(run.workflow) ?? { low: value, high: value }
-        if (low === high) return <span title={`${run.main_metric} ${value}`}>{formatNumber(value)}</span>
-        const part = (value - low) / (high - low)
-        return (
-          <span className="runs-metric" title={`${run.main_metric} ${value}. Among the runs of ${run.workflow}, a longer bar is better.`}>
-            <i style={{ width: `${Math.round(4 + 44 * (run.main_metric_lower ? 1 - part : part))}px` }} />
-            {formatWithin(value, high - low)}
-          </span>
-        )
-      },
+    varied !== undefined && {
+      key: 'details',
+      head: 'Details',
+      width: 'minmax(140px, 2.2fr)',
+      narrow: false,
+      cell: (row) => <Details run={row.run} parameters={parametersOf(row)} />,
     },
+    !varied &&
+      loaded.some(({ run }) => logicalDate(run)) && {
+        key: 'date',
+        head: 'Logical date',
+        width: 'minmax(80px, 124px)',
+        cell: ({ run }) => logicalDate(run),
+      },
+    ...[...new Set(fields)].filter((name) => name !== 'user').map(field),
+    metricColumn(loaded, varied !== undefined, loaded.length === rows.length, sort),
     {
       key: 'start',
       head: 'Submitted',
-      width: '104px',
+      width: '92px',
       align: 'right',
       plain: true,
       sort: sort('submitted'),
@@ -173,13 +220,13 @@ export function columnsOf({ rows, distinguishing, extra, opened, onToggle, sorte
     {
       key: 'length',
       head: 'Duration',
-      width: '88px',
+      width: '68px',
       align: 'right',
       plain: true,
       sort: sort('duration'),
       cell: ({ run }) => <Duration from={run.started_at} to={run.ended_at} />,
     },
-    { key: 'user', head: 'User', width: '72px', narrow: false, cell: ({ run }) => run.user },
+    { key: 'user', head: 'User', width: '56px', narrow: false, cell: ({ run }) => run.user },
   ]
   return all.filter((column) => column !== false)
 }

@@ -5,8 +5,10 @@ import { get, prefetch, usePost } from '../../api'
 import { Button, Command, Empty, Notice, Page, QueryView, Table, useParameter, useShortcuts } from '../../ui'
 import { ColumnChooser } from './columnchooser'
 import { columnsOf } from './columns'
+import { withoutPushes } from './filters'
 import { type Row, useRuns } from './list'
 import { Search, useParsedFilter } from './search'
+import { useVariedParameters, Workflows, workflowsOf } from './workflows'
 import './runs.css'
 
 const Selection = lazy(() => import('./selection'))
@@ -64,7 +66,10 @@ export default function Runs() {
   const [current, setCurrent] = useState<Row>()
   const extra = useMemo(() => listOf(columnsText), [columnsText])
   const selected = useMemo(() => new Set(listOf(selectedText)), [selectedText])
-  const list = useRuns(filter, extra)
+  const list = useRuns(withoutPushes(filter), extra)
+  const workflows = workflowsOf(list.rows)
+  const isMixed = workflows.size > 1
+  const varied = useVariedParameters(isMixed ? workflows : new Map())
   const { data: parsed } = useParsedFilter(filter)
   const parts = filter ? (parsed?.parts ?? []) : []
   const retry = usePost('/runs/{run}/retry')
@@ -94,6 +99,7 @@ export default function Runs() {
   const columns = columnsOf({
     rows: list.rows,
     distinguishing: list.telling,
+    varied: isMixed ? varied : undefined,
     extra,
     opened: list.opened,
     onToggle: list.toggle,
@@ -108,6 +114,7 @@ export default function Runs() {
       actions={<ColumnChooser columns={extra} onChange={(columns) => setColumns(columns.join(','))} />}
     >
       <Search value={filter} onChange={setFilter} input={input} />
+      <Workflows filter={order?.without ?? filter} listed={[...workflows.keys()]} onChange={setFilter} />
       {parts.length > 1 && (
         <p className="runs-parts">
           {parts.map(({ text, without = '' }) => (
@@ -129,7 +136,7 @@ export default function Runs() {
         {() =>
           isEmpty && parts.length === 0 ? (
             <Empty>
-              No runs yet. To start one, submit a workflow: <Command line="weir submit FILE" />
+              No workflow has run yet. To start one, submit a workflow: <Command line="weir submit FILE" />
             </Empty>
           ) : isEmpty ? (
             <NoMatches parts={parts} onChange={setFilter} />

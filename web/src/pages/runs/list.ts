@@ -9,10 +9,14 @@ export type Summary = NonNullable<RunList['summaries']>[number]
 export interface Row {
   run: Summary
   child: boolean
+  /** The parameters that distinguish a child run from its siblings. */
+  telling?: readonly string[]
 }
 
 const pageSize = 100
 const maxChildren = 1000
+/** The number of parameters that the server selects because they distinguish the runs. */
+export const maxTelling = 3
 const order = 'number desc'
 
 /**
@@ -40,7 +44,7 @@ export function useRuns(filter: string, columns: readonly string[]) {
         order,
         newest: pin.newest,
         columns: [...columns, ...(pin.telling ?? [])],
-        telling: pin.telling ? 0 : 2,
+        telling: pin.telling ? 0 : maxTelling,
       },
       signal,
     )
@@ -77,6 +81,7 @@ export function useRuns(filter: string, columns: readonly string[]) {
           {
             summaries: true,
             children: true,
+            telling: maxTelling,
             limit: maxChildren,
             filter: `parent like '${id}/%' order by number`,
             columns: [...columns, ...(pinned.current.telling ?? [])],
@@ -84,7 +89,7 @@ export function useRuns(filter: string, columns: readonly string[]) {
           signal,
         ),
     })),
-    combine: (results) => results.map(({ data }) => data?.summaries ?? []),
+    combine: (results) => results.map(({ data }) => data),
   })
 
   const rows = useMemo(() => {
@@ -96,7 +101,7 @@ export function useRuns(filter: string, columns: readonly string[]) {
     for (const [i, response] of others.entries()) put(from + i, response)
     for (const [i, list] of children.entries()) {
       const at = rows.findIndex((row) => row?.run.id === ids[i])
-      if (at >= 0) rows.splice(at + 1, 0, ...list.map((run) => ({ run, child: true })))
+      if (at >= 0) rows.splice(at + 1, 0, ...(list?.summaries ?? []).map((run) => ({ run, child: true, telling: list?.telling })))
     }
     return rows
   }, [total, first.data, others, from, children, ids])
