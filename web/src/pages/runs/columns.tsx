@@ -92,7 +92,7 @@ function metricColumn(rows: readonly Row[], isMixed: boolean, isComplete: boolea
   const column: Column<Row> = {
     key: 'metric',
     head: common ?? 'Result',
-    width: isMixed ? 'var(--result-width)' : 'minmax(120px, 184px)',
+    width: isMixed ? 'var(--result-width)' : 'minmax(160px, 184px)',
     align: 'right',
     plain: isMixed,
     cell,
@@ -167,7 +167,7 @@ export function columnsOf({ rows, distinguishing, varied, extra, opened, onToggl
     {
       key: 'workflow',
       head: 'Run',
-      width: 'minmax(140px, 2fr)',
+      width: 'minmax(120px, 2fr)',
       cell: ({ run, child }) => (
         <span className="runs-name" data-child={child}>
           <Link href={`/runs/${run.number}`}>

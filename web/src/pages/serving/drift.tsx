@@ -47,15 +47,22 @@ export function Drift({ name, query, muted }: { name: string; query: { data?: Re
   )
 }
 
-/** History plots the checks for drift of the last six hours, if any found drift. */
+/** History plots, on request, the checks for drift of the last six hours, if any found drift. */
 function History({ name }: { name: string }) {
   const { data } = useGet('/deployments/{name}/load', { name }, { pollMs: 30_000 })
+  const [isOpen, open] = useState(false)
   const paints = paintsFor(data?.versions ?? [])
   const versions = (data?.versions ?? []).filter((v) => isTrend((v.drift ?? []).map((check) => toNumber(check.time))))
   const parts = (['inputs', 'predictions'] as const).filter((part) =>
     versions.some((v) => v.drift?.some((check) => toNumber(check[part]) > 0)),
   )
   if (parts.length === 0) return null
+  if (!isOpen)
+    return (
+      <Button kind="quiet" onClick={() => open(true)}>
+        Show drift over time
+      </Button>
+    )
   return (
     <div className="serving-charts">
       {parts.map((part) => (
@@ -74,7 +81,7 @@ function History({ name }: { name: string }) {
           x="time"
           zero
           peaks
-          height={120}
+          height={140}
           group="drift"
           legend={part === parts[0]}
         />
@@ -106,13 +113,13 @@ const columns: DataColumn<ColumnDrift>[] = [
     cell: ({ psi }) =>
       psi !== undefined && (
         <span className="serving-psi">
-          {psi.toFixed(2)} <i style={{ width: `${Math.min(psi, 1) * 80}px` }} />
+          {psi.toFixed(2)} <i style={{ width: `${Math.min(psi, 1) * 56}px` }} />
         </span>
       ),
   },
-  { head: 'Largest change', cell: (row) => row.detail },
+  { head: 'Largest change', cell: (row) => <span className="serving-detail">{row.detail}</span> },
   { head: 'Missing', align: 'right', cell: (row) => share(row.missing) },
-  { head: 'Unknown values', align: 'right', cell: (row) => share(row.unknown) },
+  { head: 'Unknown', align: 'right', cell: (row) => share(row.unknown) },
 ]
 
 function Version({ figures: v, muted }: { figures: Figures; muted: string[] }) {
