@@ -1,3 +1,4 @@
+import { formatNumber } from '../ui/numbers'
 import type { Paint } from './paint'
 
 /** Series is one curve of a chart. Its arrays have equal lengths, and x is ascending. */
@@ -133,8 +134,8 @@ export function digitsFor(range: number): number {
 
 /** formatValue formats a value with enough digits to distinguish it within a range of the given size. */
 export function formatValue(value: number, range: number): string {
-  if (!Number.isFinite(value)) return String(value)
-  if (value !== 0 && (Math.abs(value) < 1e-4 || Math.abs(value) >= 1e9)) return value.toExponential(2)
-  const digits = digitsFor(range)
+  const [size, digits] = [Math.abs(value), digitsFor(range)]
+  const losesDigits = size !== 0 && (size < 1e-4 || size < 10 ** (2 - digits))
+  if (!Number.isFinite(value) || losesDigits || size >= 1e15) return formatNumber(value)
   return value.toLocaleString('en-US', { minimumFractionDigits: digits, maximumFractionDigits: digits })
 }
