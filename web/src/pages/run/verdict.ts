@@ -1,5 +1,5 @@
 // Puts the outputs of a compare step into words.
-import { formatNumber } from '../../ui/values'
+import { formatNumber } from '../../ui/numbers'
 
 /** Comparison holds the outputs of a compare step. Without a baseline, it has only the first four. */
 export interface Comparison {

@@ -1,0 +1,1 @@
+var e=(e=``)=>e.slice(0,e.slice(17,19)===`00`?16:19).replace(`T`,` `);export{e as t};
