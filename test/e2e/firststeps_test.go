@@ -1,0 +1,102 @@
+package e2e
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// readmeBlock returns the rest of the README's code block that starts with a line.
+func readmeBlock(t *testing.T, firstLine string) string {
+	t.Helper()
+	page, err := os.ReadFile(absPath(t, "..", "..", "README.md"))
+	_, block, isShown := strings.Cut(string(page), "\n"+firstLine+"\n")
+	if !isShown {
+		t.Fatalf("the README has no line %q: %v", firstLine, err)
+	}
+	block, _, _ = strings.Cut(block, "```")
+	return block
+}
+
+func TestWorkflowOfTheReadmeDeploys(t *testing.T) {
+	t.Parallel()
+	c, dir := newCluster(t), t.TempDir()
+	if err := os.Symlink(absPath(t, "..", "..", "examples"), filepath.Join(dir, "examples")); err != nil {
+		t.Fatal(err)
+	}
+	c.mustSucceed(t, writeTestFile(t, filepath.Join(dir, "digits.yaml"), readmeBlock(t, "# digits.yaml")))
+	c.mustPrint(t, "deployment ls", "digits")
+}
+
+func TestQuickstartPrintsWhatTheReadmeShows(t *testing.T) {
+	t.Parallel()
+	r := run(t, weirBinary(t), baseEnvironment(t.TempDir()), "quickstart")
+	if r.code != 0 {
+		t.Fatalf("exit code %d\n%s%s", r.code, r.stdout, r.stderr)
+	}
+	shown, rest := readmeBlock(t, "$ make quickstart"), r.stdout
+	for _, part := range strings.FieldsFunc(shown, func(c rune) bool { return c == '\n' || c == '…' }) {
+		var isPrinted bool
+		if _, rest, isPrinted = strings.Cut(rest, strings.TrimSpace(part)); !isPrinted {
+			t.Fatalf("the README shows %q, but the output is\n%s", part, r.stdout)
+		}
+	}
+}
+
+func TestVersionIsSemantic(t *testing.T) {
+	t.Parallel()
+	want, err := os.ReadFile(absPath(t, "..", "..", "cmd", "weir", "VERSION"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var info struct{ Version string }
+	if err := json.Unmarshal([]byte(run(t, weirBinary(t), baseEnvironment(t.TempDir()), "version", "-o", "json").stdout), &info); err != nil {
+		t.Fatal(err)
+	}
+	if version, _, _ := strings.Cut(info.Version, "+"); version+"\n" != string(want) {
+		t.Errorf("the version is %s, want %s", info.Version, want)
+	}
+}
+
+// A submitter can run the proposal of the CLI and of the API, and an operator can then deploy as the command advises.
+func TestInitWritesWhatTheRoleCanRun(t *testing.T) {
+	t.Parallel()
+	c, data := newCluster(t), absPath(t, "..", "..", "examples", "tips", "rides.csv.gz")
+	operator := c.addTeam(t, "olga", "fares")
+	var created struct{ Token string }
+	c.decode(t, &created, "token", "create", "--for", "sue", "--team", "fares", "--right", "submitter")
+	submitter := teamMember{c, append(slices.Clone(c.environment), "WEIR_TOKEN="+created.Token)}
+
+	dir := filepath.Join(t.TempDir(), "tips")
+	if printed := submitter.must(t, "init", dir, "--data", data, "--label", "tip", "--no-trial"); !strings.Contains(printed, "  weir deploy tips  ") {
+		t.Errorf("the command does not say how to deploy:\n%s", printed)
+	}
+	spec := filepath.Join(dir, "workflow.yaml")
+	submitter.must(t, "submit", spec, "--watch")
+	if r := submitter.weir(t, "deploy", "tips"); r.code == 0 {
+		t.Error("the submitter can deploy")
+	}
+	operator.must(t, "deploy", "tips")
+
+	// Once it is enabled, the step is the one that an operator gets.
+	other := filepath.Join(filepath.Dir(dir), "other", "tips")
+	operator.must(t, "init", other, "--data", data, "--label", "tip", "--no-trial")
+	off, _ := os.ReadFile(spec) // An empty text fails below.
+	on, _ := os.ReadFile(filepath.Join(other, "workflow.yaml"))
+	_, step, isCommented := strings.Cut(string(off), "  # deploy:\n")
+	if !isCommented || !strings.HasSuffix(string(on), "\n\n  deploy:\n"+strings.ReplaceAll(step, "  #   ", "    ")) {
+		t.Errorf("the submitter gets\n%s\nand the operator\n%s", off, on)
+	}
+
+	submitter.must(t, "data", "add", "rides", data)
+	for member, want := range map[*teamMember]string{&submitter: `\n  # deploy:`, &operator: `\n  deploy:`} {
+		for _, call := range [][]string{{"api", "/data/rides/profile"}, {"api", "/workflows/propose", "-d", `{"data": "rides"}`}} {
+			if response := member.must(t, call...); !strings.Contains(response, want) {
+				t.Errorf("%s has no %q: %s", call[1], want, response)
+			}
+		}
+	}
+}
