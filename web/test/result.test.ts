@@ -79,7 +79,7 @@ test('a run opens on its failure, on what is running, or on what an approver nee
 test('a verdict does not call a model better that merely passed', () => {
   const against = { name: 'm', version: 1 }
   for (const [better, low, high, settings, text] of [
-    [true, undefined, undefined, {}, 'there is no baseline yet'],
+    [true, undefined, undefined, {}, 'there is no earlier model to beat'],
     [true, 0.1, 0.2, {}, 'better than m@1'],
     [true, -0.02, -0.01, { tolerance: 0.03 }, 'worse than m@1, but within the tolerance of 0.03'],
     [false, -0.05, -0.01, { tolerance: 0.03 }, 'worse than m@1, and possibly by more than the tolerance of 0.03'],

@@ -26,7 +26,7 @@ export const baselineName = ({ against }: CompareSettings) =>
 
 /** describeVerdict says why a comparison passed or not. The output "better" is also true for a worse model within the tolerance. */
 export function describeVerdict({ better, low, high }: Comparison, settings: CompareSettings): string {
-  if (low === undefined || high === undefined) return 'there is no baseline yet'
+  if (low === undefined || high === undefined) return 'there is no earlier model to beat'
   const { tolerance = 0, at_least: atLeast = 0 } = settings
   const found = `${low > 0 ? 'better than' : high < 0 ? 'worse than' : 'not significantly different from'} ${baselineName(settings)}`
   if (better) return low > 0 ? found : `${found}, ${high < 0 ? 'but' : 'and'} within the tolerance of ${formatNumber(tolerance)}`
