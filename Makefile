@@ -155,6 +155,7 @@ bench: build ## run all benchmarks, each beside a baseline
 generate: ## regenerate generated code and reference pages
 	$(TOOL) buf generate
 	go generate ./workflow ./...
+	cp cmd/weir/VERSION python/weir/VERSION
 	sed -E -i.old 's/^(version|appVersion): .*/\1: $(VERSION)/' deploy/helm/weir/Chart.yaml && rm deploy/helm/weir/Chart.yaml.old
 
 check-generated: generate ## fail if generated files are stale

@@ -1,7 +1,7 @@
-"""Add the weir binary to the wheel, and give the wheel the binary's version.
+"""Add the weir binary to the wheel.
 
 WEIR_BINARY selects the binary: the path of one that is already built, or "none" for the client alone. By default it is
-built with Go. Outside the repository, WEIR_VERSION gives the version.
+built with Go.
 """
 
 import os
@@ -28,13 +28,6 @@ MACH_O_TAGS = {0x01000007: "macosx_12_0_x86_64", 0x0100000C: "macosx_12_0_arm64"
 
 # A build directory that is shared between builds could put one platform's files into another's wheel.
 scratch = tempfile.TemporaryDirectory(prefix="weir-build-")
-
-
-def version() -> str:
-    about = HERE / "PKG-INFO"
-    if about.exists():  # a source distribution
-        return next(line.partition(" ")[2] for line in about.read_text("utf-8").splitlines() if line.startswith("Version: "))
-    return os.environ.get("WEIR_VERSION") or (HERE.parent / "cmd" / "weir" / "VERSION").read_text("utf-8").strip()
 
 
 def find_binary() -> Path | None:
@@ -92,4 +85,4 @@ class Scripts(install_scripts):
 
 
 with scratch:
-    setup(version=version(), cmdclass={"bdist_wheel": Wheel, "install_scripts": Scripts}, options={"build": {"build_base": scratch.name}})
+    setup(cmdclass={"bdist_wheel": Wheel, "install_scripts": Scripts}, options={"build": {"build_base": scratch.name}})

@@ -70,6 +70,9 @@ func TestInitWritesWhatTheRoleCanRun(t *testing.T) {
 	c.decode(t, &created, "token", "create", "--for", "sue", "--team", "fares", "--right", "submitter")
 	submitter := teamMember{c, append(slices.Clone(c.environment), "WEIR_TOKEN="+created.Token)}
 
+	if r := submitter.weir(t, "model", "show", "tips"); r.code != 2 {
+		t.Errorf("a model in an empty registry gives exit code %d", r.code)
+	}
 	dir := filepath.Join(t.TempDir(), "tips")
 	if printed := submitter.must(t, "init", dir, "--data", data, "--label", "tip", "--no-trial"); !strings.Contains(printed, "  weir deploy tips  ") {
 		t.Errorf("the command does not say how to deploy:\n%s", printed)
@@ -98,5 +101,11 @@ func TestInitWritesWhatTheRoleCanRun(t *testing.T) {
 				t.Errorf("%s has no %q: %s", call[1], want, response)
 			}
 		}
+	}
+
+	c.addTeam(t, "tom", "routes")
+	c.mustPrint(t, "team add routes sue --role operator")
+	if printed := submitter.must(t, "init", t.TempDir(), "--data", data, "--no-trial"); !strings.Contains(printed, "--team TEAM\n  weir deploy ") {
+		t.Errorf("a member of two teams, who can deploy in only one, is told:\n%s", printed)
 	}
 }

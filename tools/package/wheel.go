@@ -31,7 +31,7 @@ func (r release) wheel(b binary) (string, error) {
 		return "", err
 	}
 	build := exec.Command(r.wheelBuilder, "--wheel", project)
-	build.Env = append(os.Environ(), "WEIR_BINARY="+binaryPath, "WEIR_VERSION="+r.version, fmt.Sprint("SOURCE_DATE_EPOCH=", r.commitTime.Unix()))
+	build.Env = append(os.Environ(), "WEIR_BINARY="+binaryPath, fmt.Sprint("SOURCE_DATE_EPOCH=", r.commitTime.Unix()))
 	if output, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build the wheel: %w\n%s", err, output)
 	}

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,9 +95,6 @@ func showModel(ctx context.Context, client weirv1.ControlClient, name string, fo
 		}
 	}
 	l := listModels(versions, strings.Clone)
-	if len(names) == 0 {
-		return l.Write(out, format)
-	}
 	if len(versions) == 0 {
 		return notFoundError("model", name, names)
 	}
@@ -143,7 +141,7 @@ func notFoundError(kind, name string, names []string) error {
 	if best := humanize.Closest(name, names); best != "" {
 		hint = fmt.Sprintf(" (did you mean %q?)", best)
 	}
-	return exitcode.Usagef("%s %q not found%s; available: %s", kind, name, hint, strings.Join(names, ", "))
+	return exitcode.Usagef("%s %q not found%s; available: %s", kind, name, hint, cmp.Or(strings.Join(names, ", "), "none"))
 }
 
 // servingName returns the name with which to request predictions from a model version: that of a deployment that serves

@@ -3,6 +3,8 @@ package registry
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -14,8 +16,9 @@ import (
 // standing is what the caller may do in the current cluster. Without a running cluster it is zero: the next step is then
 // 'weir dev', whose user may do everything.
 type standing struct {
-	isConnected bool
-	role        rbac.Role
+	isConnected    bool
+	mustChooseTeam bool
+	role           rbac.Role
 }
 
 func (s standing) lacks(role rbac.Role) bool { return s.isConnected && s.role < role }
@@ -30,11 +33,11 @@ func askStanding(ctx context.Context) (s standing) {
 			return err
 		}
 		s = standing{isConnected: true, role: rbac.Role(caller.Everywhere)}
-		for team, right := range caller.Rights {
-			if team == caller.Team || caller.Team == "" { // A member of several teams can choose one later.
-				s.role = max(s.role, rbac.Role(right))
-			}
+		right := caller.Rights[caller.Team]
+		if s.mustChooseTeam = caller.Team == "" && len(caller.Rights) > 1; s.mustChooseTeam { // The workflow must run in each of them.
+			right = slices.Min(slices.Collect(maps.Values(caller.Rights)))
 		}
+		s.role = max(s.role, rbac.Role(right))
 		return nil
 	})
 	return s
@@ -43,7 +46,10 @@ func askStanding(ctx context.Context) (s standing) {
 // nextSteps returns the commands that take the workflow in target to a deployed model.
 func (s standing) nextSteps(target, name string) string {
 	submit := fmt.Sprintf("  weir submit %s --watch", shell.Quote(target))
-	deploy := fmt.Sprintf("  weir deploy %s    # by a member with the role operator; you have the role %s\n", name, s.role)
+	if s.mustChooseTeam {
+		submit += " --team TEAM"
+	}
+	deploy := fmt.Sprintf("  weir deploy %s    # by a member with the role operator\n", name)
 	switch {
 	case !s.isConnected:
 		return "  weir dev    # in another terminal, unless a cluster is already running\n" + submit + "\n"

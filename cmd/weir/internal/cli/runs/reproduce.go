@@ -34,7 +34,7 @@ with MLflow, the last values are compared, except for timings such as 'train_run
 A search with 'sampler: tpe' or 'prune' replays the trials of the original run.
 
 Without --team, the new run belongs to the original run's team, provided that you have
-permission to submit to that team.
+permission to submit to that team. If the workflow deploys, you still need the role operator.
 
 ` + cmdline.RunHelp,
 		Example: `  weir run reproduce 12`,
