@@ -18,6 +18,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
@@ -130,7 +132,7 @@ func prepareText(ctx context.Context, path, text string, parameters []string, op
 			return nil, err
 		}
 	}
-	if err := checkFormats(w.Steps(), request.Files); err != nil {
+	if err := checkFormats(ctx, w.Steps(), request.Files); err != nil {
 		return nil, err
 	}
 	if err := found.checkTables(w.Steps()); err != nil {
@@ -302,6 +304,9 @@ func Files(ctx context.Context, dir, name string) (full string, files []*weirv1.
 	return full, files, err
 }
 
+// concurrentFiles is the number of files that are hashed at a time, which hides the latency of a bucket.
+const concurrentFiles = 8
+
 // listFiles implements Files. check, if not nil, can refuse the paths before they are hashed.
 func listFiles(ctx context.Context, dir, name string, check func(name string, paths []string) error) (
 	full string, files []*weirv1.InputFile, listing source.Listing, err error,
@@ -329,12 +334,19 @@ func listFiles(ctx context.Context, dir, name string, check func(name string, pa
 			return "", nil, listing, err
 		}
 	}
-	for _, path := range listing.Paths {
-		file, err := hashFile(ctx, path)
-		if err != nil {
-			return "", nil, listing, err
-		}
-		files = append(files, file)
+	files = make([]*weirv1.InputFile, len(listing.Paths))
+	hashing, ctx := errgroup.WithContext(ctx)
+	hashing.SetLimit(concurrentFiles)
+	for i, path := range listing.Paths {
+		hashing.Go(func() (err error) {
+			if err = ctx.Err(); err == nil {
+				files[i], err = hashFile(ctx, path)
+			}
+			return err
+		})
+	}
+	if err := hashing.Wait(); err != nil {
+		return "", nil, listing, err
 	}
 	return full, files, listing, nil
 }
@@ -374,8 +386,9 @@ func hashFile(ctx context.Context, path string) (*weirv1.InputFile, error) {
 	return found, nil
 }
 
-// checkFormats verifies that every table file that a step reads has an extension of a known format.
-func checkFormats(steps []*weirv1.Step, files []*weirv1.InputFile) error {
+// checkFormats verifies that every table file that a step reads has an extension of a known format, or is Parquet.
+func checkFormats(ctx context.Context, steps []*weirv1.Step, files []*weirv1.InputFile) error {
+	open := source.New(nil, files).Open
 	for _, step := range steps {
 		var config struct{ Data, Test any }
 		if traits := workflow.TraitsOf(step.GetOperator()); !traits.ReadsTables || traits.Scores {
@@ -391,7 +404,9 @@ func checkFormats(steps []*weirv1.Step, files []*weirv1.InputFile) error {
 					continue
 				}
 				if _, err := dataloader.FormatOf(f.GetPath()); err != nil {
-					return fmt.Errorf("step %s: data: %w", step.GetName(), err)
+					if isParquet, _ := dataloader.IsParquet(ctx, open, f.GetPath()); !isParquet { // The name's error is the more useful one.
+						return fmt.Errorf("step %s: data: %w", step.GetName(), err)
+					}
 				}
 			}
 		}

@@ -63,18 +63,19 @@ func (r *inputReport) checkTables(steps []*weirv1.Step) error {
 // skipped; the step reports a more detailed error.
 func checkColumns(ctx context.Context, w *workflow.Workflow, files []*weirv1.InputFile) error {
 	var tables []string
+	inputs := source.New(nil, files)
 	err := w.CheckColumns(func(name string) []string {
 		if len(source.Select(name, files)) == 0 {
 			return nil
 		}
-		if records, err := source.New(nil, files).Records(ctx, name, "label"); err != nil || len(records.Files) > 0 {
+		if records, err := inputs.Records(ctx, name, "label"); err != nil || len(records.Files) > 0 {
 			return nil
 		}
-		table, err := source.New(nil, files).Table(ctx, edition.Newest, dataloader.Preparation{}, name)
+		table, err := inputs.Table(ctx, edition.Newest, dataloader.Preparation{}, name)
 		if err != nil {
 			return nil
 		}
-		profile, err := dataloader.Look{Records: 1}.InspectFiles(ctx, source.Open, table.Files[:1], nil)
+		profile, err := dataloader.Look{Records: 1}.InspectFiles(ctx, inputs.Open, table.Files[:1], nil)
 		if err != nil {
 			return nil
 		}
@@ -85,7 +86,7 @@ func checkColumns(ctx context.Context, w *workflow.Workflow, files []*weirv1.Inp
 	})
 	if err != nil {
 		for _, name := range tables {
-			err = source.New(nil, files).ExplainTable(ctx, name, err)
+			err = inputs.ExplainTable(ctx, name, err)
 		}
 	}
 	return err

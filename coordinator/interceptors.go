@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state"
@@ -123,7 +124,11 @@ func (c *Coordinator) interceptStream(
 	}
 	ctx, unwatch := c.watchStore(ctx, info.FullMethod, true)
 	defer unwatch()
-	return c.statusOf(ctx, handle(server, &admittedStream{stream, ctx, unwatch}))
+	err = handle(server, &admittedStream{stream, ctx, unwatch})
+	if info.FullMethod == weirv1.Control_WatchRun_FullMethodName && errors.Is(err, blob.ErrUnavailable) {
+		return status.Error(codes.Unavailable, err.Error()) // The client watches again, because the run survives an outage.
+	}
+	return c.statusOf(ctx, err)
 }
 
 // admittedStream is a server stream with the context from admit. It expands the responses that it sends.

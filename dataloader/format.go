@@ -1,7 +1,10 @@
 package dataloader
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -10,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/directory"
 	"github.com/weir-ml/weir/dataloader/internal/format/libsvm"
 	"github.com/weir-ml/weir/dataloader/internal/format/npy"
+	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/format/tfrecord"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
@@ -88,6 +92,20 @@ func FormatOf(path string) (string, error) {
 		}
 	}
 	return "", fmt.Errorf("%s: unknown file format; the name must end in %s", baseName(path), Endings())
+}
+
+// IsParquet reports whether a file begins like Parquet.
+func IsParquet(ctx context.Context, open Opener, path string) (bool, error) {
+	file, err := open(ctx, path)
+	if err != nil {
+		return false, err
+	}
+	defer file.Close() // read only
+	head := make([]byte, len(parquet.Magic))
+	if _, err := file.ReadAt(head, 0); err != nil && !errors.Is(err, io.EOF) {
+		return false, err
+	}
+	return string(head) == parquet.Magic, nil
 }
 
 // RankOf returns how likely a file in a directory is to hold records: 2 for an extension such as .csv; 1 for an

@@ -88,7 +88,10 @@ type fileSample struct {
 func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings bool) error {
 	format, err := f.format()
 	if err != nil {
-		return fmt.Errorf("data: %w", err)
+		if isParquet, openErr := IsParquet(ctx, open, f.Path); !isParquet {
+			return fmt.Errorf("data: %w", cmp.Or(openErr, err))
+		}
+		format, s.options.Format = formatParquet, formatParquet
 	}
 	needsHeader := format == formatParquet && (hasSiblings || s.options.Schema != nil)
 	if format == formatCSV || format == formatXLSX || format == formatZip || needsHeader {

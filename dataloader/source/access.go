@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
@@ -24,6 +25,8 @@ type Access struct {
 	PublicOnly bool
 	// StoredOnly allows neither local files nor buckets.
 	StoredOnly bool
+
+	downloads *bucket.Downloads // nil if every open reads the bucket
 }
 
 // deniedError is an error that wraps fs.ErrPermission.
@@ -52,6 +55,9 @@ func (a Access) checkLocal(path string) error {
 // Open is like the function Open, subject to the limits of a.
 func (a Access) Open(ctx context.Context, path string) (dataloader.Input, error) {
 	if bucket.IsURL(path) && !a.StoredOnly {
+		if a.downloads != nil {
+			return a.downloads.Open(ctx, a.Buckets, path)
+		}
 		return a.Buckets.OpenObject(ctx, path)
 	}
 	if err := a.checkLocal(path); err != nil {
@@ -69,6 +75,13 @@ func (a Access) Open(ctx context.Context, path string) (dataloader.Input, error)
 		return nil, errors.Join(err, file.Close())
 	}
 	return inputFile{file, info.Size()}, nil
+}
+
+// expect announces the order in which files will be opened, so that those in buckets are read concurrently.
+func (a Access) expect(paths []string) {
+	if a.downloads != nil {
+		a.downloads.Expect(slices.DeleteFunc(slices.Clone(paths), func(path string) bool { return !bucket.IsURL(path) }))
+	}
 }
 
 // Find is like the function Find, subject to the limits of a.

@@ -22,7 +22,7 @@ func Find(ctx context.Context, name string) ([]string, error) { return Access{}.
 // List returns the files that a name refers to: the path of a file or directory, a glob, or the same in a bucket, where
 // a directory ends in a slash. A directory contributes its data files; see directory.Walk. A glob may match nothing.
 func List(ctx context.Context, name string) (Listing, error) {
-	return Access{}.list(ctx, name, tableFiles)
+	return New(nil, nil).access.list(ctx, name, tableFiles)
 }
 
 func (a Access) listObjects(ctx context.Context, name string, which selection) (Listing, error) {
@@ -46,7 +46,7 @@ func (a Access) listObjects(ctx context.Context, name string, which selection) (
 	if err == nil && len(urls) == 0 {
 		err = noDataError(name)
 	}
-	if err == nil {
+	if a.expect(urls); err == nil {
 		err = l.addPaths(ctx, name, urls)
 	}
 	return l.Listing, err

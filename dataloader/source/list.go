@@ -53,7 +53,7 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 	case format == nil && l.which == streamFiles:
 		names, err = directory.Every(tree, streamRank, ".")
 	case format == nil:
-		names, err = l.walk(root, tree)
+		names, err = l.walk(ctx, root, tree, func(name string) string { return join(root, name) })
 	case *format == directory.Delta:
 		names, err = l.deltaFiles(ctx, root, tree)
 	default:
@@ -78,12 +78,16 @@ func unappliedLog(root string, format *directory.Format) string {
 	return fmt.Sprintf("%s: the files belong to a table in the %s format and are read without its log, so deleted records may be included", root, format.Name)
 }
 
-func (l *lister) walk(root string, tree directory.Tree) ([]string, error) {
-	found, err := directory.Walk(tree, rank)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", root, err)
+func (l *lister) walk(ctx context.Context, root string, tree directory.Tree, pathOf func(name string) string) ([]string, error) {
+	s := newSniffer(ctx, l.open, pathOf)
+	if l.which == namedFiles {
+		s.open = nil
 	}
-	if l.which == allFiles && !hasTable(found.Files) {
+	found, hasTable, err := s.walk(root, tree)
+	if err != nil {
+		return nil, err
+	}
+	if l.which == allFiles && !hasTable {
 		return directory.Visible(tree, ".")
 	}
 	if len(found.Files) == 0 {

@@ -10,7 +10,11 @@ import (
 )
 
 // Live returns the same Files without the inputs that the run recorded, so that a path names its current content.
-func (f *Files) Live() *Files { return New(f.store, nil).Within(f.access) }
+func (f *Files) Live() *Files {
+	live := New(f.store, nil).Within(f.access)
+	live.access.downloads = nil
+	return live
+}
 
 // ModTime returns the modification time of a local file, or the zero time if it is unknown.
 func (f inputFile) ModTime() time.Time {

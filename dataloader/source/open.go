@@ -61,7 +61,7 @@ func StoredFile(path string) (f cas.File, ok bool) {
 	return f, f.Name != "" && !strings.Contains(f.Name, "/")
 }
 
-// Files opens the files that a step reads. It is safe for concurrent use.
+// Files opens the files that a step reads, and downloads those in buckets only once. It is safe for concurrent use.
 type Files struct {
 	store     blob.Store                   // nil is treated as empty
 	known     map[string]*weirv1.InputFile // by path
@@ -85,6 +85,7 @@ type archiveMember struct {
 // New returns the Files of a step: the inputs submitted with its run, and the step outputs in store.
 func New(store blob.Store, submitted []*weirv1.InputFile) *Files {
 	f := &Files{store: store, submitted: submitted, known: make(map[string]*weirv1.InputFile, len(submitted)), archives: make(map[string][]archiveMember)}
+	f.access.downloads = new(bucket.Downloads)
 	for _, file := range submitted {
 		f.known[file.GetPath()] = file
 	}
@@ -93,6 +94,7 @@ func New(store blob.Store, submitted []*weirv1.InputFile) *Files {
 
 // Within sets the limits for local files and buckets, and returns f. Call it before f is used.
 func (f *Files) Within(access Access) *Files {
+	access.downloads = f.access.downloads
 	f.access = access
 	return f
 }
@@ -104,6 +106,7 @@ func (f *Files) Of(data dataloader.Dataset) dataloader.Opener {
 	for _, file := range data.Files {
 		contents[file.Path] = file
 	}
+	f.expect(data.Files)
 	return func(ctx context.Context, path string) (dataloader.Input, error) {
 		file, ok := contents[path]
 		if !ok || f.known[path] != nil || file.SHA256 == "" || strings.HasPrefix(path, storedScheme) {
@@ -111,6 +114,14 @@ func (f *Files) Of(data dataloader.Dataset) dataloader.Opener {
 		}
 		return f.open(ctx, &weirv1.InputFile{Path: path, Sha256: file.SHA256, Bytes: uint64(file.Bytes)})
 	}
+}
+
+func (f *Files) expect(files []dataloader.File) {
+	paths := make([]string, len(files))
+	for i, file := range files {
+		paths[i] = file.Path
+	}
+	f.access.expect(paths)
 }
 
 // Open is a dataloader.Opener. A submitted file is read in place if it is unchanged on this machine, and otherwise from

@@ -80,6 +80,8 @@ func CommonDirectory(files []string) string {
 // pathMap maps relative paths to the full paths of the files below a directory.
 type pathMap map[string]string
 
+func (c pathMap) pathOf(name string) string { return c[name] }
+
 func (c pathMap) tree() directory.Tree { return directory.NewPaths(slices.Collect(maps.Keys(c))) }
 
 // groupByDirectory separates the paths that name matches from those below a directory that it matches.

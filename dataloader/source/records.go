@@ -19,7 +19,7 @@ const MaxLabeledFiles = 100_000
 
 // ListAll is like List, but a directory without a table contributes all its files that are not hidden.
 func ListAll(ctx context.Context, name string) (Listing, error) {
-	return Access{}.list(ctx, name, allFiles)
+	return New(nil, nil).access.list(ctx, name, allFiles)
 }
 
 // selection determines which files a directory contributes to a listing.
@@ -27,6 +27,7 @@ type selection int
 
 const (
 	tableFiles  selection = iota // see directory.Walk
+	namedFiles                   // tableFiles judged by their names alone, as before edition.BareParquet
 	topFiles                     // the data files directly in it, as before edition.TableDirectories
 	allFiles                     // tableFiles if any is certainly a table, and otherwise all that are not hidden
 	streamFiles                  // see directory.Every
@@ -65,7 +66,8 @@ func (f *Files) Records(ctx context.Context, name, label string) (t Table, err e
 	hasImages := slices.ContainsFunc(names, func(name string) bool {
 		return dataloader.IsImage(name) && (label == "" || strings.Contains(name, "/"))
 	})
-	if found, err := directory.Walk(members.tree(), rank); err != nil || hasTable(found.Files) || len(found.Files) > 0 && !hasImages {
+	f.access.expect(paths)
+	if found, hasTable, err := newSniffer(ctx, f.Open, members.pathOf).walk(dirs[0], members.tree()); err != nil || hasTable || len(found.Files) > 0 && !hasImages {
 		return t, nil // Table reports the error.
 	}
 	var skipped []string

@@ -28,7 +28,7 @@ type Table struct {
 func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Preparation, names ...string) (t Table, err error) {
 	for _, name := range names {
 		first := len(t.Files)
-		if err := f.addFiles(ctx, &t, name, !e.Has(edition.TableDirectories)); err != nil {
+		if err := f.addFiles(ctx, &t, name, selectionOf(e)); err != nil {
 			return Table{}, err
 		}
 		if len(t.Files) == first && len(Select(name, f.submitted)) > 0 {
@@ -50,6 +50,7 @@ func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Prepa
 		return t, t.checkOldEdition(root)
 	}
 	addPartitions(root, t.Files)
+	f.expect(t.Files)
 	var notes []string
 	t.Files, notes, err = p.Prepare(ctx, f.Open, t.Files)
 	t.Notes = append(t.Notes, notes...)
@@ -71,8 +72,19 @@ func (t *Table) checkOldEdition(root string) error {
 	return nil
 }
 
-func (f *Files) addFiles(ctx context.Context, t *Table, name string, flat bool) error {
+func selectionOf(e edition.Edition) selection {
+	switch {
+	case e.Has(edition.BareParquet):
+		return tableFiles
+	case e.Has(edition.TableDirectories):
+		return namedFiles
+	}
+	return topFiles
+}
+
+func (f *Files) addFiles(ctx context.Context, t *Table, name string, which selection) error {
 	var paths []string
+	flat := which == topFiles
 	seen := make(map[string]bool) // Two inputs may include the same file.
 	for _, file := range Select(name, f.submitted) {
 		if path := file.GetPath(); !seen[path] && (!flat || Matches(name, path)) {
@@ -81,10 +93,6 @@ func (f *Files) addFiles(ctx context.Context, t *Table, name string, flat bool) 
 	}
 	isListed := len(paths) == 0
 	if isListed {
-		which := tableFiles
-		if flat {
-			which = topFiles
-		}
 		listing, err := f.list(ctx, name, which)
 		if err != nil && flat && len(Select(name, f.submitted)) > 0 {
 			return fmt.Errorf("%s: reading subdirectories requires Weir edition %d, but %s", name, edition.TableDirectories, upgradeAdvice)
@@ -94,6 +102,7 @@ func (f *Files) addFiles(ctx context.Context, t *Table, name string, flat bool) 
 		}
 		paths, t.Notes = listing.Paths, append(t.Notes, listing.Warnings...)
 	}
+	f.access.expect(paths)
 	files, dirs, dirContents := groupByDirectory(name, paths)
 	if flat {
 		files, dirs = paths, nil
@@ -102,7 +111,7 @@ func (f *Files) addFiles(ctx context.Context, t *Table, name string, flat bool) 
 		t.Files = append(t.Files, f.describe(path, nil))
 	}
 	for _, dir := range dirs {
-		if err := f.addDirectory(ctx, t, dir, dirContents[dir], isListed); err != nil {
+		if err := f.addDirectory(ctx, t, dir, dirContents[dir], which, isListed); err != nil {
 			return err
 		}
 	}
@@ -110,15 +119,15 @@ func (f *Files) addFiles(ctx context.Context, t *Table, name string, flat bool) 
 }
 
 // addDirectory repeats the selection of lister.addDirectory on the files that it listed.
-func (f *Files) addDirectory(ctx context.Context, t *Table, dir string, paths pathMap, isListed bool) error {
+func (f *Files) addDirectory(ctx context.Context, t *Table, dir string, paths pathMap, which selection, isListed bool) error {
 	tree := paths.tree()
 	format, err := directory.FormatOf(tree, ".")
 	switch {
 	case err != nil:
 		return err
 	case format == nil:
-		var l lister
-		names, err := l.walk(dir, tree)
+		l := lister{open: f.Open, which: which}
+		names, err := l.walk(ctx, dir, tree, paths.pathOf)
 		for _, name := range names {
 			t.Files = append(t.Files, f.describe(paths[name], nil))
 		}
@@ -129,7 +138,7 @@ func (f *Files) addDirectory(ctx context.Context, t *Table, dir string, paths pa
 	case *format != directory.Delta:
 		return unsupportedError(dir, format)
 	}
-	files, _, err := readDelta(ctx, f.Open, dir, tree, func(name string) string { return paths[name] })
+	files, _, err := readDelta(ctx, f.Open, dir, tree, paths.pathOf)
 	if err != nil {
 		return err
 	}

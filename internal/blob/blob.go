@@ -25,6 +25,8 @@ var (
 	ErrNotFound = errors.New("object not found")
 	// ErrTooLarge is returned for an object that exceeds the reader's size limit.
 	ErrTooLarge = errors.New("object is too large")
+	// ErrUnavailable is wrapped by the error of a call that has used up its retries.
+	ErrUnavailable = errors.New("the bucket is unavailable")
 )
 
 // Store is an object store backed by a bucket or a directory. Its methods are safe for concurrent use, even across

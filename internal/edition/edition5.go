@@ -8,6 +8,8 @@ const (
 	SmallChecks Edition = 5
 	// EveryStep makes a synchronous job record the exact loss and the gradient norm of every training step.
 	EveryStep Edition = 5
+	// BareParquet makes a table include the files without an extension that begin like Parquet.
+	BareParquet Edition = 5
 )
 
 // Features of edition 5.

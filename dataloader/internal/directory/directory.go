@@ -82,16 +82,17 @@ type Result struct {
 	Merged []string
 }
 
-// Walk selects the data files of a tree. Each directory contributes the first of these that yields a file: its files of
+// Walk selects the data files of a tree. rank gets their paths below the root.
+// Each directory contributes the first of these that yields a file: its files of
 // rank Always, its key=value subdirectories, its files of rank Fallback, its other subdirectories.
 //
 // The result is the same for every subset of the tree that contains the selected files. A worker relies on that when it
 // repeats the walk over the files that a run recorded.
 func Walk(tree Tree, rank func(name string) Rank) (Result, error) {
 	r, err := walk(tree, rank, ".")
-	if slices.ContainsFunc(r.Files, func(file string) bool { return rank(path.Base(file)) == Always }) {
+	if slices.ContainsFunc(r.Files, func(file string) bool { return rank(file) == Always }) {
 		r.Files = slices.DeleteFunc(r.Files, func(file string) bool {
-			skip := rank(path.Base(file)) == Fallback
+			skip := rank(file) == Fallback
 			if skip {
 				r.Skipped = append(r.Skipped, file)
 			}
@@ -148,7 +149,7 @@ func walk(tree Tree, rank func(string) Rank, dir string) (r Result, err error) {
 	}
 	var groups [4][]string // in the order of preference
 	for _, name := range files {
-		switch rank(name) {
+		switch rank(path.Join(dir, name)) {
 		case Always:
 			groups[0] = append(groups[0], path.Join(dir, name))
 		case Fallback:

@@ -46,7 +46,7 @@ func Open(ctx context.Context, rawURL string) (weirblob.Store, error) {
 			return nil, fmt.Errorf("blob: %s: %w", rawURL, err)
 		}
 	}
-	b, err := openURL(ctx, u)
+	b, err := openURL(ctx, u, nil)
 	if err != nil {
 		return nil, fmt.Errorf("blob: open %s: %w", rawURL, err)
 	}
@@ -169,7 +169,7 @@ func (b *bucket) Stream(ctx context.Context, key string, limit int64) (io.ReadCl
 	if o.size > limit {
 		return nil, 0, fmt.Errorf("blob: read %s: %w: got %d bytes, the limit is %d", key, weirblob.ErrTooLarge, o.size, limit)
 	}
-	return io.NopCloser(o), o.size, nil // Closing o would close the bucket.
+	return o, o.size, nil
 }
 
 func (b *bucket) List(ctx context.Context, prefix string) ([]weirblob.Object, error) {

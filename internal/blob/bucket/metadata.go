@@ -9,8 +9,6 @@ import (
 
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
-	"gocloud.dev/blob"
-	"gocloud.dev/blob/s3blob"
 )
 
 // metadataVariable is the standard AWS switch for the EC2 instance metadata service, which supplies the region and the
@@ -30,25 +28,18 @@ func metadataEnabled() (bool, error) {
 	return false, nil
 }
 
-// openURL opens a bucket. For an S3 URL without a region or endpoint, it looks up the region.
-func openURL(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
-	if u.Scheme == s3blob.Scheme {
-		useMetadata, err := metadataEnabled()
-		if err != nil {
-			return nil, err
-		}
-		if query := u.Query(); !query.Has("region") && !query.Has("endpoint") {
-			region, err := findRegion(ctx, query.Get("profile"), useMetadata)
-			if err != nil {
-				return nil, err
-			}
-			query.Set("region", region)
-			withRegion := *u
-			withRegion.RawQuery = query.Encode()
-			u = &withRegion
-		}
+// withRegion adds the region to an S3 URL that has neither a region nor an endpoint.
+func withRegion(ctx context.Context, u *url.URL) (*url.URL, error) {
+	useMetadata, err := metadataEnabled()
+	query := u.Query()
+	if err != nil || query.Has("region") || query.Has("endpoint") {
+		return u, err
 	}
-	return blob.DefaultURLMux().OpenBucketURL(ctx, u)
+	region, err := findRegion(ctx, query.Get("profile"), useMetadata)
+	query.Set("region", region)
+	complete := *u
+	complete.RawQuery = query.Encode()
+	return &complete, err
 }
 
 // findRegion returns the region from the AWS configuration, falling back to instance metadata if useMetadata is set.

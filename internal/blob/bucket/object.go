@@ -23,6 +23,7 @@ type Object struct {
 	name        string
 	objects     *blob.Bucket // nil if remote is set
 	remote      Remote
+	download    *download // keeps what is read; may be nil
 	key         string
 	size        int64
 	modified    time.Time
@@ -44,28 +45,60 @@ func IsURL(name string) bool {
 }
 
 // OpenObject opens a URL such as "s3://bucket/dir/file", with the same parameters as Open. It enforces the policy,
-// unless p is nil. The caller must close the result.
+// unless p is nil.
 func (p *Policy) OpenObject(ctx context.Context, rawURL string) (*Object, error) {
+	o, _, err := p.open(ctx, rawURL, false)
+	return o, err
+}
+
+// open implements OpenObject. With wantsHead it may also return the first page, which costs no further request.
+func (p *Policy) open(ctx context.Context, rawURL string, wantsHead bool) (o *Object, head []byte, err error) {
 	if p.isRemote() {
 		size, modified, err := p.Remote.StatObject(ctx, rawURL)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		return &Object{name: rawURL, remote: p.Remote, size: size, modified: modified, ctx: ctx}, nil
+		o = &Object{name: rawURL, remote: p.Remote, size: size, modified: modified, ctx: ctx}
+		if wantsHead && size > 0 {
+			head = make([]byte, min(size, pageBytes))
+			err = o.fetch(ctx, head, 0)
+		}
+		return o, head, err
 	}
 	objects, r, err := p.openBucket(ctx, rawURL)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	o := &Object{name: rawURL, objects: objects, key: r.key, ctx: ctx, usesTeamKey: r.credentials != nil}
-	err = o.stat()
+	o = &Object{name: rawURL, objects: objects, key: r.key, ctx: ctx, usesTeamKey: r.credentials != nil}
+	if wantsHead {
+		head, err = o.readHead()
+	}
+	if !wantsHead || isPermanent(err) { // An empty object has no first page.
+		head, err = nil, o.stat()
+	}
 	if gcerrors.Code(err) == gcerrors.NotFound && isBucketMissing(ctx, objects) {
 		err = noBucketError(rawURL)
 	}
 	if err != nil {
-		return nil, errors.Join(o.pathError("open", err), objects.Close())
+		return nil, nil, o.pathError("open", err)
 	}
-	return o, nil
+	return o, head, nil
+}
+
+// readHead is like stat, and also returns the first page.
+func (o *Object) readHead() (head []byte, err error) {
+	err = retry(o.ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
+		extendDeadline(readAhead * pageBytes) // Other objects share the link.
+		reader, err := o.objects.NewRangeReader(ctx, o.key, 0, pageBytes, nil)
+		if err != nil {
+			return err
+		}
+		defer reader.Close() // read-only, so the error does not matter
+		o.size, o.modified, head = reader.Size(), reader.ModTime(), make([]byte, min(reader.Size(), pageBytes))
+		_, err = io.ReadFull(reader, head)
+		return err
+	})
+	return head, err
 }
 
 // stat sets the object's size and modification time.
@@ -133,7 +166,6 @@ func (p *Policy) find(ctx context.Context, pattern string, match func(pattern, k
 	if err != nil {
 		return nil, err
 	}
-	defer objects.Close() // read-only, so the error does not matter
 	prefix, _, isPattern := strings.Cut(r.key, "*")
 	if !isPattern {
 		return []string{pattern}, nil
@@ -173,7 +205,7 @@ func (p *Policy) find(ctx context.Context, pattern string, match func(pattern, k
 	return urls, nil
 }
 
-// openBucket opens the bucket that contains the object at rawURL, enforcing the policy unless p is nil.
+// openBucket returns the client of the bucket that contains the object at rawURL, enforcing the policy unless p is nil.
 func (p *Policy) openBucket(ctx context.Context, rawURL string) (objects *blob.Bucket, r route, err error) {
 	if p == nil {
 		r.location, err = parseLocation(rawURL)
@@ -186,7 +218,7 @@ func (p *Policy) openBucket(ctx context.Context, rawURL string) (objects *blob.B
 	if r.key == "" {
 		return nil, r, fmt.Errorf("%s is a bucket, not a file; add the file's key", rawURL)
 	}
-	objects, err = r.open(ctx)
+	objects, err = r.client(ctx)
 	return objects, r, err
 }
 
@@ -210,6 +242,14 @@ func (o *Object) ReadAt(p []byte, offset int64) (n int, err error) {
 
 // ReadRange fills p with the bytes at offset, which must all exist. It is safe for concurrent use.
 func (o *Object) ReadRange(ctx context.Context, p []byte, offset int64) error {
+	if o.download != nil {
+		return o.download.read(ctx, p, offset)
+	}
+	return o.fetch(ctx, p, offset)
+}
+
+// fetch is ReadRange without the download.
+func (o *Object) fetch(ctx context.Context, p []byte, offset int64) error {
 	if o.remote != nil {
 		return o.remote.ReadObject(ctx, o.name, p, offset)
 	}
@@ -250,13 +290,8 @@ func (o *Object) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// Close implements io.Closer.
-func (o *Object) Close() error {
-	if o.remote != nil {
-		return nil
-	}
-	return o.objects.Close()
-}
+// Close implements io.Closer. It does nothing, because objects share their client.
+func (o *Object) Close() error { return nil }
 
 func (o *Object) pathError(op string, err error) error {
 	switch gcerrors.Code(err) {

@@ -14,9 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"gocloud.dev/blob"
 	"gocloud.dev/blob/s3blob"
 
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
@@ -223,23 +220,6 @@ func (p *Policy) notAllowed(l location) error {
 	}
 	return fmt.Errorf("the bucket is not on the cluster's allow-list, and the team has no credentials of its own; "+
 		"set the secrets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY with 'weir secret set', or %s", advice)
-}
-
-// open connects to the bucket.
-func (r route) open(ctx context.Context) (*blob.Bucket, error) {
-	objects, err := openURL(ctx, &url.URL{Scheme: r.scheme, Host: r.bucket, RawQuery: r.options.Encode()})
-	if err != nil || r.credentials == nil {
-		return objects, err
-	}
-	defer objects.Close() // It has sent no request.
-	var client *s3.Client
-	if !objects.As(&client) {
-		return nil, fmt.Errorf("%s://%s: the driver does not accept an access key", r.scheme, r.bucket)
-	}
-	key := aws.Credentials{AccessKeyID: r.credentials.AccessKeyID, SecretAccessKey: r.credentials.SecretAccessKey, SessionToken: r.credentials.SessionToken}
-	return s3blob.OpenBucket(ctx, s3.New(client.Options(), func(o *s3.Options) {
-		o.Credentials = aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) { return key, nil })
-	}), r.bucket, nil)
 }
 
 // Grant validates a URL for Policy.Allowed and returns its canonical spelling.

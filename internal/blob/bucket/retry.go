@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"gocloud.dev/gcerrors"
@@ -22,17 +23,25 @@ const (
 	minBytesPerSecond = 1 << 20
 	// maxAttempts limits the attempts per call. Within each attempt, the SDK sends a failing request up to three times.
 	maxAttempts = 4
+	// outageTime is how long a call keeps trying after WaitOutOutages.
+	outageTime = 90 * time.Second
 )
+
+var waitsOutOutages atomic.Bool
+
+// WaitOutOutages makes every call of this process try for outageTime before it fails. It suits a task, which would lose
+// its state, but not a process whose user waits for the error.
+func WaitOutOutages() { waitsOutOutages.Store(true) }
 
 // errTimeout is the cancellation cause of an attempt that timed out.
 var errTimeout = errors.New("the request to the bucket timed out")
 
-// retry calls f with exponential backoff until it succeeds, fails permanently, has failed maxAttempts times, or ctx is
+// retry calls f with exponential backoff until it succeeds, fails permanently, has used up its attempts, or ctx is
 // done. The context passed to f is canceled when the attempt times out. f calls extendDeadline to restart the timeout,
 // with extra time for transferring size bytes.
 func retry(ctx context.Context, f func(ctx context.Context, extendDeadline func(size int64)) error) error {
 	pause := backoff.Exponential{Initial: 100 * time.Millisecond, Max: time.Second}
-	for attempt := 1; ; attempt++ {
+	for attempt, start := 1, time.Now(); ; attempt++ {
 		attemptCtx, cancel := context.WithCancelCause(ctx)
 		timer := time.AfterFunc(attemptTimeout, func() { cancel(errTimeout) })
 		err := f(attemptCtx, func(size int64) {
@@ -46,8 +55,14 @@ func retry(ctx context.Context, f func(ctx context.Context, extendDeadline func(
 		if lacksCredentials(err) {
 			return ErrNoCredentials
 		}
-		if err == nil || ctx.Err() != nil || attempt == maxAttempts || isPermanent(err) {
+		if err == nil || ctx.Err() != nil || isPermanent(err) {
 			return err
+		}
+		if attempt >= maxAttempts && (!waitsOutOutages.Load() || time.Since(start) > outageTime) {
+			return fmt.Errorf("%w: %w", weirblob.ErrUnavailable, err)
+		}
+		if attempt == maxAttempts {
+			logger().Warn("the bucket is unavailable; retrying", "for", outageTime, "error", err)
 		}
 		if !wait.Sleep(ctx, pause.Delay(attempt)) {
 			return errors.Join(ctx.Err(), err)

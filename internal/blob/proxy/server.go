@@ -149,7 +149,7 @@ func readBody(r *http.Request) (body []byte, release func(), err error) {
 	return body, func() { _ = unix.Munmap(body) }, err // It cannot fail for a valid mapping.
 }
 
-// openObject opens a bucket object, and keeps it for the reads that follow, so that they share its connections.
+// openObject opens a bucket object, and keeps it for the reads that follow, so that they need not ask for its size.
 func (s *server) openObject(ctx context.Context, url string) (*bucket.Object, error) {
 	object, err := s.buckets.OpenObject(ctx, url)
 	if err != nil {
@@ -158,7 +158,7 @@ func (s *server) openObject(ctx context.Context, url string) (*bucket.Object, er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.open) >= maxOpenObjects {
-		clear(s.open) // Closing one would fail its reads in flight, and it holds only connections that time out.
+		clear(s.open)
 	}
 	s.open[url] = object
 	return object, nil

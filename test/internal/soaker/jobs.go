@@ -73,7 +73,7 @@ var jobs = []job{
 		TestStoreOnASharedVolume`)},
 	{name: "kubernetes-torch", minutes: 4, contents: "a module and DDP with deleted pods", tests: kubernetes("TestPythonJobsSurviveDeletedPods")},
 	{name: "network", minutes: 3, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
-		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket",
+		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket TestTableInABucketCostsFewRequests TestBucketOutageKillsNoWorker",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
 	}},
 	{name: "slow-links", minutes: 7, contents: "large models on slow links, and a wrong MTU", tests: map[string]string{

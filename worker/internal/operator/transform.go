@@ -248,7 +248,10 @@ func (t *transformation) plan(ctx context.Context) error {
 	}
 	t.markers = t.source.Markers()
 	if t.config.KeepsFormat() {
-		format, _ := dataloader.FormatOf(files[0].Path) // A name without a known extension yields CSV.
+		format, _ := dataloader.FormatOf(files[0].Path) // A name without a known extension yields CSV,
+		if options := files[0].Options; format == "" && options != nil { // unless the content has shown the format.
+			format = options.Format
+		}
 		t.config.To = "table" + extensionFor(format)
 	}
 	if t.columns, err = fieldsOf(ctx, t.step.files().Open, t.source, t.config.To, nil); err != nil {

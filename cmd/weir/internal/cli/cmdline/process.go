@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/kernel"
 )
@@ -45,7 +46,9 @@ func NewLogger(cmd *cobra.Command) (*slog.Logger, error) {
 	if format != "text" && format != "json" {
 		return nil, exitcode.Usagef("--log-format: invalid value %q; use text or json", format)
 	}
-	return slog.New(LogHandler(os.Stderr, format, level)), nil
+	logger := slog.New(LogHandler(os.Stderr, format, level))
+	bucket.SetLogger(logger)
+	return logger, nil
 }
 
 // LogHandler returns a handler that writes JSON if format is "json", and text otherwise.

@@ -62,6 +62,7 @@ func (opts *proxyOptions) run(cmd *cobra.Command, _ []string) error {
 	if err := setEnvironment(bucket.Inherited(os.Environ(), settings.Environment)); err != nil {
 		return err
 	}
+	bucket.WaitOutOutages()
 	store, err := bucket.Open(ctx, settings.Storage)
 	if err != nil {
 		return err

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/dataloader/cache"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/fault/inject"
@@ -102,6 +103,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 	} else if role == "worker" {
 		faults.At(fault.WorkerStarted, fault.LatestVersion)
 	}
+	bucket.WaitOutOutages()
 	bucketStore, err := openTaskStore(ctx, os.Getenv("WEIR_STORAGE"))
 	if err != nil {
 		return fmt.Errorf("WEIR_STORAGE: %w", err)

@@ -125,7 +125,8 @@ func inspectFiles(ctx context.Context, names []string, opts readOptions, out io.
 	if opts.noHeader {
 		opts.header = []string{}
 	}
-	table, err := source.New(nil, nil).Table(ctx, edition.Newest, dataloader.Preparation{ReadOptions: opts.read, Header: opts.header}, names...)
+	inputs := source.New(nil, nil)
+	table, err := inputs.Table(ctx, edition.Newest, dataloader.Preparation{ReadOptions: opts.read, Header: opts.header}, names...)
 	if err != nil && strings.Contains(err.Error(), "read: {") {
 		err = errors.New(asFlags(err.Error()))
 	}
@@ -138,7 +139,7 @@ func inspectFiles(ctx context.Context, names []string, opts readOptions, out io.
 	for _, note := range table.Notes {
 		fmt.Fprintf(out, "warning: %s\n", asFlags(note))
 	}
-	progress := &transfer.ReadProgress{Out: out, Files: len(files)}
+	progress := &transfer.ReadProgress{Out: out, Source: inputs.Open, Files: len(files)}
 	profile, err = dataloader.Look{Records: opts.records, Header: opts.header}.InspectFiles(ctx, progress.Open, table.Files, table.Notes)
 	progress.Clear()
 	if err != nil {

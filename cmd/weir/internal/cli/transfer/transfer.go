@@ -149,6 +149,7 @@ func UploadProgress() client.Progress {
 // ReadProgress shows the progress of reading Files input files, if Out is a terminal.
 type ReadProgress struct {
 	Out       io.Writer
+	Source    dataloader.Opener // source.Open if nil
 	Files     int
 	file      int // the current file, counting from 1
 	lastShown time.Time
@@ -156,7 +157,10 @@ type ReadProgress struct {
 
 // Open opens a file and reports the progress of reading it.
 func (p *ReadProgress) Open(ctx context.Context, path string) (dataloader.Input, error) {
-	in, err := source.Open(ctx, path)
+	if p.Source == nil {
+		p.Source = source.Open
+	}
+	in, err := p.Source(ctx, path)
 	if err != nil || !output.IsTerminal(p.Out) {
 		return in, err
 	}
