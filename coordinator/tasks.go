@@ -124,7 +124,7 @@ type taskSession struct {
 	last, acked uint64
 }
 
-// pendingReport is a checkpoint report whose acknowledgment is deferred.
+// pendingReport is a report whose acknowledgment is deferred.
 type pendingReport struct {
 	seq uint64
 	// canAck reports whether it can be acknowledged.
@@ -282,6 +282,8 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 		}
 		_, err := c.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_Spikes{Spikes: spikes}})
 		return err
+	case *weirv1.TaskReport_ConfirmLease:
+		return c.confirmLease(ctx, report.Number)
 	case *weirv1.TaskReport_Pong:
 		return nil // Join has already recorded the response.
 	case *weirv1.TaskReport_Copy:
@@ -344,6 +346,16 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 		stepcache.Record(ctx, c.Term, c.taskID)
 	}
 	return nil
+}
+
+// confirmLease lets a report be acknowledged only if a linearizable read finds that the task is current. Any other task
+// gets a stop order instead.
+func (c *taskSession) confirmLease(ctx context.Context, number uint64) error {
+	return c.Read(ctx, func(m *state.Machine) {
+		if _, err := m.CurrentTask(c.taskID); err != nil && number != 0 {
+			c.pending = append(c.pending, pendingReport{number, func(*state.Machine) bool { return false }})
+		}
+	})
 }
 
 // deferAck withholds the acknowledgment of a report until its checkpoint is committed or abandoned. The task resends

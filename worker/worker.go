@@ -150,9 +150,8 @@ func runStep(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.T
 	if spec.Config, err = cas.Localize(spec.GetConfig(), func(f cas.File) (string, error) { return source.PathOf(f), nil }); err != nil {
 		return nil, Permanent(err)
 	}
-	files := source.New(store, spec.GetFiles()).Within(source.Access{
-		Buckets: scope.Buckets(spec.GetScope(), cfg.Storage), Private: scope.NewPrivate(cfg.Storage, cfg.Private...),
-	})
+	buckets := scope.Buckets(spec.GetScope(), cfg.Storage)
+	files := source.New(store, spec.GetFiles()).Within(source.Access{Buckets: buckets, Private: scope.NewPrivate(cfg.Storage, cfg.Private...)})
 	op := operator.Lookup(spec.GetOperator())
 	if run := trainingOperators[spec.GetOperator()]; run != nil {
 		op = func(ctx context.Context, step Step) (map[string]any, error) { return run(ctx, cfg, step, session, o) }
@@ -161,6 +160,9 @@ func runStep(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.T
 	}
 	return operator.Run(ctx, op, Step{
 		Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Files: files, Leader: &leaderLink{session: session, orders: o},
+		Buckets: buckets, ConfirmLease: func(ctx context.Context) error {
+			return session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_ConfirmLease{ConfirmLease: true}})
+		},
 	})
 }
 

@@ -21,7 +21,7 @@ import (
 // File paths and process counts do not affect the result and are excluded. The exception is a split, whose outputs
 // contain the paths.
 func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
-	if !step.Reuse || run.Fresh || len(step.Faults) > 0 || follows(step) {
+	if !step.Reuse || run.Fresh || len(step.Faults) > 0 || follows(step) || writesBucket(step) {
 		return ""
 	}
 	config, err := syntax.DecodeJSON(step.Config)

@@ -162,6 +162,8 @@ type session struct {
 	defaultFiles []Input
 	// need covers everything compiled so far.
 	need edition.Need
+	// numBucketWriters counts the steps compiled so far that may write to a bucket.
+	numBucketWriters int
 	// onInput applies only to the inputs of the spec itself; see compile.
 	onInput func(input string, t Type)
 }
@@ -337,7 +339,9 @@ func (c *compiler) compileSteps(section *syntax.Node) []*weirv1.Step {
 	byName := make(map[string]*weirv1.Step)
 	for _, f := range section.Fields {
 		c.deps, c.inHandler = make(map[string]syntax.Span), c.isHandler(f.Value)
+		numWriters := c.numBucketWriters
 		byName[f.Name] = c.compileStep(f)
+		c.signatures[f.Name].mayWriteBucket = c.numBucketWriters > numWriters
 		graph.add(f.Name, c.deps)
 	}
 	c.deps, c.inHandler = nil, false
@@ -431,6 +435,8 @@ type Options struct {
 	Secrets func(name string) error
 	// Destinations is like Secrets, for the destinations of notifications.
 	Destinations func(name string) error
+	// Buckets returns an error for a URL that the team may not write. If it is nil, every URL is accepted.
+	Buckets func(url string) error
 	// Operator compiles a workflow for use as an operator: inputs without a default need no value yet.
 	Operator bool
 }

@@ -43,6 +43,8 @@ type DraftStep struct {
 	Outputs        []string
 	// Line and Column are the position of its name.
 	Line, Column int
+	// MayWriteBucket is set if the step or a nested one writes a table to a bucket, or to a name that is not known yet.
+	MayWriteBucket bool
 }
 
 // Check is like Compile, but also returns what it could determine about an invalid spec. Inputs need no values.
@@ -67,7 +69,7 @@ func Check(file, source string, o Options) *Draft {
 			step.Operator = op.Text
 		}
 		if sig := c.signatures[f.Name]; sig != nil {
-			step.Outputs = sig.outputs()
+			step.Outputs, step.MayWriteBucket = sig.outputs(), sig.mayWriteBucket
 			draft.Nested = append(draft.Nested, nestedSteps(f.Name, sig, 1)...)
 		}
 		draft.Units = append(draft.Units, step)

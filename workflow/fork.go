@@ -22,7 +22,7 @@ func Upstream(steps []*weirv1.Step, name string) map[string]bool {
 }
 
 // OmitSideEffects removes from a new run the steps that would change something outside it, and the approvals that its
-// training step does not need. nested names the steps whose child runs have side effects.
+// training step does not need. nested names the steps that have side effects through their settings or child runs.
 func OmitSideEffects(run *weirv1.Run, training string, nested []string) {
 	upstream := Upstream(run.Steps, training)
 	OmitSteps(run, func(step *weirv1.Step) bool {

@@ -175,6 +175,8 @@ func (c *compiler) checkSearch(f syntax.Field, children *weirv1.Children, numSam
 			if mode := config["mode"]; mode == ModeSSP || mode == ModeAsync {
 				c.Report(at, "'halving' requires deterministic training, but step %s uses mode '%s'; use 'sync' or 'local'", step.Name, mode)
 			}
+		case writesBucket(step):
+			c.Report(at, "with 'halving', step %s would write the results of partially trained models to a bucket; move the step after the loop", step.Name)
 		case traits.SideEffects:
 			c.Report(at, "with 'halving', step %s would %s partially trained models; move the step after the loop and reference ${steps.%s.best…}",
 				step.Name, step.Operator, f.Name)

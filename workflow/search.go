@@ -69,6 +69,9 @@ func (c *compiler) compilePruning(f syntax.Field, settings map[string]any, steps
 	var names []string
 	for _, step := range steps {
 		names = append(names, step.Name)
+		if writesBucket(step) {
+			c.Report(at, "with 'prune', step %s could write the result of a trial that is pruned to a bucket; move the step after the loop", step.Name)
+		}
 	}
 	for _, step := range nestedSteps(f.Name, c.signatures[f.Name], 1) {
 		if TraitsOf(step.Operator).SideEffects {

@@ -27,6 +27,8 @@ type signature struct {
 	isLoop, hasBest bool
 	// isTolerant is set if the step has "max_failures".
 	isTolerant bool
+	// mayWriteBucket is DraftStep.MayWriteBucket. It is set when the step has been compiled.
+	mayWriteBucket bool
 	// names are the variables of a grid.
 	names []string
 	// parts are the keys that all values of a list have, if they are mappings.

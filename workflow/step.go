@@ -144,6 +144,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	c.checkCachedTime(step, f, config)
 	c.compileSecrets(step, f)
 	c.checkDeployDestinations(step, f.Value.Get("with"))
+	c.checkBucketTarget(step, f)
 	c.compileImage(step, f, settings["image"])
 	for _, place := range op.Gang {
 		requested, hasMemory := resourcesOf(resources), f.Value.Get("resources").Get("memory") != nil

@@ -26,4 +26,6 @@ const (
 	CheckpointInterval Edition = 5
 	// Forks is the settings fork, stop_after and checkpoint_history, and a job that starts from a checkpoint of another.
 	Forks Edition = 5
+	// BucketOutputs is a bucket URL in the setting to.
+	BucketOutputs Edition = 5
 )

@@ -365,7 +365,10 @@ type BucketGrant struct {
 	// A URL such as s3://datasets/public, with any connection options.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
 	// Empty for all teams.
-	Team          string `protobuf:"bytes,2,opt,name=team,proto3" json:"team,omitempty"`
+	Team string `protobuf:"bytes,2,opt,name=team,proto3" json:"team,omitempty"`
+	// Steps may also write tables there. Adding an existing grant without it changes nothing; removing a grant with it
+	// leaves the permission to read. Since log format 8.
+	Write         bool `protobuf:"varint,1230,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -412,6 +415,13 @@ func (x *BucketGrant) GetTeam() string {
 		return x.Team
 	}
 	return ""
+}
+
+func (x *BucketGrant) GetWrite() bool {
+	if x != nil {
+		return x.Write
+	}
+	return false
 }
 
 type GetBucketAccessRequest struct {
@@ -632,10 +642,11 @@ const file_weir_v1_scope_proto_rawDesc = "" +
 	"\rsession_token\x18\x03 \x01(\tR\fsessionToken\"e\n" +
 	"\fBucketAccess\x12'\n" +
 	"\x04mode\x18\x01 \x01(\x0e2\x13.weir.v1.BucketModeR\x04mode\x12,\n" +
-	"\x06grants\x18\x02 \x03(\v2\x14.weir.v1.BucketGrantR\x06grants\"3\n" +
+	"\x06grants\x18\x02 \x03(\v2\x14.weir.v1.BucketGrantR\x06grants\"J\n" +
 	"\vBucketGrant\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x12\n" +
-	"\x04team\x18\x02 \x01(\tR\x04team\"\x18\n" +
+	"\x04team\x18\x02 \x01(\tR\x04team\x12\x15\n" +
+	"\x05write\x18\xce\t \x01(\bR\x05write\"\x18\n" +
 	"\x16GetBucketAccessRequest\"f\n" +
 	"\x17GetBucketAccessResponse\x12-\n" +
 	"\x06access\x18\x01 \x01(\v2\x15.weir.v1.BucketAccessR\x06access\x12\x1c\n" +

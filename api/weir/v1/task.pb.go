@@ -1454,6 +1454,7 @@ type TaskReport struct {
 	//	*TaskReport_Timing
 	//	*TaskReport_Footprint
 	//	*TaskReport_Spikes
+	//	*TaskReport_ConfirmLease
 	Report isTaskReport_Report `protobuf_oneof:"report"`
 	// With list_source: SourceFiles.cursor of the previous response, or empty for the first page. If it is unset, the
 	// response has all files.
@@ -1668,6 +1669,15 @@ func (x *TaskReport) GetSpikes() *SpikeReport {
 	return nil
 }
 
+func (x *TaskReport) GetConfirmLease() bool {
+	if x != nil {
+		if x, ok := x.Report.(*TaskReport_ConfirmLease); ok {
+			return x.ConfirmLease
+		}
+	}
+	return false
+}
+
 func (x *TaskReport) GetSourceCursor() string {
 	if x != nil && x.SourceCursor != nil {
 		return *x.SourceCursor
@@ -1757,6 +1767,11 @@ type TaskReport_Spikes struct {
 	Spikes *SpikeReport `protobuf:"bytes,1210,opt,name=spikes,proto3,oneof"`
 }
 
+type TaskReport_ConfirmLease struct {
+	// The leader acknowledges it only if the task is still current. Since edition 5.
+	ConfirmLease bool `protobuf:"varint,1230,opt,name=confirm_lease,json=confirmLease,proto3,oneof"`
+}
+
 func (*TaskReport_Hello) isTaskReport_Report() {}
 
 func (*TaskReport_Progress) isTaskReport_Report() {}
@@ -1792,6 +1807,8 @@ func (*TaskReport_Timing) isTaskReport_Report() {}
 func (*TaskReport_Footprint) isTaskReport_Report() {}
 
 func (*TaskReport_Spikes) isTaskReport_Report() {}
+
+func (*TaskReport_ConfirmLease) isTaskReport_Report() {}
 
 // CopyReport is a primary's report about a copy of its partition.
 type CopyReport struct {
@@ -3007,7 +3024,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"TaskFolder\x12$\n" +
 	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\x11\n" +
-	"\x0fGetScopeRequest\"\xc0\a\n" +
+	"\x0fGetScopeRequest\"\xe8\a\n" +
 	"\n" +
 	"TaskReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
@@ -3032,7 +3049,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"listSource\x120\n" +
 	"\x06timing\x18\xe9\a \x01(\v2\x15.weir.v1.TimingReportH\x00R\x06timing\x123\n" +
 	"\tfootprint\x18\xea\a \x01(\v2\x12.weir.v1.FootprintH\x00R\tfootprint\x12/\n" +
-	"\x06spikes\x18\xba\t \x01(\v2\x14.weir.v1.SpikeReportH\x00R\x06spikes\x12)\n" +
+	"\x06spikes\x18\xba\t \x01(\v2\x14.weir.v1.SpikeReportH\x00R\x06spikes\x12&\n" +
+	"\rconfirm_lease\x18\xce\t \x01(\bH\x00R\fconfirmLease\x12)\n" +
 	"\rsource_cursor\x18\xe8\a \x01(\tH\x01R\fsourceCursor\x88\x01\x01B\b\n" +
 	"\x06reportB\x10\n" +
 	"\x0e_source_cursor\"\xc8\x01\n" +
@@ -3363,6 +3381,7 @@ func file_weir_v1_task_proto_init() {
 		(*TaskReport_Timing)(nil),
 		(*TaskReport_Footprint)(nil),
 		(*TaskReport_Spikes)(nil),
+		(*TaskReport_ConfirmLease)(nil),
 	}
 	file_weir_v1_task_proto_msgTypes[19].OneofWrappers = []any{}
 	file_weir_v1_task_proto_msgTypes[23].OneofWrappers = []any{

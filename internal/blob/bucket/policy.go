@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
-// Policy decides whether a user-supplied URL may be read, and with which credentials. The credentials of this process
+// Policy decides whether a user-supplied URL may be read or written, and with which credentials. Those of this process
 // belong to the cluster: they are never used to read the blob store by URL, and are sent only to hosts that an admin
 // has chosen. A nil Policy allows everything, which suits a client that runs with the user's credentials.
 type Policy struct {
@@ -27,22 +27,27 @@ type Policy struct {
 	Store string
 	// Allowed are the URLs of buckets, directories and files that may be read with the cluster's credentials.
 	Allowed []string
-	// Open allows all buckets at the default endpoint and at the store's endpoint. AnyEndpoint allows all buckets at
-	// any endpoint.
+	// Writable are those that may also be written.
+	Writable []string
+	// Open allows reading all buckets at the default endpoint and at the store's endpoint. AnyEndpoint allows reading and
+	// writing all buckets at any endpoint.
 	Open, AnyEndpoint bool
 	// Team appears in error messages. Credentials are the team's key for all other buckets, or nil if it has none.
 	Team        string
 	Credentials *Credentials
-	// Remote, if set, does all reading for a process that has no credentials, and enforces its own policy.
+	// Remote, if set, does all reading and writing for a process that has no credentials, and enforces its own policy.
 	Remote Remote
 }
 
-// Remote reads buckets in another process. Its errors are those of Policy and Object.
+// Remote reads and writes buckets in another process. Its errors are those of Policy and Object.
 type Remote interface {
 	Find(ctx context.Context, pattern string) (urls []string, err error)
 	Below(ctx context.Context, prefix string) (urls []string, err error)
 	StatObject(ctx context.Context, url string) (size int64, modified time.Time, err error)
 	ReadObject(ctx context.Context, url string, p []byte, offset int64) error
+	VersionToReplace(ctx context.Context, url string) (version string, err error)
+	// Replace copies content from the store of the other process.
+	Replace(ctx context.Context, url, version, digest string) error
 }
 
 func (p *Policy) isRemote() bool { return p != nil && p.Remote != nil }

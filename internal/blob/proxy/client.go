@@ -189,3 +189,13 @@ func (c *Client) ReadObject(ctx context.Context, rawURL string, p []byte, offset
 	}
 	return nil
 }
+
+// VersionToReplace implements bucket.Remote.
+func (c *Client) VersionToReplace(ctx context.Context, url string) (string, error) {
+	return result[string](ctx, c, "version-to-replace", url, nil)
+}
+
+// Replace implements bucket.Remote.
+func (c *Client) Replace(ctx context.Context, rawURL, version, digest string) error {
+	return c.call(ctx, "replace", url.Values{"key": {rawURL}, "version": {version}, "digest": {digest}}, nil, decode(new(bool)))
+}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 const (
@@ -48,7 +49,7 @@ type content struct {
 }
 
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.ContentLength != 0 || r.URL.Query().Has("bytes") {
+	if r.ContentLength != 0 || r.URL.Query().Has("bytes") || r.URL.Query().Has("digest") {
 		select {
 		case s.slots <- struct{}{}:
 			defer func() { <-s.slots }()
@@ -103,6 +104,10 @@ func (s *server) call(r *http.Request) (any, error) {
 		return objectInfo{object.Size(), object.ModTime()}, nil
 	case "read-object":
 		return s.readObject(ctx, key, args.Get("offset"), args.Get("bytes"))
+	case "version-to-replace":
+		return s.buckets.VersionToReplace(ctx, key)
+	case "replace":
+		return true, s.buckets.Replace(ctx, key, args.Get("version"), cas.New(s.store), args.Get("digest"))
 	default:
 		return nil, fmt.Errorf("store proxy: unknown operation %q", op)
 	}

@@ -90,6 +90,9 @@ func Buckets(scope *weirv1.TaskScope, storeURL string) *bucket.Policy {
 	}
 	for _, grant := range scope.GetBuckets().GetGrants() {
 		policy.Allowed = append(policy.Allowed, grant.GetUrl())
+		if grant.GetWrite() {
+			policy.Writable = append(policy.Writable, grant.GetUrl())
+		}
 	}
 	if c := scope.GetCredentials(); c != nil {
 		policy.Credentials = &bucket.Credentials{AccessKeyID: c.AccessKeyId, SecretAccessKey: c.SecretAccessKey, SessionToken: c.SessionToken}

@@ -38,7 +38,11 @@ func (c Change) changeBuckets(request *weirv1.ChangeBucketAccessRequest) error {
 		if !found {
 			return fmt.Errorf("%w: %s: no such grant; 'weir admin buckets ls' lists the grants and their teams", rules.ErrNotFound, grant.GetUrl())
 		}
-		next.Grants = slices.Delete(next.Grants, i, i+1)
+		if grant.GetWrite() && c.Has(rules.BucketWrites) {
+			next.Grants[i] = &weirv1.BucketGrant{Url: grant.GetUrl(), Team: grant.GetTeam()}
+		} else {
+			next.Grants = slices.Delete(next.Grants, i, i+1)
+		}
 	}
 	for _, grant := range request.GetAdd() {
 		if team := grant.GetTeam(); team != "" && (team == rbac.Cluster || !c.HasTeam(team)) {
@@ -46,6 +50,8 @@ func (c Change) changeBuckets(request *weirv1.ChangeBucketAccessRequest) error {
 		}
 		if i, found := slices.BinarySearchFunc(next.Grants, grant, compare); !found {
 			next.Grants = slices.Insert(next.Grants, i, grant)
+		} else if grant.GetWrite() && c.Has(rules.BucketWrites) {
+			next.Grants[i] = grant
 		}
 	}
 	if len(next.Grants) > maxBucketGrants {

@@ -277,4 +277,6 @@ const (
 	Forks Rule = 8
 	// Spikes: a worker reports the training steps whose loss spikes. It added Entry.spikes, Step.spikes and EVENT_KIND_SPIKE.
 	Spikes Rule = 8
+	// BucketWrites: a grant can allow writing to a bucket. It added BucketGrant.write.
+	BucketWrites Rule = 8
 )

@@ -30,6 +30,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/cache"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
@@ -48,6 +49,10 @@ type Step struct {
 	Notes *Notes
 	// Leader is needed only to follow a source.
 	Leader Leader
+	// Buckets decides where a table may be written; nil allows every URL. ConfirmLease returns nil if the leader finds that
+	// the task is still current. Both are needed only to write to a bucket.
+	Buckets      *bucket.Policy
+	ConfirmLease func(context.Context) error
 }
 
 // Operator runs a step in this process and returns its outputs, which must marshal to JSON. It wraps errors that a
@@ -96,7 +101,7 @@ func Run(ctx context.Context, op Operator, step Step) (map[string]any, error) {
 	}
 	step.Spec = proto.CloneOf(step.Spec)
 	step.Spec.Config = config
-	outputs, err := op(ctx, step)
+	outputs, err := runAndPublish(ctx, op, step)
 	step.Notes.addTo(outputs)
 	return outputs, err
 }

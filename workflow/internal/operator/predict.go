@@ -28,7 +28,7 @@ type PredictConfig struct {
 
 var _ = register(Operator{
 	Name: "predict", position: 8,
-	Traits: Traits{ReadsTables: true, Predicts: true},
+	Traits: Traits{ReadsTables: true, WritesTable: true, Predicts: true},
 	Doc: "Run batch inference on a table, with the same results as online requests. " +
 		"The output table keeps the order of the records and adds a 'prediction' column and, for classification, " +
 		"one probability column per class, such as probability_yes. An interrupted step resumes where it stopped.",

@@ -74,7 +74,7 @@ var sqlReadType = ObjectOf(slices.Concat(readSetting.Type.Settings, []Setting{
 
 var _ = register(Operator{
 	Name:   "sql",
-	Traits: Traits{ReadsTables: true, Queries: true, Spills: true},
+	Traits: Traits{ReadsTables: true, WritesTable: true, Queries: true, Spills: true},
 	Doc: "Create a table by running a SQL query over other tables, on DuckDB or an embedded SQLite. " +
 		"The query can use window functions and any kind of join, and can read nothing but its inputs. See docs/guides/sql.md.",
 	Since:    edition.Third,

@@ -2,8 +2,10 @@ package operator
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
+	"net/url"
 	"path"
 	"slices"
 	"strings"
@@ -112,8 +114,30 @@ var headerSetting = Setting{
 func toSetting(name string) Setting {
 	return Setting{
 		Name: "to", Default: name, Type: Type{Kind: Text},
-		Doc: "Name of the output file. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst.",
+		Doc: "Name of the output file, or a URL such as s3://bucket/dir/table.parquet to also write it to a bucket, replacing any object there. " +
+			"The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst.",
 	}
+}
+
+// TableName returns the file name in the setting "to", and whether the setting is the URL of an object in a bucket.
+func TableName(to string) (name string, isURL bool) {
+	if scheme, _, found := strings.Cut(to, "://"); !found || !slices.Contains([]string{"s3", "gs", "azblob"}, scheme) {
+		return to, false
+	}
+	u, err := url.Parse(to)
+	if err != nil || u.Fragment != "" || u.User != nil || strings.HasSuffix(u.Path, "/") || u.Path == "" {
+		return "", true
+	}
+	return path.Base(u.Path), true
+}
+
+// CheckTo returns an error unless a table can be written under a value of the setting "to".
+func CheckTo(to string) error {
+	name, isURL := TableName(to)
+	if isURL && name == "" {
+		return errors.New("the URL must name one file and contain no credentials; write s3://BUCKET/DIRECTORY/table.parquet")
+	}
+	return dataloader.CheckWritable(name)
 }
 
 // toRule rejects an output file whose format cannot be written, unless its name comes from another step.
@@ -122,7 +146,7 @@ func toRule(config map[string]any, _ *syntax.Node) (setting, problem string) {
 	if found, _ := expression.References(name); len(found) > 0 {
 		return "", ""
 	}
-	if err := dataloader.CheckWritable(expression.Unescape(name)); err != nil {
+	if err := CheckTo(expression.Unescape(name)); err != nil {
 		return "to", err.Error()
 	}
 	return "", ""

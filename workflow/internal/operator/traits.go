@@ -16,6 +16,9 @@ type Traits struct {
 	RunsCommand bool
 	// ReadsTables marks an operator whose settings "data", "test", "join" and "tables" can name table files.
 	ReadsTables bool
+	// WritesTable marks an operator whose output "table" is named by its setting "to". If that is a bucket URL, the step
+	// also copies the table there, and so has a side effect.
+	WritesTable bool
 	// Validates marks an operator that fails because of the data that it reads, so the fix is in an earlier step.
 	Validates bool
 	// Queries marks an operator that runs a SQL query. Its settings are a SQLConfig.

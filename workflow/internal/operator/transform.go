@@ -132,7 +132,7 @@ var joinType = ObjectOf(
 
 var _ = register(Operator{
 	Name: "transform", position: 10,
-	Traits: Traits{ReadsTables: true},
+	Traits: Traits{ReadsTables: true, WritesTable: true},
 	Doc: "Create a table from other tables by joining, computing columns, filtering, deduplicating, grouping and sorting. " +
 		"Unchanged values keep their exact spelling, such as 007, 1.10 and time zone offsets. The settings are applied in the order listed here.",
 	Since:    edition.Tables,

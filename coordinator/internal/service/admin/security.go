@@ -152,6 +152,11 @@ func (h Handler) ChangeBucketAccess(ctx context.Context, request *weirv1.ChangeB
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
 		grant.Url = canonical
+		if grant.GetWrite() {
+			if err := c.RequireRule(ctx, rules.BucketWrites); err != nil {
+				return nil, err
+			}
+		}
 	}
 	change := &weirv1.AccessChange{Change: &weirv1.AccessChange_Buckets{Buckets: request}}
 	err := c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ChangeAccess{ChangeAccess: change}})

@@ -42,6 +42,7 @@ func (h Handler) CheckWorkflow(ctx context.Context, request *weirv1.CheckWorkflo
 	names := &nameResolver{call: c.forTeam(c.Team())}
 	options := workflow.Options{
 		Inputs: run.Inputs, Workflows: run.Workflows, Names: names.find, Secrets: c.secretChecker(ctx), Destinations: c.destinationChecker(ctx),
+		Buckets: c.bucketChecker(ctx),
 	}
 	draft := workflow.Check("", run.Spec, options)
 	if draft.Workflow != nil && len(draft.Workflow.Starts) > 0 { // A trigger may name something that has no version yet.

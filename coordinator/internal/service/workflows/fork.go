@@ -159,9 +159,15 @@ func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, p
 	return overrides, err
 }
 
-// nestedSideEffects returns the steps whose child runs export, deploy or move an alias.
+// nestedSideEffects returns the steps whose child runs export, deploy or move an alias, and those that may write to a bucket.
 func nestedSideEffects(request *weirv1.SubmitRunRequest, names *nameResolver) (steps []string) {
-	draft := workflow.Check(request.GetSpecName(), request.GetSpec(), workflow.Options{Workflows: request.GetWorkflows(), Names: names.find})
+	options := workflow.Options{Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Names: names.find}
+	draft := workflow.Check(request.GetSpecName(), request.GetSpec(), options)
+	for _, step := range draft.Units {
+		if step.MayWriteBucket {
+			steps = append(steps, step.Name)
+		}
+	}
 	for _, nested := range draft.Nested {
 		if workflow.TraitsOf(nested.Operator).SideEffects {
 			step, _, _ := strings.Cut(nested.Name, "/")

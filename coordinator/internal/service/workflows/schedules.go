@@ -181,6 +181,7 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 		}
 	}
 	options := workflow.Options{Inputs: run.GetInputs(), Workflows: run.GetWorkflows(), Secrets: c.secretChecker(ctx), Destinations: c.destinationChecker(ctx)}
+	options.Buckets = c.bucketChecker(ctx)
 	compiled, err := workflow.Compile(run.GetSpecName(), run.GetSpec(), options)
 	if err == nil {
 		options.Names = (&nameResolver{call: c.forTeam(c.Team()), triggers: compiled.Starts}).find

@@ -198,10 +198,14 @@ var ruleOfEdition = map[edition.Edition]rules.Rule{2: rules.NewValues, 3: rules.
 // compile builds the run for a request. known pins the resolution of some names.
 func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, known ...*weirv1.NameUse) (*weirv1.Run, error) {
 	names := &nameResolver{call: c.forTeam(c.Team()), known: known}
-	compiled, err := workflow.Compile(request.GetSpecName(), request.GetSpec(), workflow.Options{
+	options := workflow.Options{
 		Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Names: names.find,
 		Secrets: c.secretChecker(ctx), Destinations: c.destinationChecker(ctx),
-	})
+	}
+	if !request.GetAnew() && (request.Fork == nil || request.Fork.Publish) { // The others do not repeat side effects.
+		options.Buckets = c.bucketChecker(ctx)
+	}
+	compiled, err := workflow.Compile(request.GetSpecName(), request.GetSpec(), options)
 	if err != nil {
 		return nil, err
 	}

@@ -7,8 +7,10 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"time"
 
@@ -179,22 +181,23 @@ func listAudit(records []*weirv1.AuditRecord) output.List {
 var bucketModes = map[weirv1.BucketMode]string{
 	weirv1.BucketMode_BUCKET_MODE_RESTRICTED: "restricted: steps use the cluster's credentials only for allowed buckets",
 	weirv1.BucketMode_BUCKET_MODE_OPEN: "open: steps use the cluster's credentials " +
-		"for all buckets at the default endpoint or the blob store's endpoint",
+		"to read all buckets at the default endpoint or the blob store's endpoint",
 	weirv1.BucketMode_BUCKET_MODE_ANY_ENDPOINT: "development: steps use your credentials for all buckets at any endpoint",
 }
 
 func newBucketsCommand() *cobra.Command {
-	cmd := cmdline.NewGroup("buckets", "Control which buckets runs can read using the cluster's credentials",
+	cmd := cmdline.NewGroup("buckets", "Control which buckets runs can read and write using the cluster's credentials",
 		newListBucketsCommand(),
-		newBucketGrantCommand("allow", "Allow steps to read a bucket or a directory in it", false),
+		newBucketGrantCommand("allow", "Allow steps to read, or also write, a bucket or a directory in it", false),
 		newBucketGrantCommand("revoke", "Remove an entry from the allow-list", true),
 		newBucketModeCommand("restrict", "Use the cluster's credentials only for allowed buckets", weirv1.BucketMode_BUCKET_MODE_RESTRICTED),
 		newBucketModeCommand("open", "Use the cluster's credentials for all buckets except the store", weirv1.BucketMode_BUCKET_MODE_OPEN))
-	cmd.Long = `Choose the buckets that workflow steps can read with the cluster's credentials.
+	cmd.Long = `Choose the buckets that workflow steps can read and write with the cluster's credentials.
 
 Steps use the cluster's credentials for a bucket if it is on the allow-list, or if the
 mode is "open". For other buckets, steps use the team secrets named AWS_ACCESS_KEY_ID
-and AWS_SECRET_ACCESS_KEY. Steps can never read the cluster's blob store by URL.
+and AWS_SECRET_ACCESS_KEY. Writing with the cluster's credentials needs an entry with
+--write in both modes. Steps can never read or write the cluster's blob store by URL.
 
 Changes apply to tasks that start afterwards.`
 	return cmd
@@ -228,23 +231,29 @@ func printBuckets(w io.Writer, policy *weirv1.BucketAccess) error {
 	if _, err := fmt.Fprintln(w, bucketModes[policy.GetMode()]); err != nil || len(policy.GetGrants()) == 0 {
 		return err
 	}
-	rows := [][]string{{"URL", "TEAM"}}
+	rows := [][]string{{"URL", "TEAM", "ACCESS"}}
 	for _, grant := range policy.GetGrants() {
-		rows = append(rows, []string{grant.GetUrl(), cmp.Or(grant.GetTeam(), "(all)")})
+		access := "read"
+		if grant.GetWrite() {
+			access = "read, write"
+		}
+		rows = append(rows, []string{grant.GetUrl(), cmp.Or(grant.GetTeam(), "(all)"), access})
 	}
 	return output.Table(w, rows)
 }
 
 func newBucketGrantCommand(verb, short string, revoke bool) *cobra.Command {
 	var team string
+	var write bool
 	cmd := &cobra.Command{
 		Use:   verb + " URL",
 		Short: short,
 		Example: fmt.Sprintf(`  weir admin buckets %s s3://datasets/public
+  weir admin buckets %[1]s s3://lake/predictions --write --only-team vision
   weir admin buckets %[1]s 's3://scans?endpoint=https://minio.example.com&use_path_style=true' --only-team vision`, verb),
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			grants := []*weirv1.BucketGrant{{Url: args[0], Team: team}}
+			grants := []*weirv1.BucketGrant{{Url: args[0], Team: team, Write: write}}
 			if revoke {
 				return changeBuckets(cmd, &weirv1.ChangeBucketAccessRequest{Remove: grants})
 			}
@@ -255,6 +264,11 @@ func newBucketGrantCommand(verb, short string, revoke bool) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&team, "only-team", "", "the team to which the entry applies (default: all teams)")
+	usage := "also allow steps to write tables there, and to replace objects"
+	if revoke {
+		usage = "revoke only the permission to write"
+	}
+	cmd.Flags().BoolVar(&write, "write", false, usage)
 	return cmd
 }
 
@@ -281,7 +295,14 @@ func changeBuckets(cmd *cobra.Command, request *weirv1.ChangeBucketAccessRequest
 		if err != nil {
 			return err
 		}
-		return printBuckets(cmd.OutOrStdout(), response.GetAccess())
+		if err := printBuckets(cmd.OutOrStdout(), response.GetAccess()); err != nil {
+			return err
+		}
+		writes := (*weirv1.BucketGrant).GetWrite
+		if slices.ContainsFunc(request.Add, writes) && !slices.ContainsFunc(response.GetAccess().GetGrants(), writes) {
+			return errors.New("only reading was allowed, because the coordinators run an earlier release; upgrade them, and run the command again")
+		}
+		return nil
 	})
 }
 

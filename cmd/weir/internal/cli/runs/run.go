@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,7 +25,6 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
-	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/explain"
@@ -324,54 +322,6 @@ func removeRuns(ctx context.Context, cmd *cobra.Command, client weirv1.ControlCl
 		fmt.Fprintf(cmd.OutOrStdout(), "removed run %s%s\n", name, children)
 	}
 	return nil
-}
-
-func newRunFetchCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "fetch RUN STEP.OUTPUT [PATH]",
-		Short: "Download an output file of a run",
-		Long: `Download a file or directory that a step produced, such as a table of predictions.
-'weir run show' lists the outputs of a run. If a command step or a workflow outputs a
-value instead of a file, such as a long list, the value is saved as JSON. A loop or a
-sub-workflow has the outputs that the workflow references.
-
-A set of a split, such as split.test, is saved as a table with its original columns. The
-format is CSV, unless PATH ends in .parquet, .jsonl or .tsv.
-
-Existing files are never overwritten. If PATH is -, the content is written to stdout.`,
-		Example: `  weir run fetch last predict.table
-  weir run fetch 12 predict.table monday.csv
-  weir run fetch 12 split.test test.parquet
-  weir run fetch 12 predict.table - | head`,
-		Args: cobra.RangeArgs(2, 3),
-		RunE: cmdline.Connected(fetchOutput),
-	}
-}
-
-func fetchOutput(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
-	format := "csv"
-	if name := filepath.Base(args[len(args)-1]); len(args) > 2 && dataloader.CheckWritable(name) == nil {
-		format = name // Its extensions select the format.
-	}
-	file, content, err := transfer.OpenDownload(ctx, client, &weirv1.ReadFileRequest{Run: args[0], Output: args[1] + ":" + format})
-	if status.Code(err) == codes.NotFound { // The output is not a dataset.
-		file, content, err = transfer.OpenDownload(ctx, client, &weirv1.ReadFileRequest{Run: args[0], Output: args[1]})
-	}
-	if err != nil {
-		return err
-	}
-	path := filepath.Base(file.GetName())
-	if len(args) > 2 {
-		path = args[2]
-	}
-	if path == "-" {
-		_, err := io.Copy(cmd.OutOrStdout(), content)
-		return err
-	}
-	if err := transfer.Save(file, content, path); err != nil {
-		return err
-	}
-	return output.Println(cmd.OutOrStdout(), path)
 }
 
 // fetchLargeOutputs replaces references to outputs that were too large for the GetRun response with their values. An

@@ -1,0 +1,283 @@
+package bucket
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/feature/s3/transfermanager"
+	"github.com/aws/aws-sdk-go-v2/service/s3"
+	"github.com/aws/smithy-go"
+	"gocloud.dev/blob"
+	"gocloud.dev/gcerrors"
+
+	"github.com/weir-ml/weir/internal/blob/cas"
+)
+
+// This file writes users' objects. An object appears whole or not at all, because each is one upload, which is canceled
+// after any error. Every upload is conditional on the version that it replaces.
+
+const (
+	// An upload holds a few parts in memory. Parts grow if an object would need more than maxParts.
+	minPartBytes    = 8 << 20
+	maxParts        = 9000
+	concurrentParts = 2
+	// maxConflicts is how often Publish starts again after another writer has replaced the object.
+	maxConflicts = 8
+	// cleanupTimeout limits the removal of incomplete uploads, which a canceled task also attempts.
+	cleanupTimeout = 3 * time.Second
+)
+
+// ErrChanged means that an object does not have the version that a write was to replace.
+var ErrChanged = errors.New("another writer has changed the object, or the credentials may not read it")
+
+// Publish copies stored content to a URL, and replaces any object there. It enforces the policy, unless p is nil.
+//
+// confirm must return nil only if the caller holds its lease. It is called after the object's version was read, and the
+// write is conditional on that version. So however long a caller pauses, it cannot overwrite what was written after it
+// lost the lease (I8).
+func (p *Policy) Publish(ctx context.Context, rawURL string, store cas.Store, digest string, confirm func(context.Context) error) error {
+	for conflicts := 0; ; conflicts++ {
+		version, err := p.VersionToReplace(ctx, rawURL)
+		if err == nil {
+			err = confirm(ctx)
+		}
+		if err == nil {
+			err = p.Replace(ctx, rawURL, version, store, digest)
+		}
+		if !errors.Is(err, ErrChanged) || conflicts == maxConflicts {
+			return err
+		}
+	}
+}
+
+// VersionToReplace returns the version of an object that may be written, or "" if there is no object.
+func (p *Policy) VersionToReplace(ctx context.Context, rawURL string) (version string, err error) {
+	if p.isRemote() {
+		return p.Remote.VersionToReplace(ctx, rawURL)
+	}
+	t, err := p.target(ctx, rawURL)
+	if err != nil {
+		return "", err
+	}
+	return t.version(ctx)
+}
+
+// Replace copies stored content to a URL if the object there has the given version, and otherwise returns ErrChanged.
+func (p *Policy) Replace(ctx context.Context, rawURL, version string, store cas.Store, digest string) error {
+	if p.isRemote() {
+		return p.Remote.Replace(ctx, rawURL, version, digest)
+	}
+	t, err := p.target(ctx, rawURL)
+	if err != nil {
+		return err
+	}
+	content, err := store.Open(ctx, digest)
+	if err != nil {
+		return err
+	}
+	changed := false
+	err = retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
+		err := t.upload(ctx, version, content.Clone(ctx), content.Size(), extendDeadline)
+		if changed = errors.Is(err, ErrChanged); changed {
+			return nil
+		}
+		return err
+	})
+	if changed {
+		err = ErrChanged
+	}
+	if err == nil && content.Size() >= minPartBytes {
+		t.abortEarlierUploads(ctx)
+	}
+	return t.pathError(err)
+}
+
+// Create streams content of the given size to a URL with the credentials of this process. If an object exists there, the
+// error wraps fs.ErrExist.
+func Create(ctx context.Context, rawURL string, content io.Reader, size int64) error {
+	t, err := (*Policy)(nil).target(ctx, rawURL)
+	if err != nil {
+		return err
+	}
+	version, err := t.version(ctx)
+	if err != nil {
+		return err
+	}
+	if version == "" {
+		uploadCtx, cancel := context.WithCancel(ctx) // The content cannot be read twice, so only the SDK retries.
+		defer cancel()
+		timer := time.AfterFunc(attemptTimeout, cancel)
+		defer timer.Stop()
+		err = t.upload(uploadCtx, "", content, size, func(n int64) { timer.Reset(attemptTimeout + time.Duration(n/minBytesPerSecond)*time.Second) })
+		if err != nil && uploadCtx.Err() != nil && ctx.Err() == nil {
+			err = errTimeout
+		}
+	}
+	if version != "" || errors.Is(err, ErrChanged) {
+		err = fs.ErrExist
+	}
+	return t.pathError(err)
+}
+
+// target is an object that one call writes.
+type target struct {
+	route
+	name    string
+	objects *blob.Bucket
+	writer  string // marks the object, so that a write whose response was lost is recognized
+}
+
+func (p *Policy) target(ctx context.Context, rawURL string) (*target, error) {
+	r, err := p.writeRoute(rawURL)
+	if err != nil {
+		return nil, err
+	}
+	objects, err := r.client(ctx)
+	return &target{route: r, name: rawURL, objects: objects, writer: rand.Text()}, err
+}
+
+// version returns "" also if the object may not be read, which is how S3 reports a missing one to a caller who may not
+// list the bucket. A write is then still conditional on its absence.
+func (t *target) version(ctx context.Context) (version string, err error) {
+	err = retry(ctx, func(ctx context.Context, _ func(size int64)) error {
+		attributes, err := t.objects.Attributes(ctx, t.key)
+		if err == nil {
+			version = versionOf(attributes)
+		} else if gcerrors.Code(err) == gcerrors.NotFound || httpStatus(err) == http.StatusForbidden {
+			return nil
+		}
+		return err
+	})
+	return version, t.pathError(err)
+}
+
+// upload makes one attempt to replace a version, or to create the object if version is empty.
+func (t *target) upload(ctx context.Context, version string, content io.Reader, size int64, extendDeadline func(size int64)) error {
+	partBytes := max(minPartBytes, size/maxParts)
+	options := &blob.WriterOptions{
+		ContentType: contentType, Metadata: map[string]string{writerKey: t.writer}, IfNotExist: version == "",
+		BufferSize: int(partBytes), MaxConcurrency: concurrentParts,
+	}
+	if version != "" {
+		options.BeforeWrite = func(as func(any) bool) error { return requireVersion(as, version) }
+	}
+	uploadCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	w, err := t.objects.NewWriter(uploadCtx, t.key, options)
+	if err != nil {
+		return err
+	}
+	for remaining := size; remaining > 0 && err == nil; remaining -= minPartBytes {
+		extendDeadline(min(size, (concurrentParts+2)*partBytes))
+		_, err = io.CopyN(struct{ io.Writer }{w}, content, min(remaining, minPartBytes))
+	}
+	if errors.Is(err, io.EOF) {
+		err = fmt.Errorf("the content has fewer than %d bytes: %w", size, io.ErrUnexpectedEOF)
+	}
+	if err != nil {
+		cancel() // Otherwise Close would publish what has been written.
+	}
+	extendDeadline(min(size, (concurrentParts+2)*partBytes) + size/100) // A server may copy the parts to join them.
+	closeErr := w.Close()
+	if errors.Is(closeErr, context.Canceled) {
+		err = cmp.Or(err, closeErr)
+	} else {
+		err = cmp.Or(closeErr, err)
+	}
+	if err == nil {
+		return nil
+	}
+	if multipart := multipartError(nil); errors.As(closeErr, &multipart) { // The SDK cannot abort it with a canceled context.
+		t.abortUpload(ctx, multipart.UploadID())
+	}
+	return t.explain(ctx, version, err)
+}
+
+// multipartError is an error of an S3 upload that has several parts.
+type multipartError interface {
+	error
+	UploadID() string
+}
+
+// explain returns nil if a failed upload has taken effect, ErrChanged if another writer came first, and otherwise err.
+func (t *target) explain(ctx context.Context, version string, err error) error {
+	existing, statErr := t.objects.Attributes(ctx, t.key)
+	response, isResponse := errors.AsType[smithy.APIError](err)
+	switch {
+	case statErr == nil && existing.Metadata[writerKey] == t.writer:
+		return nil
+	case statErr == nil && versionOf(existing) != version, gcerrors.Code(statErr) == gcerrors.NotFound && version != "",
+		gcerrors.Code(err) == gcerrors.FailedPrecondition, httpStatus(err) == http.StatusPreconditionFailed,
+		isResponse && response.ErrorCode() == "NoSuchUpload": // see abortEarlierUploads
+		return ErrChanged
+	}
+	return err
+}
+
+// requireVersion makes a write conditional on a version. The portable API has no such condition.
+func requireVersion(as func(any) bool, version string) error {
+	if input := new(transfermanager.UploadObjectInput); as(&input) {
+		input.IfMatch = &version
+		return nil
+	}
+	return requireCloudVersion(as, version)
+}
+
+var errUnconditional = errors.New("the bucket's driver has no conditional write, so it cannot replace an object")
+
+// abortEarlierUploads removes the incomplete uploads of the object that killed processes have left. None of them could
+// succeed now. Only S3 keeps them forever.
+func (t *target) abortEarlierUploads(ctx context.Context) {
+	var client *s3.Client
+	if !t.objects.As(&client) {
+		return
+	}
+	listCtx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	list, err := client.ListMultipartUploads(listCtx, &s3.ListMultipartUploadsInput{Bucket: &t.bucket, Prefix: &t.key})
+	if err != nil {
+		logger().Warn("cannot list incomplete uploads; remove them with a lifecycle rule of the bucket", "url", t.name, "error", err)
+		return
+	}
+	for _, upload := range list.Uploads {
+		if aws.ToString(upload.Key) == t.key {
+			t.abortUpload(ctx, aws.ToString(upload.UploadId))
+		}
+	}
+}
+
+func (t *target) abortUpload(ctx context.Context, id string) {
+	var client *s3.Client
+	if !t.objects.As(&client) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
+	defer cancel()
+	_, err := client.AbortMultipartUpload(ctx, &s3.AbortMultipartUploadInput{Bucket: &t.bucket, Key: &t.key, UploadId: &id})
+	if err != nil && httpStatus(err) != http.StatusNotFound {
+		logger().Warn("cannot abort an incomplete upload; remove it with a lifecycle rule of the bucket", "url", t.name, "error", err)
+	}
+}
+
+// pathError keeps the server's message, which may name a bucket policy or a key that the write lacks.
+func (t *target) pathError(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case gcerrors.Code(err) == gcerrors.NotFound:
+		err = noBucketError(t.name)
+	case IsAccessError(err) && t.credentials != nil:
+		err = &friendlyError{fmt.Sprintf("%v; check the team's secrets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", err), fs.ErrPermission}
+	case isPermanent(err):
+		err = &friendlyError{"the bucket refused the request: " + err.Error(), fs.ErrPermission}
+	}
+	return &fs.PathError{Op: "write", Path: t.name, Err: err}
+}
