@@ -56,10 +56,14 @@ func writeLake(t *testing.T, p *faultProxy) string {
 
 // Every process gets its credentials from a provider, as with a role.
 func TestTableInABucketCostsFewRequests(t *testing.T) {
-	var requests, fetches atomic.Int64
+	var requests, fetches, writes atomic.Int64
 	p := startFaultProxy(t, startS3(t), func(r *http.Request) s3Fault {
-		if r.Method != http.MethodPut && strings.Contains(r.URL.String(), "lake") {
+		isResult := strings.Contains(r.URL.String(), "scores")
+		if isResult || r.Method != http.MethodPut && strings.Contains(r.URL.String(), "lake") {
 			requests.Add(1)
+		}
+		if isResult && r.Method == http.MethodPut {
+			writes.Add(1)
 		}
 		return noFault
 	})
@@ -71,12 +75,18 @@ func TestTableInABucketCostsFewRequests(t *testing.T) {
 	data, spec := writeLake(t, p), writeTestFile(t, filepath.Join(t.TempDir(), "lake.yaml"), lakeSpec)
 	c := newCluster(t, "WEIR_DEV_STORAGE="+p.bucketURL("cluster"), "AWS_CONTAINER_CREDENTIALS_FULL_URI="+provider.URL, "AWS_EC2_METADATA_DISABLED=true")
 	var records int
-	c.mustSucceed(t, spec, "-p", "data="+data).step(t, "score").output(t, "records", &records)
+	c.mustSucceed(t, spec, "-p", "data="+data, "-p", "to="+p.bucketURL("out/scores.parquet")).step(t, "score").output(t, "records", &records)
 
 	const processes = 12 // 'weir dev', three coordinators, the agent, its gateway, the client, split, two workers, a server and predict
 	t.Logf("%.1f requests per file; %d fetches of credentials", float64(requests.Load())/lakeFiles, fetches.Load())
 	if records != 200*lakeFiles || requests.Load() > 10*lakeFiles || fetches.Load() > processes {
 		t.Errorf("%d records cost %d requests and %d fetches of credentials", records, requests.Load(), fetches.Load())
+	}
+	if p.object(t, "out/scores.parquet") != c.weir(t, "run", "fetch", "last", "score.table", "-").stdout {
+		t.Error("the object differs from the step's output")
+	}
+	if r := c.weir(t, "run", "fork", "last", "--at", "1", "--set", "train.epochs=3", "--watch"); r.code != 0 || writes.Load() != 1 {
+		t.Errorf("%d writes after a fork without --publish: %+v", writes.Load(), r)
 	}
 }
 

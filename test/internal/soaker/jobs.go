@@ -76,6 +76,10 @@ var jobs = []job{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket TestTableInABucketCostsFewRequests TestBucketOutageKillsNoWorker",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
 	}},
+	{name: "bucket-writes", minutes: 2, contents: "tables written to S3 by killed, stale and unauthorized steps", tests: map[string]string{
+		"test/e2e": "TestKilledStepWritesAWholeTableOrNone TestStaleWriterCannotReplaceALaterTable TestWritingToABucketNeedsItsOwnGrant " +
+			"TestPythonReadsPredictionsFromABucket",
+	}},
 	{name: "slow-links", minutes: 7, contents: "large models on slow links, and a wrong MTU", tests: map[string]string{
 		"test/hosts": "TestSlowLinksAreNotFailedLinks TestJobLeavesHostWithWrongMTU",
 	}},

@@ -29,7 +29,8 @@ state and the position in the schedule and the data.
 
 A fork can change the learning rate, its schedule, clip_norm, non_finite, epochs, stop_after,
 how the job is run, and the steps after training. It refuses a change that would alter the
-past. Without --publish, it runs no export, deploy or alias step, and triggers no other run.
+past. Without --publish, it runs no export, deploy or alias step, writes to no bucket, and
+triggers no other run.
 
 ` + cmdline.RunHelp,
 		Example: `  weir run fork 12 --at 102 --skip-records 1337 --watch
@@ -46,7 +47,7 @@ past. Without --publish, it runs no export, deploy or alias step, and triggers n
 	flags.StringSliceVar(&opts.records, "skip-records", nil, "leave out these `RECORDS`, by their numbers in 'weir run records' (repeatable)")
 	flags.StringArrayVar(&opts.settings, "set", nil, "override a setting, as `STEP.SETTING=VALUE` (repeatable)")
 	cmdline.AddParameterFlag(cmd, &opts.parameters)
-	flags.BoolVar(&opts.request.Publish, "publish", false, "also run the export, deploy and alias steps")
+	flags.BoolVar(&opts.request.Publish, "publish", false, "also run the steps that export, deploy, move an alias or write to a bucket")
 	flags.BoolVarP(&opts.watch, "watch", "w", false, "show progress until the run finishes, and exit with its status")
 	return cmd
 }
