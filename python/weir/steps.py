@@ -1082,7 +1082,7 @@ def predict(
     columns: Input columns to copy to the output table, such as [id]. Default: all.
     top: For a model with a catalog: number of items to retrieve for each record. They are written to the columns prediction_1, score_1, prediction_2 and so on, best first.
     exclude: With 'top': column that lists the items to omit for each record, separated by |.
-    to: Name of the output file. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst. Default: "predictions.csv".
+    to: Name of the output file, or a URL such as s3://bucket/dir/table.parquet to also write it to a bucket, replacing any object there. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst. Default: "predictions.csv".
     zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
     """
     return _add(Predict, "predict", locals())
@@ -1167,7 +1167,7 @@ def transform(
     sort_first: Apply 'sort' before 'unique'. For example, with 'sort: [-at]' and 'unique: [user]', this keeps the latest record of each user. Cannot be combined with 'group'.
     columns: Columns of the output table, in order. Default: all.
     rename: Columns to rename, as {old: new}.
-    to: Name of the output file. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst. With 'auto', Parquet and JSON Lines data keep their format, and other data is written as CSV. Default: "table.csv".
+    to: Name of the output file, or a URL such as s3://bucket/dir/table.parquet to also write it to a bucket, replacing any object there. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst. With 'auto', Parquet and JSON Lines data keep their format, and other data is written as CSV. Default: "table.csv".
     """
     return _add(Transform, "transform", locals())
 
@@ -1363,6 +1363,6 @@ def sql(
     types: Types of result columns, such as {is_large: boolean}. Default: DuckDB's type. In SQLite, the type of the input column that a column copies, or else the one that fits all values.
     indexes: For SQLite: indexes to build on each table, such as {prices: ["product, at"]}. As-of joins and other correlated subqueries need one.
     read: Parsing options for each table, such as {orders: {types: {zip: text}}}.
-    to: Name of the output file. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst. Default: "table.parquet".
+    to: Name of the output file, or a URL such as s3://bucket/dir/table.parquet to also write it to a bucket, replacing any object there. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst. Default: "table.parquet".
     """
     return _add(Sql, "sql", locals())
