@@ -1,7 +1,6 @@
 package bucket
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -169,36 +168,43 @@ func (t *target) upload(ctx context.Context, version string, content io.Reader, 
 	if version != "" {
 		options.BeforeWrite = func(as func(any) bool) error { return requireVersion(as, version) }
 	}
-	uploadCtx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	w, err := t.objects.NewWriter(uploadCtx, t.key, options)
-	if err != nil {
-		return err
-	}
-	for remaining := size; remaining > 0 && err == nil; remaining -= minPartBytes {
-		extendDeadline(min(size, (concurrentParts+2)*partBytes))
-		_, err = io.CopyN(struct{ io.Writer }{w}, content, min(remaining, minPartBytes))
-	}
-	if errors.Is(err, io.EOF) {
-		err = fmt.Errorf("the content has fewer than %d bytes: %w", size, io.ErrUnexpectedEOF)
-	}
-	if err != nil {
-		cancel() // Otherwise Close would publish what has been written.
-	}
-	extendDeadline(min(size, (concurrentParts+2)*partBytes) + size/100) // A server may copy the parts to join them.
-	closeErr := w.Close()
-	if errors.Is(closeErr, context.Canceled) {
-		err = cmp.Or(err, closeErr)
-	} else {
-		err = cmp.Or(closeErr, err)
-	}
+	uploadCtx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	source := &uploadSource{content: content, remaining: size, cancel: cancel, onProgress: func() {
+		extendDeadline(min(size, (concurrentParts+2)*partBytes) + size/100) // A server may copy the parts to join them.
+	}}
+	err := t.objects.Upload(uploadCtx, t.key, source, options) // The Azure driver panics if a Writer fails to commit.
 	if err == nil {
 		return nil
 	}
-	if multipart := multipartError(nil); errors.As(closeErr, &multipart) { // The SDK cannot abort it with a canceled context.
+	if multipart, ok := errors.AsType[multipartError](err); ok { // The SDK cannot abort it with a canceled context.
 		t.abortUpload(ctx, multipart.UploadID())
 	}
+	if uploadCtx.Err() != nil && ctx.Err() == nil {
+		return context.Cause(uploadCtx)
+	}
 	return t.explain(ctx, version, err)
+}
+
+// uploadSource cancels an upload whose content fails or ends early. Some drivers would publish what they have read.
+type uploadSource struct {
+	content    io.Reader
+	remaining  int64
+	cancel     context.CancelCauseFunc
+	onProgress func()
+}
+
+func (s *uploadSource) Read(p []byte) (int, error) {
+	s.onProgress()
+	n, err := s.content.Read(p)
+	s.remaining -= int64(n)
+	if errors.Is(err, io.EOF) && s.remaining != 0 {
+		err = fmt.Errorf("the last %d bytes of the content are missing", s.remaining)
+	}
+	if err != nil && !errors.Is(err, io.EOF) {
+		s.cancel(err)
+	}
+	return n, err
 }
 
 // multipartError is an error of an S3 upload that has several parts.

@@ -1957,6 +1957,8 @@ export interface components {
             team?: string;
             /** @description A URL such as s3://datasets/public, with any connection options. */
             url?: string;
+            /** @description Steps may also write tables there. Adding an existing grant without it changes nothing; removing a grant with it leaves the permission to read. Since log format 8. */
+            write?: boolean;
         };
         /** @description CachedResult is a result in the step cache that is valid for one installation only. */
         CachedResult: {
