@@ -58,6 +58,10 @@ func (l *leaderLink) list(ctx context.Context, source string, cursor *string) (*
 	return files, err
 }
 
+func (l *leaderLink) ConfirmLease(ctx context.Context) error {
+	return l.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_ConfirmLease{ConfirmLease: true}})
+}
+
 func (l *leaderLink) SetObstacle(reason string) {
 	if reason != "" || l.obstacle != "" { // A reason is repeated, because a new leader does not have it.
 		l.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Obstacle{Obstacle: &weirv1.Obstacle{Reason: reason}}})

@@ -158,11 +158,9 @@ func runStep(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.T
 	} else if op == nil {
 		return nil, Permanent(fmt.Errorf("unknown operator %q; upgrade Weir on this node", spec.GetOperator()))
 	}
+	leader := &leaderLink{session: session, orders: o}
 	return operator.Run(ctx, op, Step{
-		Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Files: files, Leader: &leaderLink{session: session, orders: o},
-		Buckets: buckets, ConfirmLease: func(ctx context.Context) error {
-			return session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_ConfirmLease{ConfirmLease: true}})
-		},
+		Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Files: files, Leader: leader, Buckets: buckets, Lease: leader,
 	})
 }
 

@@ -184,7 +184,8 @@ func Reproduce(run, from *weirv1.Run) {
 	defer renewApprovals(run, slices.Clone(run.Steps))
 	for i, step := range run.Steps {
 		before, err := findStep(from, step.Name)
-		if err == nil && before.State == weirv1.StepState_STEP_STATE_SUCCEEDED && (TraitsOf(step.Operator).SideEffects || writesBucket(before) || follows(before)) {
+		succeeded := err == nil && before.State == weirv1.StepState_STEP_STATE_SUCCEEDED
+		if succeeded && (TraitsOf(step.Operator).SideEffects || writesBucket(before) || follows(before)) {
 			run.Steps[i] = reusedStep(from, before, step)
 		} else if before.GetStream() != nil {
 			step.Stream = replayOf(before.Stream)

@@ -49,10 +49,16 @@ type Step struct {
 	Notes *Notes
 	// Leader is needed only to follow a source.
 	Leader Leader
-	// Buckets decides where a table may be written; nil allows every URL. ConfirmLease returns nil if the leader finds that
-	// the task is still current. Both are needed only to write to a bucket.
-	Buckets      *bucket.Policy
-	ConfirmLease func(context.Context) error
+	// Buckets decides where a table may be written; nil allows every URL.
+	Buckets *bucket.Policy
+	// Lease is needed only to write to a bucket.
+	Lease Lease
+}
+
+// Lease is the task's right to publish the step's outputs.
+type Lease interface {
+	// ConfirmLease returns nil if the leader finds that the task is still current.
+	ConfirmLease(ctx context.Context) error
 }
 
 // Operator runs a step in this process and returns its outputs, which must marshal to JSON. It wraps errors that a

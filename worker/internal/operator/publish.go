@@ -39,7 +39,7 @@ func runAndPublish(ctx context.Context, op Operator, step Step) (map[string]any,
 		return nil, err
 	}
 	table := outputs["table"].(cas.File)
-	if err := step.Buckets.Publish(ctx, to, cas.New(step.Store), table.Digest, step.ConfirmLease); err != nil {
+	if err := step.Buckets.Publish(ctx, to, cas.New(step.Store), table.Digest, step.Lease.ConfirmLease); err != nil {
 		if errors.Is(err, fs.ErrPermission) || errors.Is(err, fs.ErrNotExist) {
 			err = DataError(err)
 		}

@@ -66,7 +66,8 @@ func fetchOutput(ctx context.Context, cmd *cobra.Command, client weirv1.ControlC
 	}
 	path := filepath.Base(file.GetName())
 	if stored, wanted := tableEncoding(path), tableEncoding(name); !isDataset && !file.GetFolder() && stored != "" && wanted != "" && stored != wanted {
-		return exitcode.Usagef("%s: the output is %s, which is not converted to another format; keep its extension, or change the step's setting 'to'", name, path)
+		return exitcode.Usagef("%s: the output is %s, which is not converted to another format; keep its extension, or change the step's setting 'to'",
+			name, path)
 	}
 	if len(args) > 2 {
 		path = args[2]
