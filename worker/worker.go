@@ -150,17 +150,17 @@ func runStep(ctx context.Context, cfg Config, store *scope.Store, spec *weirv1.T
 	if spec.Config, err = cas.Localize(spec.GetConfig(), func(f cas.File) (string, error) { return source.PathOf(f), nil }); err != nil {
 		return nil, Permanent(err)
 	}
-	files := source.New(store, spec.GetFiles()).Within(source.Access{
-		Buckets: scope.Buckets(spec.GetScope(), cfg.Storage), Private: scope.NewPrivate(cfg.Storage, cfg.Private...),
-	})
+	buckets := scope.Buckets(spec.GetScope(), cfg.Storage)
+	files := source.New(store, spec.GetFiles()).Within(source.Access{Buckets: buckets, Private: scope.NewPrivate(cfg.Storage, cfg.Private...)})
 	op := operator.Lookup(spec.GetOperator())
 	if run := trainingOperators[spec.GetOperator()]; run != nil {
 		op = func(ctx context.Context, step Step) (map[string]any, error) { return run(ctx, cfg, step, session, o) }
 	} else if op == nil {
 		return nil, Permanent(fmt.Errorf("unknown operator %q; upgrade Weir on this node", spec.GetOperator()))
 	}
+	leader := &leaderLink{session: session, orders: o}
 	return operator.Run(ctx, op, Step{
-		Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Files: files, Leader: &leaderLink{session: session, orders: o},
+		Spec: spec, Store: cfg.Store, Logger: cfg.Logger, Cache: cfg.Cache, Files: files, Leader: leader, Buckets: buckets, Lease: leader,
 	})
 }
 

@@ -8,6 +8,8 @@ const (
 	SmallChecks Edition = 5
 	// EveryStep makes a synchronous job record the exact loss and the gradient norm of every training step.
 	EveryStep Edition = 5
+	// BareParquet makes a table include the files without an extension that begin like Parquet.
+	BareParquet Edition = 5
 )
 
 // Features of edition 5.
@@ -24,4 +26,6 @@ const (
 	CheckpointInterval Edition = 5
 	// Forks is the settings fork, stop_after and checkpoint_history, and a job that starts from a checkpoint of another.
 	Forks Edition = 5
+	// BucketOutputs is a bucket URL in the setting to.
+	BucketOutputs Edition = 5
 )

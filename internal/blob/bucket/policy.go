@@ -14,15 +14,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/aws/aws-sdk-go-v2/aws"
-	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"gocloud.dev/blob"
 	"gocloud.dev/blob/s3blob"
 
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
-// Policy decides whether a user-supplied URL may be read, and with which credentials. The credentials of this process
+// Policy decides whether a user-supplied URL may be read or written, and with which credentials. Those of this process
 // belong to the cluster: they are never used to read the blob store by URL, and are sent only to hosts that an admin
 // has chosen. A nil Policy allows everything, which suits a client that runs with the user's credentials.
 type Policy struct {
@@ -30,22 +27,27 @@ type Policy struct {
 	Store string
 	// Allowed are the URLs of buckets, directories and files that may be read with the cluster's credentials.
 	Allowed []string
-	// Open allows all buckets at the default endpoint and at the store's endpoint. AnyEndpoint allows all buckets at
-	// any endpoint.
+	// Writable are those that may also be written.
+	Writable []string
+	// Open allows reading all buckets at the default endpoint and at the store's endpoint. AnyEndpoint allows reading and
+	// writing all buckets at any endpoint.
 	Open, AnyEndpoint bool
 	// Team appears in error messages. Credentials are the team's key for all other buckets, or nil if it has none.
 	Team        string
 	Credentials *Credentials
-	// Remote, if set, does all reading for a process that has no credentials, and enforces its own policy.
+	// Remote, if set, does all reading and writing for a process that has no credentials, and enforces its own policy.
 	Remote Remote
 }
 
-// Remote reads buckets in another process. Its errors are those of Policy and Object.
+// Remote reads and writes buckets in another process. Its errors are those of Policy and Object.
 type Remote interface {
 	Find(ctx context.Context, pattern string) (urls []string, err error)
 	Below(ctx context.Context, prefix string) (urls []string, err error)
 	StatObject(ctx context.Context, url string) (size int64, modified time.Time, err error)
 	ReadObject(ctx context.Context, url string, p []byte, offset int64) error
+	VersionToReplace(ctx context.Context, url string) (version string, err error)
+	// Replace copies content from the store of the other process.
+	Replace(ctx context.Context, url, version, digest string) error
 }
 
 func (p *Policy) isRemote() bool { return p != nil && p.Remote != nil }
@@ -223,23 +225,6 @@ func (p *Policy) notAllowed(l location) error {
 	}
 	return fmt.Errorf("the bucket is not on the cluster's allow-list, and the team has no credentials of its own; "+
 		"set the secrets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY with 'weir secret set', or %s", advice)
-}
-
-// open connects to the bucket.
-func (r route) open(ctx context.Context) (*blob.Bucket, error) {
-	objects, err := openURL(ctx, &url.URL{Scheme: r.scheme, Host: r.bucket, RawQuery: r.options.Encode()})
-	if err != nil || r.credentials == nil {
-		return objects, err
-	}
-	defer objects.Close() // It has sent no request.
-	var client *s3.Client
-	if !objects.As(&client) {
-		return nil, fmt.Errorf("%s://%s: the driver does not accept an access key", r.scheme, r.bucket)
-	}
-	key := aws.Credentials{AccessKeyID: r.credentials.AccessKeyID, SecretAccessKey: r.credentials.SecretAccessKey, SessionToken: r.credentials.SessionToken}
-	return s3blob.OpenBucket(ctx, s3.New(client.Options(), func(o *s3.Options) {
-		o.Credentials = aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) { return key, nil })
-	}), r.bucket, nil)
 }
 
 // Grant validates a URL for Policy.Allowed and returns its canonical spelling.

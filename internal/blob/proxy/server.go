@@ -17,6 +17,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
 const (
@@ -48,7 +49,7 @@ type content struct {
 }
 
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.ContentLength != 0 || r.URL.Query().Has("bytes") {
+	if r.ContentLength != 0 || r.URL.Query().Has("bytes") || r.URL.Query().Has("digest") {
 		select {
 		case s.slots <- struct{}{}:
 			defer func() { <-s.slots }()
@@ -103,6 +104,10 @@ func (s *server) call(r *http.Request) (any, error) {
 		return objectInfo{object.Size(), object.ModTime()}, nil
 	case "read-object":
 		return s.readObject(ctx, key, args.Get("offset"), args.Get("bytes"))
+	case "version-to-replace":
+		return s.buckets.VersionToReplace(ctx, key)
+	case "replace":
+		return true, s.buckets.Replace(ctx, key, args.Get("version"), cas.New(s.store), args.Get("digest"))
 	default:
 		return nil, fmt.Errorf("store proxy: unknown operation %q", op)
 	}
@@ -149,7 +154,7 @@ func readBody(r *http.Request) (body []byte, release func(), err error) {
 	return body, func() { _ = unix.Munmap(body) }, err // It cannot fail for a valid mapping.
 }
 
-// openObject opens a bucket object, and keeps it for the reads that follow, so that they share its connections.
+// openObject opens a bucket object, and keeps it for the reads that follow, so that they need not ask for its size.
 func (s *server) openObject(ctx context.Context, url string) (*bucket.Object, error) {
 	object, err := s.buckets.OpenObject(ctx, url)
 	if err != nil {
@@ -158,7 +163,7 @@ func (s *server) openObject(ctx context.Context, url string) (*bucket.Object, er
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.open) >= maxOpenObjects {
-		clear(s.open) // Closing one would fail its reads in flight, and it holds only connections that time out.
+		clear(s.open)
 	}
 	s.open[url] = object
 	return object, nil

@@ -73,8 +73,12 @@ var jobs = []job{
 		TestStoreOnASharedVolume`)},
 	{name: "kubernetes-torch", minutes: 4, contents: "a module and DDP with deleted pods", tests: kubernetes("TestPythonJobsSurviveDeletedPods")},
 	{name: "network", minutes: 3, contents: "several machines, slow and failed links, and a faulty S3 bucket", tests: map[string]string{
-		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket",
+		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket TestTableInABucketCostsFewRequests TestBucketOutageKillsNoWorker",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
+	}},
+	{name: "bucket-writes", minutes: 2, contents: "tables written to S3 by killed, stale and unauthorized steps", tests: map[string]string{
+		"test/e2e": "TestKilledStepWritesAWholeTableOrNone TestStaleWriterCannotReplaceALaterTable TestWritingToABucketNeedsItsOwnGrant " +
+			"TestPythonReadsPredictionsFromABucket",
 	}},
 	{name: "slow-links", minutes: 7, contents: "large models on slow links, and a wrong MTU", tests: map[string]string{
 		"test/hosts": "TestSlowLinksAreNotFailedLinks TestJobLeavesHostWithWrongMTU",

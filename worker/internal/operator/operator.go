@@ -32,6 +32,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/cache"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
@@ -50,6 +51,16 @@ type Step struct {
 	Notes *Notes
 	// Leader is needed only to follow a source.
 	Leader Leader
+	// Buckets decides where a table may be written; nil allows every URL.
+	Buckets *bucket.Policy
+	// Lease is needed only to write to a bucket.
+	Lease Lease
+}
+
+// Lease is the task's right to publish the step's outputs.
+type Lease interface {
+	// ConfirmLease returns nil if the leader finds that the task is still current.
+	ConfirmLease(ctx context.Context) error
 }
 
 // Operator runs a step in this process and returns its outputs, which must marshal to JSON. It wraps errors that a
@@ -98,7 +109,7 @@ func Run(ctx context.Context, op Operator, step Step) (map[string]any, error) {
 	}
 	step.Spec = proto.CloneOf(step.Spec)
 	step.Spec.Config = config
-	outputs, err := op(ctx, step)
+	outputs, err := runAndPublish(ctx, op, step)
 	if err == nil {
 		logOutputs(step, outputs)
 	}
