@@ -106,10 +106,13 @@ $(PYTHON_TOOLS)/pyproject-build: $(PYTHON_TOOLS)/mypy
 	$(PYTHON_TOOLS)/pip -q install build==1.6.1
 
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+# The build "clouds" adds Google Cloud Storage and Azure Blob Storage.
+BUILDS ?= lean clouds
 package: build ## build archives, deb and rpm packages, container images, wheels and checksums in dist/
-	@rm -rf dist/build && mkdir -p dist/build/completions && for p in $(PLATFORMS); do \
-		echo "building for $$p" && GOOS=$${p%/*} GOARCH=$${p#*/} go build -trimpath -ldflags "-s -w" \
-			-o dist/build/$${p%/*}_$${p#*/}/weir ./cmd/weir || exit 1; done
+	@rm -rf dist/build && mkdir -p dist/build/completions && for p in $(PLATFORMS); do for b in $(BUILDS); do \
+		case $$b in lean) tags= ;; clouds) tags=clouds ;; *) echo "make $@: BUILDS may list only lean and clouds"; exit 1 ;; esac; \
+		echo "building $$b for $$p" && GOOS=$${p%/*} GOARCH=$${p#*/} go build -trimpath -tags "$$tags" -ldflags "-s -w" \
+			-o dist/build/$${p%/*}_$${p#*/}/weir$${tags:+-$$tags} ./cmd/weir || exit 1; done; done
 	@bin/weir manual dist/build/man > dist/build/manual.log && bin/weir completion bash > dist/build/completions/weir.bash && \
 		bin/weir completion zsh > dist/build/completions/_weir && bin/weir completion fish > dist/build/completions/weir.fish
 	@if $(MAKE) -s $(PYTHON_TOOLS)/pyproject-build; then builder=$(CURDIR)/$(PYTHON_TOOLS)/pyproject-build; \

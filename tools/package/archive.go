@@ -15,7 +15,7 @@ import (
 
 // archive writes a tar.gz with the binary, licenses, systemd units, man pages and shell completions.
 func (r release) archive(p platform, b binary) error {
-	path := r.artifactPath(p, ".tar.gz")
+	path := r.artifactPath(p, b, ".tar.gz")
 	dir := strings.TrimSuffix(filepath.Base(path), ".tar.gz")
 	files := []file{{"weir", nil, 0o755}, {noticesFile, b.notices, 0o644}}
 	for _, pattern := range []string{"LICENSE", "README.md", "deploy/systemd/*"} {

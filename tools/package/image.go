@@ -65,17 +65,17 @@ func (r release) image(p platform, b binary) error {
 		RootFS: rootOf(image),
 		Config: v1.Config{
 			Entrypoint: []string{"/usr/bin/weir"}, User: imageUID + ":" + imageUID, WorkingDir: "/data", Env: []string{"HOME=/data", "PATH=/usr/bin"},
-			Labels: map[string]string{"org.opencontainers.image.title": "weir", "org.opencontainers.image.version": r.version, "org.opencontainers.image.licenses": "Apache-2.0"},
+			Labels: map[string]string{"org.opencontainers.image.title": b.name(), "org.opencontainers.image.version": r.version, "org.opencontainers.image.licenses": "Apache-2.0"},
 		},
 	})
 	if err != nil {
 		return err
 	}
-	tag, err := name.NewTag("weir:" + r.version)
+	tag, err := name.NewTag(b.name() + ":" + r.version)
 	if err != nil {
 		return err
 	}
-	return tarball.WriteToFile(r.artifactPath(p, ".image.tar"), tag, image)
+	return tarball.WriteToFile(r.artifactPath(p, b, ".image.tar"), tag, image)
 }
 
 // rootOf returns the layers of an image.

@@ -15,8 +15,8 @@ import (
 
 // release holds the settings shared by all artifacts of one release.
 type release struct {
-	// source is the repository root. built contains the binaries as OS_ARCH/weir, and the man and completions
-	// directories.
+	// source is the repository root. built contains the binaries as OS_ARCH/weir and OS_ARCH/weir-clouds, and the man and
+	// completions directories.
 	source, built string
 	out           string
 	version       string
@@ -29,7 +29,7 @@ func main() {
 	var r release
 	var seconds int64
 	flag.StringVar(&r.source, "source", "../..", "repository root")
-	flag.StringVar(&r.built, "built", "", "directory that contains the binaries (as OS_ARCH/weir), man and completions")
+	flag.StringVar(&r.built, "built", "", "directory that contains the binaries (as OS_ARCH/weir and OS_ARCH/weir-clouds), man and completions")
 	flag.StringVar(&r.out, "out", "", "output directory")
 	flag.StringVar(&r.version, "version", "", "semantic version, such as 1.2.3")
 	flag.Int64Var(&seconds, "time", 0, "commit time in Unix seconds, which makes the packages reproducible")
@@ -53,9 +53,14 @@ type binary struct {
 	notices []byte
 }
 
+// The names of the two builds and of their artifacts. Both install the program as "weir".
+const leanName, cloudsName = "weir", "weir-clouds"
+
+func (b binary) name() string { return filepath.Base(b.path) }
+
 // write packages every built binary. notices returns a binary's third-party notices.
 func (r release) write(notices func(binary string) ([]byte, error)) error {
-	paths, err := filepath.Glob(filepath.Join(r.built, "*_*", "weir"))
+	paths, err := filepath.Glob(filepath.Join(r.built, "*_*", leanName+"*"))
 	if err != nil {
 		return err
 	}
@@ -79,7 +84,7 @@ func (r release) write(notices func(binary string) ([]byte, error)) error {
 				return fmt.Errorf("%s: %w", p, err)
 			}
 		}
-		if r.wheelBuilder != "" {
+		if r.wheelBuilder != "" && b.name() == leanName {
 			wheel, err := r.wheel(b)
 			if err != nil {
 				return fmt.Errorf("%s: %w", p, err)
@@ -91,6 +96,6 @@ func (r release) write(notices func(binary string) ([]byte, error)) error {
 }
 
 // artifactPath returns the output path of the artifact with the given suffix.
-func (r release) artifactPath(p platform, suffix string) string {
-	return filepath.Join(r.out, fmt.Sprintf("weir_%s_%s%s", r.version, p, suffix))
+func (r release) artifactPath(p platform, b binary, suffix string) string {
+	return filepath.Join(r.out, fmt.Sprintf("%s_%s_%s%s", b.name(), r.version, p, suffix))
 }

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
@@ -26,6 +27,7 @@ func buildRelease(t *testing.T) release {
 	built := t.TempDir()
 	for name, content := range map[string]string{
 		"linux_amd64/weir": "binary", "darwin_arm64/weir": "another", "man/weir.1": ".TH WEIR", "completions/weir.bash": "complete", "completions/_weir": "#compdef weir",
+		"linux_amd64/weir-clouds": "larger",
 	} {
 		path := filepath.Join(built, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(content), 0o644)); err != nil {
@@ -110,7 +112,7 @@ func TestArchivesAndChecksums(t *testing.T) {
 		t.Fatal(err)
 	}
 	lines := strings.Split(strings.TrimSpace(string(list)), "\n")
-	if len(lines) != 5 { // two archives, deb, rpm, image
+	if len(lines) != 9 { // an archive for macOS; an archive, deb, rpm and image of each build for Linux
 		t.Errorf("checksums of %d files: %s", len(lines), list)
 	}
 	for _, line := range lines {
@@ -155,5 +157,30 @@ func TestDebContents(t *testing.T) {
 	version, err := exec.Command("dpkg-deb", "--field", path, "Version").Output()
 	if err != nil || !strings.HasPrefix(string(version), "1.2.3") {
 		t.Errorf("%v: package version = %s, want 1.2.3", err, version)
+	}
+}
+
+func TestEachBuildReplacesTheOther(t *testing.T) {
+	if _, err := exec.LookPath("dpkg-deb"); err != nil {
+		t.Skip("no dpkg-deb here")
+	}
+	r := buildRelease(t)
+	for _, c := range []struct{ name, other, program string }{{leanName, cloudsName, "binary"}, {cloudsName, leanName, "larger"}} {
+		base, root := filepath.Join(r.out, c.name+"_1.2.3_linux_amd64"), t.TempDir()
+		fields, err := exec.Command("dpkg-deb", "--field", base+".deb", "Package", "Conflicts", "Replaces").Output()
+		if want := fmt.Sprintf("Package: %s\nConflicts: %s\nReplaces: %[2]s\n", c.name, c.other); err != nil || string(fields) != want {
+			t.Errorf("fields = %q, %v; want %q", fields, err, want)
+		}
+		err = exec.Command("dpkg-deb", "--extract", base+".deb", root).Run()
+		if program, readErr := os.ReadFile(filepath.Join(root, "usr/bin/weir")); string(program) != c.program {
+			t.Errorf("%s installs %q: %v", c.name, program, errors.Join(err, readErr))
+		}
+		tag, err := name.NewTag(c.name + ":1.2.3")
+		if err == nil {
+			_, err = tarball.ImageFromPath(base+".image.tar", &tag)
+		}
+		if err != nil {
+			t.Errorf("the image of %s: %v", c.name, err)
+		}
 	}
 }

@@ -13,11 +13,11 @@ import (
 )
 
 func (r release) deb(p platform, b binary) error {
-	return r.systemPackage("deb", r.artifactPath(p, ".deb"), p, b)
+	return r.systemPackage("deb", r.artifactPath(p, b, ".deb"), p, b)
 }
 
 func (r release) rpm(p platform, b binary) error {
-	return r.systemPackage("rpm", r.artifactPath(p, ".rpm"), p, b)
+	return r.systemPackage("rpm", r.artifactPath(p, b, ".rpm"), p, b)
 }
 
 // systemPackage writes a deb or rpm package. Installing it starts no service, because the units need configuration
@@ -45,12 +45,20 @@ func (r release) systemPackage(kind, path string, p platform, b binary) error {
 			Source: source, Destination: f.path, FileInfo: &files.ContentFileInfo{Mode: f.mode, MTime: r.commitTime},
 		})
 	}
+	description := "Fault-tolerant training, evaluation and serving of ML models.\nOne binary provides the coordinator, the agent and the CLI."
+	relations := nfpm.Overridables{Contents: contents, Conflicts: []string{cloudsName}}
+	if b.name() == cloudsName {
+		description += "\nThis build also supports Google Cloud Storage and Azure Blob Storage."
+		relations.Conflicts = []string{leanName}
+	}
+	if kind == "deb" { // dpkg then swaps the builds. For rpm, this would make every upgrade swap them.
+		relations.Replaces = relations.Conflicts
+	}
 	info := nfpm.WithDefaults(&nfpm.Info{
-		Name: "weir", Arch: p.goarch, Platform: p.goos, Version: r.version, VersionSchema: "none",
+		Name: b.name(), Arch: p.goarch, Platform: p.goos, Version: r.version, VersionSchema: "none",
 		Release: r.commitTime.Format("20060102150405"), // Builds of one version upgrade each other in order.
 		Section: "science", Priority: "optional", Maintainer: "Weir <weir@localhost>", License: "Apache-2.0", MTime: r.commitTime, DisableGlobbing: true,
-		Description:  "Fault-tolerant training, evaluation and serving of ML models.\nOne binary provides the coordinator, the agent and the CLI.",
-		Overridables: nfpm.Overridables{Contents: contents},
+		Description: description, Overridables: relations,
 	})
 	if err := nfpm.PrepareForPackager(info, kind); err != nil {
 		return err

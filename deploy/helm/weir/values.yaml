@@ -1,4 +1,5 @@
 # Weir's image, as 'make package' builds it, in a registry that the nodes can pull from. Required.
+# Buckets at gs:// and azblob:// need the image weir-clouds.
 image: ""
 # Names of Secrets for that registry. Create them in the release's namespace and in engine.namespace.
 imagePullSecrets: []
