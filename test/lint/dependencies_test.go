@@ -77,7 +77,7 @@ func licenseOf(t *testing.T, dir string) string {
 func TestDependenciesAreDocumented(t *testing.T) {
 	roots, err := packages.Load(&packages.Config{
 		Mode: packages.NeedName | packages.NeedImports | packages.NeedDeps | packages.NeedModule,
-		Dir:  "../..", Env: append(os.Environ(), "GOOS=linux"),
+		Dir:  "../..", Env: append(os.Environ(), "GOOS=linux"), BuildFlags: []string{"-tags", "clouds"},
 	}, "./cmd/weir")
 	if err != nil {
 		t.Fatal(err)

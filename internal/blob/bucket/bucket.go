@@ -8,6 +8,7 @@ package bucket
 import (
 	"cmp"
 	"context"
+	"crypto/md5"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -18,7 +19,6 @@ import (
 	"time"
 
 	"gocloud.dev/blob"
-	"gocloud.dev/gcerrors"
 
 	weirblob "github.com/weir-ml/weir/internal/blob"
 )
@@ -26,14 +26,11 @@ import (
 // Open returns the store at a URL: a bucket such as "s3://name", or any URL that blob.Open accepts. A path, as in
 // "s3://name/team/weir", becomes the prefix of all keys. Credentials and region come from the standard AWS
 // configuration. For other providers, use the parameters of gocloud.dev/blob/s3blob:
-// "s3://name?endpoint=https://host&use_path_style=true&region=any".
+// "s3://name?endpoint=https://host&use_path_style=true&region=any". The schemes of the other clouds are "gs" and "azblob".
 //
 // The bucket must support conditional writes (If-None-Match), which Create depends on.
 func Open(ctx context.Context, rawURL string) (weirblob.Store, error) {
 	if !IsURL(rawURL) {
-		if scheme, _, _ := strings.Cut(rawURL, "://"); slices.Contains([]string{"gs", "azblob"}, scheme) {
-			return nil, fmt.Errorf("blob: this binary was built without support for %s://; build it with '-tags clouds'", scheme)
-		}
 		return weirblob.Open(ctx, rawURL)
 	}
 	u, err := parse(rawURL)
@@ -46,9 +43,16 @@ func Open(ctx context.Context, rawURL string) (weirblob.Store, error) {
 			return nil, fmt.Errorf("blob: %s: %w", rawURL, err)
 		}
 	}
+	options := u.Query()
+	outer := options.Get("prefix") // The drivers leave this option to their caller.
+	options.Del("prefix")
+	u.RawQuery = options.Encode()
 	b, err := openURL(ctx, u, nil)
 	if err != nil {
 		return nil, fmt.Errorf("blob: open %s: %w", rawURL, err)
+	}
+	if outer != "" {
+		b = blob.PrefixedBucket(b, outer)
 	}
 	if prefix != "" {
 		b = blob.PrefixedBucket(b, prefix+"/")
@@ -57,7 +61,7 @@ func Open(ctx context.Context, rawURL string) (weirblob.Store, error) {
 }
 
 // parse parses a bucket URL. It rejects URLs that contain credentials, because URLs are displayed and passed to other
-// processes. For the same reason, its errors do not quote the URL.
+// processes. For the same reason, its errors do not quote the URL. It also rejects what this build does not support.
 func parse(rawURL string) (*url.URL, error) {
 	u, err := url.Parse(rawURL)
 	if err != nil {
@@ -65,7 +69,10 @@ func parse(rawURL string) (*url.URL, error) {
 	}
 	if u.User != nil {
 		return nil, errors.New("a bucket URL must not contain credentials; " +
-			"set them in environment variables such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+			"set " + AccessVariables(rawURL) + " in the environment")
+	}
+	if err := cmp.Or(checkScheme(u.Scheme), checkOptions(u)); err != nil {
+		return nil, err
 	}
 	return u, nil
 }
@@ -85,12 +92,24 @@ func (b *bucket) Put(ctx context.Context, key string, content []byte) error {
 	}
 	err := retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
 		extendDeadline(int64(len(content)))
-		return b.objects.WriteAll(ctx, key, content, &blob.WriterOptions{ContentType: contentType})
+		return writeAll(ctx, b.objects, key, content, blob.WriterOptions{ContentType: contentType})
 	})
 	if err != nil {
 		return fmt.Errorf("blob: write %s: %w", key, err)
 	}
 	return nil
+}
+
+// writeAll is the method WriteAll, with newWriter.
+func writeAll(ctx context.Context, objects *blob.Bucket, key string, content []byte, options blob.WriterOptions) error {
+	sum := md5.Sum(content) // With it, Close does not publish partial content.
+	options.ContentMD5, options.BeforeWrite = sum[:], writeUnbuffered
+	w, err := newWriter(ctx, objects, key, &options)
+	if err != nil {
+		return err
+	}
+	_, err = w.Write(content)
+	return cmp.Or(err, w.Close())
 }
 
 // PutUnsynced is the same as Put, because buckets have no cheaper write.
@@ -107,7 +126,7 @@ func (b *bucket) Create(ctx context.Context, key string, content []byte) (create
 	writer := rand.Text()
 	err = retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
 		extendDeadline(int64(len(content)))
-		err := b.objects.WriteAll(ctx, key, content, &blob.WriterOptions{
+		err := writeAll(ctx, b.objects, key, content, blob.WriterOptions{
 			ContentType: contentType, IfNotExist: true, Metadata: map[string]string{writerKey: writer},
 		})
 		if err == nil {
@@ -146,7 +165,7 @@ func (b *bucket) Get(ctx context.Context, key string, limit int64) (content []by
 		_, err = io.ReadFull(reader, content)
 		return err
 	})
-	if gcerrors.Code(err) == gcerrors.NotFound {
+	if isNotFound(err) {
 		err = weirblob.ErrNotFound
 	}
 	if err != nil {
@@ -219,9 +238,9 @@ func (b *bucket) Touch(ctx context.Context, key string) (exists bool, err error)
 		if err != nil {
 			return err
 		}
-		return b.objects.WriteAll(ctx, key, content, &blob.WriterOptions{ContentType: contentType})
+		return writeAll(ctx, b.objects, key, content, blob.WriterOptions{ContentType: contentType})
 	})
-	if gcerrors.Code(err) == gcerrors.NotFound {
+	if isNotFound(err) {
 		return false, nil
 	}
 	if err != nil {
@@ -235,7 +254,7 @@ func (b *bucket) Delete(ctx context.Context, key string) error {
 		return err
 	}
 	err := retry(ctx, func(ctx context.Context, _ func(size int64)) error { return b.objects.Delete(ctx, key) })
-	if err != nil && gcerrors.Code(err) != gcerrors.NotFound {
+	if err != nil && !isNotFound(err) {
 		return fmt.Errorf("blob: delete %s: %w", key, err)
 	}
 	return nil

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"os"
 	"strings"
@@ -90,5 +92,22 @@ func TestOpen(t *testing.T) {
 	}
 	if _, err := Open(t.Context(), "s3://bucket/a b?region=x"); err == nil || !strings.Contains(err.Error(), "illegal segment") {
 		t.Errorf("Open with an invalid prefix: %v", err)
+	}
+}
+
+func TestPrefixOptionOfAStore(t *testing.T) {
+	paths := make(chan string, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { paths <- r.URL.Path }))
+	defer server.Close()
+	setCloudVariables(t, "AWS_ACCESS_KEY_ID=x AWS_SECRET_ACCESS_KEY=x")
+	store, err := Open(t.Context(), "s3://b/inner?prefix=outer/&use_path_style=true&region=any&endpoint="+server.URL)
+	if err == nil {
+		err = store.Put(t.Context(), "a", nil)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if path := <-paths; path != "/b/outer/inner/a" {
+		t.Errorf("wrote %s", path)
 	}
 }

@@ -82,7 +82,7 @@ func (r route) client(ctx context.Context) (*blob.Bucket, error) {
 // openURL returns a new client of a bucket. credentials, if not nil, replace those of this process.
 func openURL(ctx context.Context, u *url.URL, credentials *Credentials) (*blob.Bucket, error) {
 	if u.Scheme != s3blob.Scheme {
-		return blob.DefaultURLMux().OpenBucketURL(ctx, u)
+		return openOtherCloud(ctx, u)
 	}
 	u, err := withRegion(ctx, u)
 	if err != nil {

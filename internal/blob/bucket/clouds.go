@@ -3,9 +3,81 @@
 package bucket
 
 import (
-	"gocloud.dev/blob/azureblob"
-	"gocloud.dev/blob/gcsblob"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/url"
+
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
+	"gocloud.dev/blob"
 )
 
-// otherClouds lists the supported bucket URL schemes other than s3.
-var otherClouds = []string{gcsblob.Scheme, azureblob.Scheme}
+// Build names this build, which supports all three clouds.
+const Build = "clouds"
+
+// sdkAttempts is how often an SDK sends a failing request, which is the default of the AWS SDK.
+const sdkAttempts = 3
+
+// openOtherCloud returns a new client of a bucket outside S3. It avoids the drivers' own openers, which query metadata
+// services and let a URL select a server or a key file.
+func openOtherCloud(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
+	if u.Scheme == googleScheme {
+		return openGoogle(ctx, u)
+	}
+	return openAzure(ctx, u)
+}
+
+// transport carries the requests to both clouds. It returns an object as it is stored, whatever its Content-Encoding.
+var transport = func() *http.Transport {
+	t := http.DefaultTransport.(*http.Transport).Clone()
+	t.DisableCompression, t.MaxIdleConnsPerHost = true, 32
+	return t
+}()
+
+// newWriter replaces the method NewWriter, which is not safe for Azure; see azureWriter.
+func newWriter(ctx context.Context, objects *blob.Bucket, key string, options *blob.WriterOptions) (io.WriteCloser, error) {
+	if objects.As(new(*container.Client)) {
+		return newAzureWriter(ctx, objects, key, options), nil
+	}
+	return objects.NewWriter(ctx, key, options)
+}
+
+// responseError is an error response of Google Cloud or Azure, in one line.
+type responseError struct {
+	friendlyError
+	status int
+}
+
+func (e *responseError) HTTPStatusCode() int { return e.status }
+
+// normalizeError gives an error of either cloud the class that it would have in S3. Their drivers report a denied
+// request and a failed DNS lookup as a missing object, so those errors are replaced instead of wrapped.
+func normalizeError(err error) error {
+	status, reason := googleResponse(err)
+	if status == 0 {
+		status, reason = azureResponse(err)
+	}
+	if status == http.StatusUnauthorized || status == http.StatusForbidden {
+		return &responseError{friendlyError{"access denied with the credentials in the environment: " + reason, fs.ErrPermission}, status}
+	}
+	if status != 0 {
+		return &responseError{friendlyError{fmt.Sprintf("HTTP status %d: %s", status, reason), err}, status}
+	}
+	if lookup, ok := errors.AsType[*net.DNSError](err); ok && httpStatus(err) == 0 && isNotFound(err) {
+		return lookup
+	}
+	return err
+}
+
+// tokenStatus returns the status that stands for an error response of a token service, which rejects credentials with
+// various client errors.
+func tokenStatus(response *http.Response) int {
+	if code := response.StatusCode; code >= 500 || code == http.StatusTooManyRequests || code == http.StatusRequestTimeout {
+		return code
+	}
+	return http.StatusUnauthorized
+}

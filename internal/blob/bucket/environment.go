@@ -1,22 +1,46 @@
 package bucket
 
 import (
+	"maps"
+	"os"
 	"slices"
 	"strings"
+
+	"gocloud.dev/blob/s3blob"
 )
 
 // This file classifies the environment variables that the cloud SDKs read.
 
-// IsVariable reports whether an environment variable configures a cloud SDK.
-func IsVariable(name string) bool {
-	return strings.HasPrefix(name, "AWS_") || strings.HasPrefix(name, "AZURE_") || strings.HasPrefix(name, "GOOGLE_")
+const (
+	// googleKeyVariable holds the content of a key file, which unlike its path is valid on every machine.
+	googleKeyVariable      = "GOOGLE_CREDENTIALS"
+	googleEmulatorVariable = "STORAGE_EMULATOR_HOST"
+	// azureIdentityVariable is the SDK's switch for the kinds of identity to try, such as a managed identity.
+	azureIdentityVariable = "AZURE_TOKEN_CREDENTIALS"
+)
+
+// cloudOf returns the URL scheme of the cloud that a variable configures, or "". A value may follow the name.
+func cloudOf(variable string) string {
+	switch name, _, _ := strings.Cut(variable, "="); {
+	case strings.HasPrefix(name, "AWS_"):
+		return s3blob.Scheme
+	case strings.HasPrefix(name, "AZURE_"):
+		return azureScheme
+	case strings.HasPrefix(name, "GOOGLE_"), name == googleEmulatorVariable, name == "GCE_METADATA_HOST":
+		return googleScheme
+	}
+	return ""
 }
+
+// IsVariable reports whether an environment variable configures a cloud SDK.
+func IsVariable(name string) bool { return cloudOf(name) != "" }
 
 // SecretVariables returns the names of the variables whose values are credentials.
 func SecretVariables() []string {
 	return []string{
 		"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_CONTAINER_AUTHORIZATION_TOKEN",
 		"AZURE_CLIENT_SECRET", "AZURE_STORAGE_CONNECTION_STRING", "AZURE_STORAGE_KEY", "AZURE_STORAGE_SAS_TOKEN",
+		"AZURE_CLIENT_CERTIFICATE_PASSWORD", "AZURE_PASSWORD", googleKeyVariable,
 	}
 }
 
@@ -31,22 +55,73 @@ func NamesCredentialFile(name string) bool {
 // selectsIdentity reports whether a variable is part of an identity, unlike a region or a CA bundle.
 func selectsIdentity(name string) bool {
 	return slices.Contains(SecretVariables(), name) || NamesCredentialFile(name) && name != "AWS_CONFIG_FILE" || name == "AWS_PROFILE" ||
-		strings.HasPrefix(name, "AWS_ROLE_") || strings.HasPrefix(name, "AWS_CONTAINER_CREDENTIALS_") || name == "AZURE_CLIENT_ID"
+		strings.HasPrefix(name, "AWS_ROLE_") || strings.HasPrefix(name, "AWS_CONTAINER_CREDENTIALS_") || name == "AZURE_CLIENT_ID" ||
+		name == azureIdentityVariable
 }
 
 // Inherited returns the variables of defaults that a process with the environment own takes over. Its own variables
-// win. An identity is inherited whole or not at all: the SDK would prefer an inherited access key to the process's own
-// role, and would send an inherited session token with the process's own key.
+// win. An identity is inherited whole or not at all, for each cloud: the SDK would prefer an inherited access key to the
+// process's own role, and would send an inherited session token with the process's own key.
 func Inherited(own, defaults []string) []string {
-	isSet, hasIdentity := make(map[string]bool), false
+	isSet, hasIdentity := make(map[string]bool), make(map[string]bool)
 	for _, variable := range own {
 		if name, value, _ := strings.Cut(variable, "="); value != "" {
 			isSet[name] = true
-			hasIdentity = hasIdentity || selectsIdentity(name)
+			hasIdentity[cloudOf(name)] = hasIdentity[cloudOf(name)] || selectsIdentity(name)
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(defaults), func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
-		return isSet[name] || hasIdentity && selectsIdentity(name)
+		return isSet[name] || hasIdentity[cloudOf(name)] && selectsIdentity(name)
 	})
+}
+
+// distributedVariables are passed to joining machines: long-lived keys, and what locates their server.
+var distributedVariables = []string{
+	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_REGION", "AWS_DEFAULT_REGION",
+	"AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_KEY", "AZURE_STORAGE_SAS_TOKEN", "AZURE_STORAGE_CONNECTION_STRING",
+	"AZURE_STORAGE_DOMAIN", "AZURE_STORAGE_PROTOCOL", "AZURE_STORAGE_IS_LOCAL_EMULATOR",
+	googleKeyVariable, googleEmulatorVariable,
+}
+
+// principalVariables are passed on only with a secret. Without one, they name the identity of a single machine.
+var principalVariables = []string{"AZURE_CLIENT_SECRET", "AZURE_CLIENT_ID", "AZURE_TENANT_ID", "AZURE_AUTHORITY_HOST"}
+
+// Distributed returns the variables that a coordinator passes to joining machines, and those that it saves for its next
+// start. For each cloud, they come from the environment if that has any, and from saved otherwise. Temporary role
+// credentials are specific to one machine and expire within hours, so they are neither passed on nor saved.
+func Distributed(getenv func(name string) string, saved map[string]string) (passed, toSave map[string]string) {
+	names := distributedVariables
+	if getenv(principalVariables[0]) != "" {
+		names = slices.Concat(names, principalVariables)
+	}
+	isTemporary := func(name, _ string) bool { return cloudOf(name) == s3blob.Scheme && getenv("AWS_SESSION_TOKEN") != "" }
+	toSave, isConfigured := make(map[string]string), make(map[string]bool)
+	for _, name := range names {
+		if value := getenv(name); value != "" && !isTemporary(name, value) {
+			toSave[name], isConfigured[cloudOf(name)] = value, true
+		}
+	}
+	for name, value := range saved {
+		if !isConfigured[cloudOf(name)] {
+			toSave[name] = value
+		}
+	}
+	passed = maps.Clone(toSave)
+	maps.DeleteFunc(passed, isTemporary)
+	return passed, toSave
+}
+
+// Adopt adds distributed variables to the environment of this process, as Inherited does. AWS keys are adopted even
+// beside a profile or a role, which a machine may have for other purposes.
+func Adopt(distributed map[string]string) error {
+	own := slices.DeleteFunc(os.Environ(), func(variable string) bool { return cloudOf(variable) == s3blob.Scheme })
+	for _, name := range Inherited(own, slices.Collect(maps.Keys(distributed))) {
+		if os.Getenv(name) == "" {
+			if err := os.Setenv(name, distributed[name]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

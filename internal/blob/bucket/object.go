@@ -8,12 +8,10 @@ import (
 	"io/fs"
 	"net/url"
 	"path"
-	"slices"
 	"strings"
 	"time"
 
 	"gocloud.dev/blob"
-	"gocloud.dev/blob/s3blob"
 	"gocloud.dev/gcerrors"
 )
 
@@ -37,12 +35,6 @@ type Object struct {
 
 // blockBytes is how much Read fetches per request: enough to amortize the time to first byte.
 const blockBytes = 8 << 20
-
-// IsURL reports whether name is the URL of a bucket or of an object in one, rather than a file path.
-func IsURL(name string) bool {
-	scheme, _, isURL := strings.Cut(name, "://")
-	return isURL && (scheme == s3blob.Scheme || slices.Contains(otherClouds, scheme))
-}
 
 // OpenObject opens a URL such as "s3://bucket/dir/file", with the same parameters as Open. It enforces the policy,
 // unless p is nil.
@@ -76,7 +68,7 @@ func (p *Policy) open(ctx context.Context, rawURL string, wantsHead bool) (o *Ob
 	if !wantsHead || isPermanent(err) { // An empty object has no first page.
 		head, err = nil, o.stat()
 	}
-	if gcerrors.Code(err) == gcerrors.NotFound && isBucketMissing(ctx, objects) {
+	if isNotFound(err) && isBucketMissing(ctx, objects) {
 		err = noBucketError(rawURL)
 	}
 	if err != nil {
@@ -89,7 +81,7 @@ func (p *Policy) open(ctx context.Context, rawURL string, wantsHead bool) (o *Ob
 func (o *Object) readHead() (head []byte, err error) {
 	err = retry(o.ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
 		extendDeadline(readAhead * pageBytes) // Other objects share the link.
-		reader, err := o.objects.NewRangeReader(ctx, o.key, 0, pageBytes, nil)
+		reader, err := o.objects.NewRangeReader(ctx, o.key, 0, pageBytes, readOptions)
 		if err != nil {
 			return err
 		}
@@ -118,12 +110,10 @@ func (o *Object) ModTime() time.Time { return o.modified }
 // isBucketMissing reports whether the bucket does not exist. S3 returns the same error for a missing object and a
 // missing bucket.
 func isBucketMissing(ctx context.Context, objects *blob.Bucket) bool {
-	accessible := true
-	err := retry(ctx, func(ctx context.Context, _ func(size int64)) (err error) {
-		accessible, err = objects.IsAccessible(ctx)
+	return isNotFound(retry(ctx, func(ctx context.Context, _ func(size int64)) error {
+		_, _, err := objects.ListPage(ctx, blob.FirstPageToken, 1, nil)
 		return err
-	})
-	return err == nil && !accessible
+	}))
 }
 
 func noBucketError(rawURL string) error {
@@ -196,7 +186,7 @@ func (p *Policy) find(ctx context.Context, pattern string, match func(pattern, k
 			}
 		}
 	})
-	if gcerrors.Code(err) == gcerrors.NotFound {
+	if isNotFound(err) {
 		err = noBucketError(pattern)
 	}
 	if err != nil {
@@ -255,7 +245,7 @@ func (o *Object) fetch(ctx context.Context, p []byte, offset int64) error {
 	}
 	err := retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
 		extendDeadline(int64(len(p)))
-		reader, err := o.objects.NewRangeReader(ctx, o.key, offset, int64(len(p)), nil)
+		reader, err := o.objects.NewRangeReader(ctx, o.key, offset, int64(len(p)), readOptions)
 		if err != nil {
 			return err
 		}

@@ -216,7 +216,7 @@ func (p *Policy) notAllowed(l location) error {
 	grant := url.URL{Scheme: l.scheme, Host: l.bucket, RawQuery: l.options.Encode()}
 	advice := fmt.Sprintf(`ask an admin to run: weir admin buckets allow '%s' --only-team %s`, &grant, cmp.Or(p.Team, "TEAM"))
 	if l.scheme != s3blob.Scheme {
-		return fmt.Errorf("the bucket is not on the cluster's allow-list; %s", advice)
+		return fmt.Errorf("the bucket is not on the cluster's allow-list, and a team's own credentials and anonymous access work only for S3; %s", advice)
 	}
 	return fmt.Errorf("the bucket is not on the cluster's allow-list, and the team has no credentials of its own; "+
 		"set the secrets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY with 'weir secret set', or %s", advice)

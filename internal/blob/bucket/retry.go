@@ -48,6 +48,7 @@ func retry(ctx context.Context, f func(ctx context.Context, extendDeadline func(
 			timer.Reset(attemptTimeout + time.Duration(size/minBytesPerSecond)*time.Second)
 		})
 		timer.Stop()
+		err = normalizeError(err)
 		if err != nil && errors.Is(context.Cause(attemptCtx), errTimeout) {
 			err = fmt.Errorf("%w: %w", errTimeout, err)
 		}
@@ -69,6 +70,9 @@ func retry(ctx context.Context, f func(ctx context.Context, extendDeadline func(
 		}
 	}
 }
+
+// isNotFound reports whether an error of retry means that the object or its bucket does not exist.
+func isNotFound(err error) bool { return gcerrors.Code(err) == gcerrors.NotFound }
 
 // isPermanent reports whether a retry would fail with the same error.
 func isPermanent(err error) bool {
@@ -108,7 +112,8 @@ func (e *friendlyError) Error() string { return e.message }
 
 func (e *friendlyError) Unwrap() error { return e.error }
 
-// ErrNoCredentials is returned if neither the environment nor the AWS configuration files provide credentials.
+// ErrNoCredentials is returned if neither the environment nor the AWS configuration files provide credentials. The
+// errors of the other clouds wrap it.
 var ErrNoCredentials error = &friendlyError{
 	"no credentials for the bucket; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment", fs.ErrPermission,
 }

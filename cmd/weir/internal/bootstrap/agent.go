@@ -17,6 +17,7 @@ import (
 
 	"github.com/weir-ml/weir/agent"
 	"github.com/weir-ml/weir/coordinator"
+	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/security/enroll"
@@ -64,12 +65,7 @@ func (a *Agent) Configure(ctx context.Context, cfg *agent.Config) (clientConfig 
 	a.Joined = true
 	cfg.Node, cfg.Host, cfg.Certificate = node.Name, node.Host, node.Keys.Certificate
 	cfg.Storage = cmp.Or(cfg.Storage, node.Storage)
-	for name, value := range node.Credentials {
-		if os.Getenv(name) == "" { // Local variables take precedence.
-			_ = os.Setenv(name, value) // fails only for invalid names and values
-		}
-	}
-	return control.Config{Addresses: node.Coordinators, Keys: node.Keys}, node.Renew, nil
+	return control.Config{Addresses: node.Coordinators, Keys: node.Keys}, node.Renew, bucket.Adopt(node.Credentials)
 }
 
 // configureWithSecret configures an agent that has the cluster secret, from which it derives its keys.

@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -222,43 +223,25 @@ func writeJSON(path string, value any) error {
 	return atomicfile.Replace(path, append(content, '\n'))
 }
 
-// credentialVariables are the blob store credentials that are passed to joining machines. Temporary role credentials
-// are specific to one machine and expire within hours, so they are never passed on.
-var credentialVariables = []string{
-	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_REGION", "AWS_DEFAULT_REGION", "AZURE_STORAGE_ACCOUNT", "AZURE_STORAGE_KEY",
-}
-
-// LoadCredentials returns the blob store credentials in the environment and saves them in dir. If there are none, it
-// loads the saved ones into the environment. It returns nil for temporary credentials.
+// LoadCredentials returns the bucket credentials to pass to joining machines. It saves those of the environment in dir,
+// and loads the saved ones of the other clouds into the environment.
 func LoadCredentials(dir string) (map[string]string, error) {
 	path := filepath.Join(dir, credentialsFile)
-	credentials := make(map[string]string)
-	for _, name := range credentialVariables {
-		if value := os.Getenv(name); value != "" {
-			credentials[name] = value
-		}
-	}
-	if os.Getenv("AWS_SESSION_TOKEN") != "" {
-		return nil, nil
-	}
-	if len(credentials) > 0 {
-		return credentials, writeJSON(path, credentials)
-	}
+	var saved map[string]string
 	content, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	} else if err == nil {
-		err = json.Unmarshal(content, &credentials)
+	if err == nil {
+		err = json.Unmarshal(content, &saved)
 	}
-	if err != nil {
+	passed, toSave := bucket.Distributed(os.Getenv, saved)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && len(toSave) == 0 { // New credentials replace a damaged file.
 		return nil, fmt.Errorf("read the blob store credentials from %s: %w", path, err)
 	}
-	for name, value := range credentials {
-		if err := os.Setenv(name, value); err != nil {
+	if !maps.Equal(saved, toSave) {
+		if err := writeJSON(path, toSave); err != nil {
 			return nil, err
 		}
 	}
-	return credentials, nil
+	return passed, bucket.Adopt(passed)
 }
 
 // HasRecord reports whether a data directory records the identity of its coordinator.

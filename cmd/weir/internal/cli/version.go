@@ -18,7 +18,8 @@ func newVersionCommand() *cobra.Command {
 		Short: "Print the version and floating-point compatibility class",
 		Long: `Print the version, the platform, the numerics class and the CPU instruction set in use.
 The numerics class identifies the floating-point behavior: machines with the same class
-compute bit-for-bit identical results.`,
+compute bit-for-bit identical results. The build is "clouds" if it supports Google Cloud
+Storage and Azure Blob Storage, and "lean" otherwise.`,
 		Example: `  weir version
   weir version -o json`,
 		Args: cobra.NoArgs,
@@ -28,7 +29,8 @@ compute bit-for-bit identical results.`,
 			}
 			info := cmdline.CurrentVersion()
 			return format.Write(cmd.OutOrStdout(), info, func(w io.Writer) error {
-				return output.Printf(w, "weir %s (%s, %s, numerics %s on %s)\n", info.Version, info.Platform, info.Go, info.Numerics, info.CPU)
+				return output.Printf(w, "weir %s (%s, %s, numerics %s on %s, %s build)\n",
+					info.Version, info.Platform, info.Go, info.Numerics, info.CPU, info.Build)
 			})
 		},
 	}

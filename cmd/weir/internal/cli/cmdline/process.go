@@ -81,13 +81,15 @@ type VersionInfo struct {
 	Platform string `json:"platform"`
 	Numerics string `json:"numerics"`
 	CPU      string `json:"cpu"`
+	// Build is "clouds" if the binary supports Google Cloud Storage and Azure Blob Storage, and "lean" otherwise.
+	Build string `json:"build"`
 }
 
 // CurrentVersion describes this binary and the compute kernels that it uses.
 func CurrentVersion() VersionInfo {
 	info := VersionInfo{
 		Version: BuildVersion, Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
-		Numerics: kernel.Numerics, CPU: kernel.ISA(),
+		Numerics: kernel.Numerics, CPU: kernel.ISA(), Build: bucket.Build,
 	}
 	if build, ok := debug.ReadBuildInfo(); ok {
 		info.Version, info.Commit = describeBuild(info.Version, build)

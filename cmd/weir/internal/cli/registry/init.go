@@ -99,8 +99,8 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 	_, profile, err := inspectFiles(ctx, []string{data}, opts.readOptions, progress)
 	if bucket.IsAccessError(err) {
 		return exitcode.Usagef("%s: this machine has no access to the bucket, and 'weir init' reads the data locally; "+
-			"set AWS_REGION and your AWS keys, or run 'weir init' on a local sample and then 'weir submit %s -p data=URL', "+
-			"which reads the bucket with the team's or the cluster's credentials", data, target)
+			"set %s, or run 'weir init' on a local sample and then 'weir submit %s -p data=URL', "+
+			"which reads the bucket with the team's or the cluster's credentials", data, bucket.AccessVariables(data), target)
 	}
 	if err != nil {
 		return err

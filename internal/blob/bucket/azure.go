@@ -1,0 +1,152 @@
+//go:build clouds
+
+package bucket
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
+	"github.com/Azure/azure-sdk-for-go/sdk/azidentity"
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/bloberror"
+	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
+	"gocloud.dev/blob"
+	"gocloud.dev/blob/azureblob"
+)
+
+var errNoAzureCredentials error = &friendlyError{
+	"no credentials for the bucket; set AZURE_STORAGE_ACCOUNT, and AZURE_STORAGE_KEY or, on Azure, " +
+		azureIdentityVariable + "=ManagedIdentityCredential in the environment", ErrNoCredentials,
+}
+
+var azureIdentities shared[azcore.TokenCredential]
+
+// openAzure returns a new client of a container in Azure Blob Storage.
+func openAzure(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
+	client, err := newAzureClient(u.Query().Get("storage_account"), u.Host)
+	if err != nil {
+		return nil, err
+	}
+	return azureblob.OpenBucket(ctx, client, nil)
+}
+
+// newAzureClient returns the client of a container. An empty account stands for that of the environment. A key, a SAS
+// token or a connection string belongs to that account, and is never used for another one.
+func newAzureClient(account, name string) (*container.Client, error) {
+	service := azureblob.NewDefaultServiceURLOptions()
+	key, connection := os.Getenv("AZURE_STORAGE_KEY"), os.Getenv("AZURE_STORAGE_CONNECTION_STRING")
+	if account != "" && account != service.AccountName {
+		service.AccountName, service.SASToken, key, connection = account, "", "", ""
+	}
+	options := &container.ClientOptions{ClientOptions: azureOptions()}
+	if connection != "" && key == "" && service.SASToken == "" {
+		client, err := container.NewClientFromConnectionString(connection, name, options)
+		if err != nil {
+			return nil, &friendlyError{"AZURE_STORAGE_CONNECTION_STRING: " + err.Error(), fs.ErrPermission}
+		}
+		return client, nil
+	}
+	if service.AccountName == "" {
+		return nil, errNoAzureCredentials
+	}
+	if service.SASToken = strings.TrimPrefix(service.SASToken, "?"); key != "" {
+		service.SASToken = ""
+	}
+	serviceURL, err := azureblob.NewServiceURL(service)
+	if err != nil {
+		return nil, fmt.Errorf("AZURE_STORAGE_PROTOCOL: %w", err)
+	}
+	address, err := url.JoinPath(string(serviceURL), name)
+	switch {
+	case err != nil: // It quotes the SAS token.
+		return nil, errors.New("invalid address of the storage account; check the variables that start with AZURE_STORAGE_")
+	case key != "":
+		credential, err := container.NewSharedKeyCredential(service.AccountName, key)
+		if err != nil {
+			return nil, &friendlyError{"AZURE_STORAGE_KEY: " + err.Error(), fs.ErrPermission}
+		}
+		return container.NewClientWithSharedKeyCredential(address, credential, options)
+	case service.SASToken != "":
+		return container.NewClientWithNoCredential(address, options)
+	}
+	identity, err := azureIdentities.get("", findAzureIdentity)
+	if err != nil {
+		return nil, err
+	}
+	return container.NewClient(address, identity, options)
+}
+
+// findAzureIdentity returns the service principal or the workload identity of the environment. The SDK's default chain
+// also tries a managed identity, so it applies only if the user has selected its members.
+func findAzureIdentity() (azcore.TokenCredential, error) {
+	options := azureOptions()
+	if os.Getenv(azureIdentityVariable) != "" {
+		return azidentity.NewDefaultAzureCredential(&azidentity.DefaultAzureCredentialOptions{ClientOptions: options})
+	}
+	if principal, err := azidentity.NewEnvironmentCredential(&azidentity.EnvironmentCredentialOptions{ClientOptions: options}); err == nil {
+		return principal, nil
+	}
+	if workload, err := azidentity.NewWorkloadIdentityCredential(&azidentity.WorkloadIdentityCredentialOptions{ClientOptions: options}); err == nil {
+		return workload, nil
+	}
+	return nil, errNoAzureCredentials
+}
+
+func azureOptions() azcore.ClientOptions {
+	return azcore.ClientOptions{
+		Transport: azureTransport{},
+		Retry:     policy.RetryOptions{MaxRetries: sdkAttempts - 1, RetryDelay: 100 * time.Millisecond},
+	}
+}
+
+// azureTransport sends requests without an http.Client, whose errors quote the URL and thus a SAS token.
+type azureTransport struct{}
+
+func (azureTransport) Do(r *http.Request) (*http.Response, error) { return transport.RoundTrip(r) }
+
+// azureWriter replaces the Writer of Azure's driver, whose Close panics if a request fails after a call of Write.
+type azureWriter struct {
+	*io.PipeWriter
+	result chan error
+}
+
+// newAzureWriter starts an upload, which Close completes unless ctx is canceled. The caller must call Close once.
+func newAzureWriter(ctx context.Context, objects *blob.Bucket, key string, options *blob.WriterOptions) io.WriteCloser {
+	options.ContentMD5 = nil // With a checksum, Upload calls Write.
+	content, pipe := io.Pipe()
+	w := azureWriter{pipe, make(chan error, 1)}
+	go func() {
+		err := objects.Upload(ctx, key, content, options)
+		content.CloseWithError(err)
+		w.result <- err
+	}()
+	return w
+}
+
+func (w azureWriter) Close() error { return cmp.Or(w.PipeWriter.Close(), <-w.result) }
+
+// azureResponse returns the status and the reason of the response of Azure that caused err, or 0.
+func azureResponse(err error) (status int, reason string) {
+	if token, ok := errors.AsType[*azidentity.AuthenticationFailedError](err); ok && token.RawResponse != nil {
+		words := strings.Fields(strings.ReplaceAll(token.Error(), "--", "")) // The message has several lines and rules.
+		return tokenStatus(token.RawResponse), fmt.Sprintf("get a token: %.600s", strings.Join(words, " "))
+	}
+	response, ok := errors.AsType[*azcore.ResponseError](err)
+	if !ok {
+		return 0, ""
+	}
+	if bloberror.HasCode(err, bloberror.InvalidBlockList) { // A concurrent write of the key has discarded the uploaded blocks.
+		return http.StatusConflict, response.ErrorCode
+	}
+	return response.StatusCode, cmp.Or(response.ErrorCode, http.StatusText(response.StatusCode))
+}
