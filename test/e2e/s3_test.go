@@ -43,6 +43,17 @@ func startS3(t *testing.T) string {
 			t.Fatal(err)
 		}
 	}
+	return startOnFreePort(t, func(address string) *exec.Cmd {
+		server := exec.Command(program, "--port", address, "--quiet",
+			"posix", "--sidecar", filepath.Join(directory, "metadata"), filepath.Join(directory, "buckets"))
+		server.Env = []string{"ROOT_ACCESS_KEY=weir", "ROOT_SECRET_KEY=0123456789", "HOME=" + directory}
+		return server
+	})
+}
+
+// startOnFreePort runs a server on a free loopback address until the test ends, and returns the address.
+func startOnFreePort(t *testing.T, command func(address string) *exec.Cmd) string {
+	t.Helper()
 	for range 5 { // Retry, because another process may bind the port first.
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -50,9 +61,7 @@ func startS3(t *testing.T) string {
 		}
 		address := listener.Addr().String()
 		listener.Close()
-		server := exec.Command(program, "--port", address, "--quiet",
-			"posix", "--sidecar", filepath.Join(directory, "metadata"), filepath.Join(directory, "buckets"))
-		server.Env = []string{"ROOT_ACCESS_KEY=weir", "ROOT_SECRET_KEY=0123456789", "HOME=" + directory}
+		server := command(address)
 		server.SysProcAttr = exitWithParent()
 		var output strings.Builder
 		server.Stdout, server.Stderr = &output, &output
@@ -71,9 +80,9 @@ func startS3(t *testing.T) string {
 		if awaitPort(address, exited) {
 			return address
 		}
-		t.Logf("the S3 server does not listen at %s:\n%s", address, &output)
+		t.Logf("%s does not listen at %s:\n%s", server.Path, address, &output)
 	}
-	t.Fatal("no S3 server")
+	t.Fatal("no server")
 	return ""
 }
 

@@ -38,6 +38,8 @@ type job struct {
 	tests map[string]string
 	// setupTest is one of the tests. It fills a cache for the others, and so runs during the setup too.
 	setupTest string
+	// tags are the build tags of the tests. bin/weir is built without them.
+	tags string
 	// race holds the patterns, separated by spaces, of packages whose short tests run under the race detector.
 	race string
 	// command is a shell command.
@@ -69,6 +71,9 @@ func (j job) scripts() (setup, run string) {
 		return "CGO_ENABLED=1 " + compile + "-race " + packages, "CGO_ENABLED=1 CI=true " + goTest + "-race -short -skip ^TestPython " + packages
 	}
 	packages := "./" + strings.Join(slices.Sorted(maps.Keys(j.tests)), " ./")
+	if j.tags != "" {
+		packages = "-tags " + j.tags + " " + packages
+	}
 	setup, environment := "make build && "+compile+packages, soak.Variable+`=1 WEIR_TEST_BINARY="$PWD/bin/weir" `
 	if slices.ContainsFunc(j.testNames(), func(name string) bool { return strings.HasPrefix(name, "TestPython") }) {
 		setup += ` && test/python/install "$PWD/` + pythonDir + `"`

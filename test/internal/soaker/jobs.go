@@ -76,6 +76,14 @@ var jobs = []job{
 		"test/e2e":   "TestBucketToleratesRequestFaults TestTrainingOnFlakyBucket TestTableInABucketCostsFewRequests TestBucketOutageKillsNoWorker",
 		"test/hosts": "TestOneWayLinkFailures TestSixEmptyMachinesTrainAndServe TestNetworkBenchmark",
 	}},
+	{
+		name: "clouds", minutes: 5, contents: "the package weir-clouds on emulators of the three clouds", tags: "clouds",
+		setupTest: "TestCloudsBuildIsPackaged", tests: map[string]string{
+			"internal/blob/bucket": `TestErrorClassesOfOtherClouds TestOtherCloudsKeepSecretsAndLookupFailures TestOtherMetadataIsOptIn
+				TestGoogleKeyIsExchangedOnce TestURLsCannotSelectAServer TestEncodedObjectsAreReadAsStored TestAzureRepeatsADiscardedUpload`,
+			"test/e2e": "TestCloudsBuildIsPackaged TestEveryCloudConforms TestEveryCloudLosesNothing",
+		},
+	},
 	{name: "slow-links", minutes: 7, contents: "large models on slow links, and a wrong MTU", tests: map[string]string{
 		"test/hosts": "TestSlowLinksAreNotFailedLinks TestJobLeavesHostWithWrongMTU",
 	}},
