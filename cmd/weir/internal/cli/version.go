@@ -29,8 +29,8 @@ Storage and Azure Blob Storage, and "lean" otherwise.`,
 			}
 			info := cmdline.CurrentVersion()
 			return format.Write(cmd.OutOrStdout(), info, func(w io.Writer) error {
-				return output.Printf(w, "weir %s (%s, %s, numerics %s on %s, %s build)\n",
-					info.Version, info.Platform, info.Go, info.Numerics, info.CPU, info.Build)
+				return output.Printf(w, "weir %s (%s, %s, %s build, numerics %s on %s)\n",
+					info.Version, info.Platform, info.Go, info.Build, info.Numerics, info.CPU)
 			})
 		},
 	}
