@@ -116,7 +116,7 @@ func Create(ctx context.Context, rawURL string, content io.Reader, size int64) e
 		timer := time.AfterFunc(attemptTimeout, cancel)
 		defer timer.Stop()
 		err = t.upload(uploadCtx, "", content, size, func(n int64) { timer.Reset(attemptTimeout + time.Duration(n/minBytesPerSecond)*time.Second) })
-		if err != nil && uploadCtx.Err() != nil && ctx.Err() == nil {
+		if err = normalizeError(err); err != nil && uploadCtx.Err() != nil && ctx.Err() == nil {
 			err = errTimeout
 		}
 	}
@@ -150,11 +150,12 @@ func (t *target) version(ctx context.Context) (version string, err error) {
 		attributes, err := t.objects.Attributes(ctx, t.key)
 		if err == nil {
 			version = versionOf(attributes)
-		} else if gcerrors.Code(err) == gcerrors.NotFound || httpStatus(err) == http.StatusForbidden {
-			return nil
 		}
 		return err
 	})
+	if isNotFound(err) || httpStatus(err) == http.StatusForbidden {
+		return "", nil
+	}
 	return version, t.pathError(err)
 }
 
@@ -220,7 +221,7 @@ func (t *target) explain(ctx context.Context, version string, err error) error {
 	switch {
 	case statErr == nil && existing.Metadata[writerKey] == t.writer:
 		return nil
-	case statErr == nil && versionOf(existing) != version, gcerrors.Code(statErr) == gcerrors.NotFound && version != "",
+	case statErr == nil && versionOf(existing) != version, isNotFound(normalizeError(statErr)) && version != "",
 		gcerrors.Code(err) == gcerrors.FailedPrecondition, httpStatus(err) == http.StatusPreconditionFailed,
 		isResponse && response.ErrorCode() == "NoSuchUpload": // see abortEarlierUploads
 		return ErrChanged
@@ -278,7 +279,7 @@ func (t *target) pathError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case gcerrors.Code(err) == gcerrors.NotFound:
+	case isNotFound(err):
 		err = noBucketError(t.name)
 	case IsAccessError(err) && t.credentials != nil:
 		err = &friendlyError{fmt.Sprintf("%v; check the team's secrets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", err), fs.ErrPermission}

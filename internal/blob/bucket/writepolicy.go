@@ -32,7 +32,7 @@ func (p *Policy) writeRoute(rawURL string) (r route, err error) {
 	}
 	switch {
 	case !IsURL(rawURL):
-		err = fmt.Errorf("this build of Weir does not support %s://", r.scheme)
+		err = fmt.Errorf("%s:// is not a kind of bucket; use s3://, gs:// or azblob://", r.scheme)
 	case r.key == "" || strings.HasSuffix(r.key, "/") || strings.Contains(r.key, "*"):
 		err = errors.New("the URL must name one file, such as s3://BUCKET/DIRECTORY/table.parquet")
 	case p != nil:

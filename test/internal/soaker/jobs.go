@@ -5,7 +5,7 @@ func e2e(names string) map[string]string { return map[string]string{"test/e2e": 
 
 func kubernetes(names string) map[string]string { return map[string]string{"test/kubernetes": names} }
 
-// jobs is the soak. A job takes at most eight minutes, and all together at most 150. If one outgrows its time, split it
+// jobs is the soak. A job takes at most eight minutes, and all together at most 160. If one outgrows its time, split it
 // or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 1, contents: "the training protocol with fresh seeds", tests: map[string]string{
@@ -80,6 +80,14 @@ var jobs = []job{
 		"test/e2e": "TestKilledStepWritesAWholeTableOrNone TestStaleWriterCannotReplaceALaterTable TestWritingToABucketNeedsItsOwnGrant " +
 			"TestPythonReadsPredictionsFromABucket",
 	}},
+	{
+		name: "clouds", minutes: 5, contents: "the package weir-clouds on emulators of the three clouds", tags: "clouds",
+		setupTest: "TestCloudsBuildIsPackaged", tests: map[string]string{
+			"internal/blob/bucket": `TestErrorClassesOfOtherClouds TestOtherCloudsKeepSecretsAndLookupFailures TestOtherMetadataIsOptIn
+				TestGoogleKeyIsExchangedOnce TestURLsCannotSelectAServer TestEncodedObjectsAreReadAsStored TestAzureRepeatsADiscardedUpload`,
+			"test/e2e": "TestCloudsBuildIsPackaged TestEveryCloudConforms TestEveryCloudLosesNothing",
+		},
+	},
 	{name: "slow-links", minutes: 7, contents: "large models on slow links, and a wrong MTU", tests: map[string]string{
 		"test/hosts": "TestSlowLinksAreNotFailedLinks TestJobLeavesHostWithWrongMTU",
 	}},
