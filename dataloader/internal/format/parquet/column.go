@@ -133,7 +133,13 @@ func (c *columnReader) load(r *Reader) (decodedBytes int64, err error) {
 		}
 		decodedBytes += int64(len(c.chunk.data))
 	}
-	r.file.Metadata().RowGroups[r.group].Columns[c.leaf.Index()].MetaData.TotalCompressedSize = int64(len(c.chunk.data)) // Repairs may have enlarged the chunk.
+	patched := &r.file.Metadata().RowGroups[r.group].Columns[c.leaf.Index()].MetaData
+	if c.leaf.Type().Kind() == parquet.Boolean {
+		if err := c.chunk.unpackBooleans(c.leaf, patched.Codec, r.checkMemory); err != nil {
+			return 0, err
+		}
+	}
+	patched.TotalCompressedSize = int64(len(c.chunk.data)) // Repairs may have enlarged the chunk.
 	// A list column has one value per element, and one for each empty list.
 	if isList := c.leaf.MaxRepetitionLevel() > 0; c.chunkRemaining != r.groupRemaining && !(isList && c.chunkRemaining > r.groupRemaining) {
 		return 0, fmt.Errorf("corrupt Parquet file: the row group has %d rows, but the column has %d values", r.groupRemaining, c.chunkRemaining)

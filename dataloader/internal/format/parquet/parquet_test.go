@@ -65,7 +65,7 @@ func BenchmarkRead(b *testing.B) {
 
 func parquetFiles(t testing.TB) [][]byte {
 	files := [][]byte{numbersFile(t, 70, -1), numbersFile(t, 0, -1), listFile(t, parquet.Repeated(parquet.String()), randomLists(30))}
-	for _, name := range []string{"types.parquet", "lists.parquet"} {
+	for _, name := range []string{"types.parquet", "lists.parquet", "booleans-v1.parquet", "booleans-v2.parquet"} {
 		whole, err := os.ReadFile(filepath.Join("../../../testdata", name))
 		if err != nil {
 			t.Fatal(err)

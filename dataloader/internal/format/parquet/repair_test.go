@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -196,5 +198,30 @@ func TestPagesWithoutValues(t *testing.T) {
 	}
 	if !slices.Equal(tables[0].Block(0, tables[0].Records()).Features, tables[1].Block(0, tables[1].Records()).Features) || !slices.Equal(tables[0].Keys(), tables[1].Keys()) || len(tables[0].Keys()) != 2 {
 		t.Errorf("got %v and %v", tables[0], tables[1])
+	}
+}
+
+// pyarrow 27 wrote the files, with the encoding RLE, two pages per column and a different codec for each.
+func TestRunLengthEncodedBooleans(t *testing.T) {
+	for _, version := range []string{"v1", "v2"} {
+		content, err := os.ReadFile("../../../testdata/booleans-" + version + ".parquet")
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, i := dataloader.Source{Files: []dataloader.File{{Path: "a.parquet"}}}, 0
+		err = s.Read(t.Context(), openBytes(content), []string{"label", "optional", "absent", "list"}, func(got []string, _ *dataloader.Place) error {
+			value := strconv.FormatBool(i < 200 && i%37 < 21 || i >= 200 && i%3 == 0)
+			want := []string{value, value, "", value + "|" + value}
+			if i%11 == 0 {
+				want[1] = ""
+			}
+			if i++; !slices.Equal(got, want) {
+				return fmt.Errorf("got %q, want %q", got, want)
+			}
+			return nil
+		})
+		if err != nil || i != 300 {
+			t.Errorf("%s: after %d records: %v", version, i, err)
+		}
 	}
 }
