@@ -110,5 +110,5 @@ func openURL(ctx context.Context, u *url.URL, credentials *Credentials) (*blob.B
 		identity := fmt.Sprintf("%q %q %q", query.Get("profile"), query.Get("role"), query.Get("anonymous"))
 		options.Credentials, _ = providers.get(identity, func() (aws.CredentialsProvider, error) { return options.Credentials, nil }) // It cannot fail.
 	}
-	return s3blob.OpenBucket(ctx, s3.New(options), u.Host, &opener.Options)
+	return s3blob.OpenBucket(ctx, s3.New(options, s3.WithAPIOptions(suggestEncryption)), u.Host, &opener.Options)
 }
