@@ -70,8 +70,12 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 }
 
 func unsupportedError(root string, format *directory.Format) error {
-	return fmt.Errorf("%s is an %s table, which Weir does not support; its data files include deleted records, so export the table as Parquet",
-		root, format.Name)
+	var recipe string
+	if *format == directory.Iceberg {
+		recipe = ", as in docs/guides/recipes.md"
+	}
+	return fmt.Errorf("%s is an %s table, which Weir does not support; its data files include deleted records, so export the table as Parquet%s",
+		root, format.Name, recipe)
 }
 
 func unappliedLog(root string, format *directory.Format) string {

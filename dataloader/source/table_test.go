@@ -271,7 +271,7 @@ func TestDirectories(t *testing.T) {
 		{title: "other formats beside CSV", files: tree{"a.csv": "x\n1\n", "meta.json": "{}"}, want: "x\n1", note: "skipped meta.json"},
 		{title: "added column", files: tree{"1.csv": "x\n1\n", "2.csv": "y,x\na,2\n", "3.csv": "x\n3\n"}, want: "x|y\n1|\n2|a\n3|", note: `1.csv: column "y" is present only in other files`},
 		{title: "renamed column", files: tree{"1.csv": "x,a\n1,1\n", "2.csv": "x,b\n2,2\n"}, error: `2.csv has no column "a"`},
-		{title: "Iceberg", files: tree{"metadata/v1.metadata.json": "{}", "data/a.parquet": ""}, error: "is an Apache Iceberg table"},
+		{title: "Iceberg", files: tree{"metadata/v1.metadata.json": "{}", "data/a.parquet": ""}, error: "as Parquet, as in docs/guides/recipes.md"},
 		{title: "data of Iceberg", files: tree{"metadata/v1.metadata.json": "{}", "data/k=1/a.parquet": ""}, name: "data/k=1", error: "is an Apache Iceberg table"},
 		{title: "Hudi", files: tree{".hoodie/hoodie.properties": "", "a.parquet": ""}, error: "is an Apache Hudi table"},
 		{title: "table within a directory", files: tree{"t/.hoodie/hoodie.properties": "", "t/a.parquet": ""}, error: "subdirectory t is a table in the Apache Hudi format"},

@@ -113,6 +113,7 @@ def check_readable(path: Path) -> None:
     for directory in chain((partition.parent for partition in enclosing), inner):
         if name := table_format(directory):
             fix = advice if name == "Delta Lake" else "declare the parameter as weir.Folder, and read it with a library for that format"
+            fix += ", or export it as in docs/guides/recipes.md" if name == "Apache Iceberg" else ""
             raise NoTable(f"{directory}: pandas ignores the transaction log of this {name} table, and would read deleted records; {fix}")
     if path.suffix != ".parquet":
         raise NoTable(f"{path}: a weir.Table must be a file, not a directory; {advice}")

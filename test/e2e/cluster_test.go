@@ -207,6 +207,7 @@ func runWithin(t *testing.T, limit time.Duration, binary string, environment []s
 
 // runRecord is the part of 'weir run show -o json' that the tests read.
 type runRecord struct {
+	ID     string
 	Number uint64
 	State  string
 	Steps  []stepRecord
@@ -218,6 +219,7 @@ type stepRecord struct {
 	Tasks      []struct{ Incarnation int }
 	Outputs    map[string]json.RawMessage
 	Checkpoint struct{ Manifest string }
+	ReusedFrom string `json:"reused_from"`
 }
 
 func (r *runRecord) step(t *testing.T, name string) stepRecord {

@@ -105,6 +105,7 @@ const (
 	gatewayTimeout     s3Fault = "504 after success"
 	preconditionFailed s3Fault = "412 without reason"
 	writeConflict      s3Fault = "409"
+	policyDenial       s3Fault = "denied by the bucket policy"
 )
 
 // faultProxy is a reverse proxy for an S3 server that injects faults.
@@ -179,6 +180,8 @@ func (p *faultProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		writeS3Error(w, r, http.StatusPreconditionFailed, "PreconditionFailed")
 	case writeConflict:
 		writeS3Error(w, r, http.StatusConflict, "ConditionalRequestConflict")
+	case policyDenial:
+		writeS3Error(w, r, http.StatusForbidden, "AccessDenied")
 	case noResponse:
 		p.forward.ServeHTTP(httptest.NewRecorder(), r)
 		<-r.Context().Done()

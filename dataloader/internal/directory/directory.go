@@ -36,10 +36,13 @@ type Format struct {
 // Delta is Delta Lake.
 var Delta = Format{"Delta Lake", "_delta_log", "[0-9]*"}
 
+// Iceberg is Apache Iceberg.
+var Iceberg = Format{"Apache Iceberg", "metadata", "*.metadata.json*"}
+
 // Formats are the table formats that Walk recognizes.
 var Formats = []Format{
 	Delta,
-	{"Apache Iceberg", "metadata", "*.metadata.json*"},
+	Iceberg,
 	{"Apache Hudi", ".hoodie", "hoodie.properties"},
 	{"Apache Paimon", "snapshot", "snapshot-[0-9]*[0-9]"},
 	{"Apache Paimon", "snapshot", "snapshot-[0-9]"},

@@ -109,6 +109,8 @@ var jobs = []job{
 	{name: "python-tools", minutes: 4, contents: "MLflow, environments, the wheel and fitted models", tests: e2e(`TestPythonMLflowFullAPI
 		TestPythonMLflowAgreesWithItsSQLStore TestPythonModelsKeepTheirEnvironments
 		TestPythonWheelTrainsAndPredicts TestPythonFittedModelsAgreeWithTheirLibraries TestPythonWeightedTrainingMatchesPyTorch`)},
+	{name: "recipes", minutes: 2, contents: "the examples for PostgreSQL, Iceberg and an encrypted bucket", tests: e2e(`TestPythonPostgresRecipe
+		TestPythonIcebergRecipe TestEncryptedBucketRecipe`)},
 	{name: "differential", minutes: 3, contents: "tables, formulas, imported models and searches against other libraries", tests: map[string]string{
 		"dataloader/source":         "TestPythonToolsReadTheSameTables",
 		"internal/runtime/imported": "TestPythonExportsMatchONNXRuntime TestPythonTreesMatchTheirLibraries",
