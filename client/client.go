@@ -312,6 +312,7 @@ func listFiles(ctx context.Context, dir, name string, check func(name string, pa
 	full string, files []*weirv1.InputFile, listing source.Listing, err error,
 ) {
 	full = name
+	given, isOtherURL := name, strings.Contains(name, "://") && !bucket.IsURL(name)
 	if !bucket.IsURL(name) {
 		if !filepath.IsAbs(name) {
 			name = filepath.Join(dir, name)
@@ -325,6 +326,9 @@ func listFiles(ctx context.Context, dir, name string, check func(name string, pa
 			err = fmt.Errorf("%s: %w", full, err)
 		}
 		return "", nil, listing, err
+	}
+	if len(listing.Paths) == 0 && isOtherURL {
+		return "", nil, listing, fmt.Errorf("%s: no such file; the URL of a bucket starts with s3://, gs:// or azblob://", given)
 	}
 	if len(listing.Paths) == 0 {
 		return "", nil, listing, fmt.Errorf("%s: no such file", full)

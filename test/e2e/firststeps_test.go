@@ -108,4 +108,7 @@ func TestInitWritesWhatTheRoleCanRun(t *testing.T) {
 	if printed := submitter.must(t, "init", t.TempDir(), "--data", data, "--no-trial"); !strings.Contains(printed, "--team TEAM\n  weir deploy ") {
 		t.Errorf("a member of two teams, who can deploy in only one, is told:\n%s", printed)
 	}
+	if printed := submitter.must(t, "init", t.TempDir(), "--data", data, "--no-trial", "--team", "routes"); !strings.HasSuffix(printed, " --team routes\n") {
+		t.Errorf("with --team, the member is told:\n%s", printed)
+	}
 }

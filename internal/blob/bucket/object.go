@@ -70,6 +70,8 @@ func (p *Policy) open(ctx context.Context, rawURL string, wantsHead bool) (o *Ob
 	}
 	if isNotFound(err) && isBucketMissing(ctx, objects) {
 		err = noBucketError(rawURL)
+	} else if isNotFound(err) && path.Ext(o.key) == "" {
+		err = &friendlyError{"file does not exist; if it is a directory, end its name with a slash", fs.ErrNotExist}
 	}
 	if err != nil {
 		return nil, nil, o.pathError("open", err)

@@ -32,6 +32,7 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/runs"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/serving"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/slurm"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 )
@@ -67,6 +68,9 @@ func reportError(err error) int {
 	if !errors.As(err, &exit) {
 		exit = exitcode.Error{Code: exitcode.Failed, Err: err}
 	}
+	if errors.Is(err, blob.ErrUnavailable) { // Code that reads input marks all its errors as usage errors.
+		exit.Code = exitcode.Unreachable
+	}
 	if exit.Err != nil {
 		fmt.Fprintln(os.Stderr, "weir:", exit.Err)
 	}
@@ -80,7 +84,7 @@ func newRootCommand() *cobra.Command {
 		Long: `Weir runs machine learning workflows: it trains, evaluates, registers and serves
 models, on one machine or a cluster. Synchronous training is deterministic: it
 produces a bit-for-bit identical model even if processes or machines fail.`,
-		Example: `  weir quickstart                     # see a one-minute demo
+		Example: `  weir quickstart                     # see a short demo
   weir dev                            # start a local cluster with a web console
   weir init churn --data churn.csv    # generate a workflow for your data
   weir submit churn/workflow.yaml -w  # run it and watch the progress`,

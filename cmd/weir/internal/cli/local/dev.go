@@ -37,7 +37,7 @@ again. Press Ctrl-C to shut down gracefully, and again to kill the processes.`,
 	flags.IntVar(&opts.cluster.Port, "port", 7070, "start of a range of ten ports: six for the coordinators, four for metrics; 0 picks free ports")
 	flags.IntVar(&opts.cluster.ServePort, "serve-port", 8000, "start of the port range for serving predictions; 0 picks free ports")
 	flags.StringVar(&opts.cluster.Storage, "storage", "",
-		"blob store for checkpoints, models and logs: file:///path or s3://bucket (default: in the data directory)")
+		"blob store for checkpoints, models and logs: file:///path, or a bucket such as s3://name (default: in the data directory)")
 	flags.IntVar(&opts.cluster.Nodes, "nodes", 0, "number of agents, each with its own gateway (default: one, named after this machine)")
 	flags.BoolVar(&opts.cluster.Clean, "clean", false, "delete the existing cluster state in the data directory first")
 	return cmd

@@ -85,6 +85,7 @@ func run(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	var out strings.Builder
 	root := cmdline.NewGroup("weir", "", NewDataCommand(), NewInitCommand())
+	root.PersistentFlags().String("team", "", "")
 	root.SilenceUsage, root.SilenceErrors = true, true
 	root.SetOut(&out)
 	root.SetErr(&out)

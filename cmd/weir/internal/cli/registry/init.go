@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
@@ -51,7 +52,7 @@ you may then have to adjust the workflow for values that appear only later in th
   weir init digits --data digits.csv --class net:Net  # train your own PyTorch module`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			opts.standing = askStanding(cmd.Context())
+			opts.standing = askStanding(cmd.Context(), cmdline.Team(cmd))
 			return writeWorkflow(cmd.Context(), args[0], opts, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}

@@ -16,15 +16,15 @@ import (
 // standing is what the caller may do in the current cluster. Without a running cluster it is zero: the next step is then
 // 'weir dev', whose user may do everything.
 type standing struct {
-	isConnected    bool
-	mustChooseTeam bool
-	role           rbac.Role
+	isConnected bool
+	teamFlag    string // what the next commands need to select the team; empty for a member of one
+	role        rbac.Role
 }
 
 func (s standing) lacks(role rbac.Role) bool { return s.isConnected && s.role < role }
 
-// askStanding asks the current cluster for the caller's role. The command also works offline, so it waits only briefly.
-func askStanding(ctx context.Context) (s standing) {
+// askStanding asks the current cluster for the caller's role; team is the value of --team. The command also works offline, so it waits only briefly.
+func askStanding(ctx context.Context, team string) (s standing) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	_ = login.WithCluster(ctx, func(ctx context.Context, client weirv1.ControlClient) error { // An error leaves s zero.
@@ -34,8 +34,10 @@ func askStanding(ctx context.Context) (s standing) {
 		}
 		s = standing{isConnected: true, role: rbac.Role(caller.Everywhere)}
 		right := caller.Rights[caller.Team]
-		if s.mustChooseTeam = caller.Team == "" && len(caller.Rights) > 1; s.mustChooseTeam { // The workflow must run in each of them.
-			right = slices.Min(slices.Collect(maps.Values(caller.Rights)))
+		if team != "" {
+			s.teamFlag = " --team " + shell.Quote(team)
+		} else if caller.Team == "" && len(caller.Rights) > 1 { // The workflow must run in each of them.
+			s.teamFlag, right = " --team TEAM", slices.Min(slices.Collect(maps.Values(caller.Rights)))
 		}
 		s.role = max(s.role, rbac.Role(right))
 		return nil
@@ -45,11 +47,8 @@ func askStanding(ctx context.Context) (s standing) {
 
 // nextSteps returns the commands that take the workflow in target to a deployed model.
 func (s standing) nextSteps(target, name string) string {
-	submit := fmt.Sprintf("  weir submit %s --watch", shell.Quote(target))
-	if s.mustChooseTeam {
-		submit += " --team TEAM"
-	}
-	deploy := fmt.Sprintf("  weir deploy %s    # by a member with the role operator\n", name)
+	submit := fmt.Sprintf("  weir submit %s --watch%s", shell.Quote(target), s.teamFlag)
+	deploy := fmt.Sprintf("  weir deploy %s%s    # by a member with the role operator\n", name, s.teamFlag)
 	switch {
 	case !s.isConnected:
 		return "  weir dev    # in another terminal, unless a cluster is already running\n" + submit + "\n"
