@@ -23,6 +23,16 @@ FALLBACK = re.compile(r"\.(txt|json|xlsx|zip)(\.gz|\.zst)?$", re.IGNORECASE)
 IMAGE = re.compile(r"\.(jpe?g|png|bmp|gif|webp|tiff?|p[pg]m)$", re.IGNORECASE)
 
 
+def is_data(file: Path) -> bool:
+    """Report whether a file is certainly a table: by its extension or, if it has none, by Parquet's first bytes."""
+    if DATA.search(file.name):
+        return True
+    if re.search(r"[.$]|^_", file.name):
+        return False
+    with file.open("rb") as content:
+        return content.read(4) == b"PAR1"
+
+
 def table_format(directory: Path) -> str:
     """Return the name of the table format whose root is the directory, or an empty string."""
     return next((name for pattern, name in FORMATS.items() if any(directory.glob(pattern))), "")
@@ -31,7 +41,7 @@ def table_format(directory: Path) -> str:
 def all_files(directory: Path) -> list[Path]:
     """Return the files of a directory's table or, if it has none, all files that are not hidden."""
     files = files_of(directory)
-    if table_format(directory) or any(DATA.search(path.name) for path in files):
+    if table_format(directory) or any(is_data(path) for path in files):
         return files
     return _visible(directory, ())
 
@@ -40,7 +50,7 @@ def record_files(path: Path) -> list[Path]:
     """Return the files of a directory with a subdirectory for each class and a file for each record, or else nothing."""
     files = _visible(path, ()) if path.is_dir() and not table_format(path) else []
     in_classes = [file for file in files if file.parent != path]
-    if not in_classes or any(DATA.search(file.name) for file in files):
+    if not in_classes or any(is_data(file) for file in files):
         return []
     is_table = any(FALLBACK.search(file.name) for file in files) and not any(IMAGE.search(file.name) for file in in_classes)
     return [] if is_table else files
@@ -64,13 +74,13 @@ def files_of(directory: Path, ancestors: tuple[Path, ...] = ()) -> list[Path]:
     if table_format(directory):
         return sorted(path for path in directory.rglob("*") if path.is_file())
     entries = sorted(path for path in directory.iterdir() if not is_hidden(path))
-    files = [path for path in entries if path.is_file() and (not ancestors or DATA.search(path.name) or FALLBACK.search(path.name))]
+    files = [path for path in entries if path.is_file() and (not ancestors or is_data(path) or FALLBACK.search(path.name))]
     ancestors = (*ancestors, directory.resolve())
     subdirectories = [path for path in entries if path.is_dir() and path.resolve() not in ancestors]
-    if not any(DATA.search(path.name) for path in files):
+    if not any(is_data(path) for path in files):
         return files + [path for subdirectory in subdirectories for path in files_of(subdirectory, ancestors)]
     if image := next((path for subdirectory in subdirectories for path in subdirectory.glob("*") if IMAGE.search(path.name)), None):
-        table = next(path.name for path in files if DATA.search(path.name))
+        table = next(path.name for path in files if is_data(path))
         warnings.warn(
             f"{directory} is read as the table {table}, so images such as {image.relative_to(directory)} are skipped; "
             "to read the images, move the table out of the directory",
