@@ -248,8 +248,9 @@ func (t *transformation) plan(ctx context.Context) error {
 	}
 	t.markers = t.source.Markers()
 	if t.config.KeepsFormat() {
-		format, _ := dataloader.FormatOf(files[0].Path) // A name without a known extension yields CSV,
-		if options := files[0].Options; format == "" && options != nil { // unless the content has shown the format.
+		// A name without a known extension yields CSV, unless the content has shown the format.
+		format, _ := dataloader.FormatOf(files[0].Path)
+		if options := files[0].Options; format == "" && options != nil {
 			format = options.Format
 		}
 		t.config.To = "table" + extensionFor(format)
