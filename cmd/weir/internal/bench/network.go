@@ -26,7 +26,7 @@ const (
 	distantRate, distantUnits = 16_000_000, 200
 )
 
-// stepCase is a job whose step time is measured. It has as many hosts as workers, and as many servers.
+// stepCase is a job whose step time is measured. Each host has a server, and all but the spare hosts have a worker.
 type stepCase struct {
 	name string
 	job  networkJob
@@ -41,6 +41,10 @@ var stepCases = []stepCase{
 	{"network/2-hosts/built-in", networkJob{replicas: 2, workers: 2, servers: 2, copies: 1, batch: 2048}, []string{"default", "1"}},
 	{"network/2-hosts/module", networkJob{replicas: 2, workers: 2, servers: 2, copies: 1, batch: 2048, module: true}, []string{"default", "1"}},
 	distantCase(20, 1), distantCase(20, 2), distantCase(80, 1), distantCase(80, 2),
+	{"network/spare-hosts", networkJob{replicas: 4, workers: 4, servers: 8, copies: 1, batch: 8, partitions: 32}, []string{"default"}},
+	{"network/8-hosts", networkJob{replicas: 8, workers: 8, servers: 8, copies: 2, batch: 8}, []string{"default"}},
+	{"network/slow-link", networkJob{replicas: 4, workers: 4, servers: 4, copies: 2, batch: 8, links: oneSlowLink}, []string{"default"}},
+	{"network/unshaped", networkJob{replicas: 4, workers: 4, servers: 4, copies: 2, batch: 8, links: unshapedLinks}, []string{"default"}},
 }
 
 func distantCase(roundTripMS, copies int) stepCase {
@@ -53,7 +57,7 @@ func networkRows(only string) (plain, torch []string) {
 	for _, c := range stepCases {
 		for _, reference := range []string{"/limit", "/model", "/tcp", "/ddp"} {
 			switch name := c.name + reference; {
-			case !strings.Contains(name, only), reference == "/tcp" && c.job.roundTrip > 0:
+			case !strings.Contains(name, only), reference == "/tcp" && c.job.roundTrip > 0, reference != "/ddp" && !c.job.isUniform():
 			case c.job.module || reference == "/ddp":
 				torch = append(torch, name)
 			default:
@@ -174,12 +178,19 @@ type networkBench struct {
 type ddpKey struct {
 	hosts     int
 	roundTrip time.Duration
+	links     linkKind
 }
 
 func (n *networkBench) isSelected(name string) bool { return slices.Contains(n.request.Rows, name) }
 
 // windowSteps returns the number of training steps in each of the windows whose median is a result.
-func (n *networkBench) windowSteps() int { return int(math.Ceil(min(n.request.Seconds, 1e4))) }
+func (n *networkBench) windowSteps(job networkJob) int {
+	steps := int(math.Ceil(min(n.request.Seconds, 1e4)))
+	if job.links == unshapedLinks { // Progress is not reported as often as these steps end.
+		return 10 * steps
+	}
+	return steps
+}
 
 // stepLimit returns the least time in milliseconds for one exchange of gradients and parameters, if every host has a
 // worker and a server. A host sends the other servers their parts of its gradient, and the other workers its part of
@@ -195,7 +206,9 @@ func (n *networkBench) measureStep(ctx context.Context, c stepCase) (err error) 
 		return nil
 	}
 	hosts := c.job.workers
-	samples, err := n.train(ctx, c.job, slices.Repeat([][]string{{"--cpus", "2"}}, hosts), repeats, n.windowSteps())
+	agents := slices.Repeat([][]string{{"--cpus", "2", "--device", workerDevice + "=1"}}, hosts)
+	agents = append(agents, slices.Repeat([][]string{{"--cpus", "1"}}, c.job.servers-hosts)...)
+	samples, err := n.train(ctx, c.job, agents, repeats, n.windowSteps(c.job))
 	if err != nil {
 		return err
 	}
@@ -222,7 +235,7 @@ func (n *networkBench) measureStep(ctx context.Context, c stepCase) (err error) 
 	}
 	add("/tcp", fmt.Sprintf("the links' limit at their TCP goodput of %.0f Mbit/s", n.goodput/1e6),
 		stepLimit(hosts, c.job.copies, modelBytes, n.goodput))
-	key := ddpKey{hosts, c.job.roundTrip}
+	key := ddpKey{hosts, c.job.roundTrip, c.job.links}
 	if n.isSelected(c.name+"/ddp") && n.ddp[key].times == nil {
 		if n.ddp[key], err = n.measureDDP(ctx, c); err != nil {
 			return err
@@ -243,7 +256,7 @@ func (n *networkBench) measureEgress(ctx context.Context) error {
 		// Only the first host has the device that workers request, and they leave none of its CPUs to the server.
 		agents := [][]string{{"--cpus", fmt.Sprint(workers), "--device", fmt.Sprint(workerDevice, "=", workers)}, {"--cpus", "2"}}
 		job := networkJob{replicas: 4, workers: workers, servers: 1, copies: 1, batch: 8, pinned: true}
-		samples, err := n.train(ctx, job, agents, 1, 3*n.windowSteps())
+		samples, err := n.train(ctx, job, agents, 1, 3*n.windowSteps(job))
 		if err != nil {
 			return err
 		}

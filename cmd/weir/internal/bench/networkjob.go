@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	_ "embed"
@@ -58,6 +59,9 @@ func writeNetworkInputs(dir string) error {
 // networkJob is a training job in which each process requests one CPU. It runs until its cluster is stopped.
 type networkJob struct {
 	replicas, workers, servers, copies, batch int
+	// partitions is 8 if it is 0.
+	partitions int
+	links      linkKind
 	// module selects the PyTorch module instead of the built-in model.
 	module bool
 	// pinned requires all workers, and no server, to run on the first host.
@@ -65,6 +69,18 @@ type networkJob struct {
 	// roundTrip is the delay between any two hosts. If it is set, the job uses distantRate and distantUnits.
 	roundTrip time.Duration
 }
+
+// linkKind describes how the rates of a job's links differ from networkJob.rate.
+type linkKind int
+
+const (
+	equalLinks    linkKind = iota
+	oneSlowLink            // The link of the last host has half the rate.
+	unshapedLinks          // Only the CPU limits the rate.
+)
+
+// isUniform reports whether all hosts have the same processes and links, as stepLimit assumes.
+func (j networkJob) isUniform() bool { return j.links == equalLinks && j.servers == j.workers }
 
 // rate returns the rate of the job's links in bits per second.
 func (j networkJob) rate() int {
@@ -91,10 +107,6 @@ func (j networkJob) workflow() string {
 	if j.module {
 		model = `{class: "ddp:Net", code: code}`
 	}
-	resources := "{cpu: 1}"
-	if j.pinned {
-		resources = "{cpu: 1, devices: {" + workerDevice + ": 1}}"
-	}
 	return fmt.Sprintf(`apiVersion: weir/v1
 kind: Workflow
 name: network
@@ -106,7 +118,7 @@ steps:
     with: {data: "${inputs.data}", label: label, holdout: 0}
   train:
     operator: train
-    resources: %s
+    resources: {cpu: 1, devices: {%s: 1}}
     with:
       data: ${steps.split.train}
       model: %s
@@ -116,10 +128,10 @@ steps:
       servers: %d
       copies: %d
       batch: %d
-      partitions: 8
+      partitions: %d
       epochs: 100000
       checkpoint_every: 1000000
-`, resources, model, j.replicas, j.workers, j.servers, j.copies, j.batch)
+`, workerDevice, model, j.replicas, j.workers, j.servers, j.copies, j.batch, cmp.Or(j.partitions, 8))
 }
 
 // sample is the state of a job when a training step was reported.
@@ -213,7 +225,13 @@ func withHosts(job networkJob, count int, f func(*netns.LAN, []*netns.Host) erro
 		if hosts[i], err = lan.AddHost(fmt.Sprint("host", i+1), i+1); err != nil {
 			return err
 		}
-		if err := hosts[i].Shape(job.rate()); err != nil {
+		switch {
+		case job.links == oneSlowLink && i == count-1:
+			err = hosts[i].Shape(job.rate() / 2)
+		case job.links != unshapedLinks:
+			err = hosts[i].Shape(job.rate())
+		}
+		if err != nil {
 			return err
 		}
 		if job.roundTrip > 0 {

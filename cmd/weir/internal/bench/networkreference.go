@@ -29,11 +29,12 @@ type ddpResult struct {
 // measureDDP trains the model of a case with DistributedDataParallel, with one rank on each host.
 func (n *networkBench) measureDDP(ctx context.Context, c stepCase) (ddpResult, error) {
 	outputs := make([][]byte, c.job.workers)
+	rendezvous := filepath.Join(n.dir, "rendezvous-"+strings.ReplaceAll(c.name, "/", "-"))
 	err := withHosts(c.job, len(outputs), func(_ *netns.LAN, hosts []*netns.Host) error {
 		group, ctx := errgroup.WithContext(ctx)
 		for rank, h := range hosts {
-			arguments := []string{filepath.Join(n.dir, "code", "ddp.py"), filepath.Join(n.dir, fmt.Sprint("rendezvous-", len(hosts), "-", c.job.roundTrip))}
-			for _, number := range []int{rank, len(hosts), c.job.units(), c.job.batch, warmUpSteps, repeats, n.windowSteps()} {
+			arguments := []string{filepath.Join(n.dir, "code", "ddp.py"), rendezvous}
+			for _, number := range []int{rank, len(hosts), c.job.units(), c.job.batch, warmUpSteps, repeats, n.windowSteps(c.job)} {
 				arguments = append(arguments, fmt.Sprint(number))
 			}
 			command := h.Command(ctx, plugin.Interpreter(), append(arguments, c.buckets...)...)
