@@ -63,6 +63,8 @@ type ClientConfig struct {
 	Relay bool
 	// Dial opens connections to the servers.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// DialLocal reaches only the servers on this machine. If it is nil, no version is read from a backup (B11).
+	DialLocal func(ctx context.Context, address string) (net.Conn, error)
 	// Fallbacks remembers which servers need gRPC, for all clients of a process. If it is nil, each connection probes
 	// independently.
 	Fallbacks *transport.Fallbacks
@@ -88,7 +90,8 @@ type Client struct {
 	secret    []byte // of the gang
 	running   sync.WaitGroup
 	vectors   *vectors // nil unless Vectors was called
-	numRemaps int      // number of times that memory was replaced (W3)
+	backups   backups
+	numRemaps int // number of times that memory was replaced (W3)
 
 	current       exchange // in progress
 	early         earlyStep
@@ -151,6 +154,7 @@ func Connect(ctx context.Context, cfg ClientConfig, a *weirv1.Assignment) (*Clie
 		c.parts = append(c.parts, cfg.partitionView(p, len(g.Partitions)))
 	}
 	c.ctx, c.cancel = context.WithCancelCause(ctx)
+	c.backups.client = c
 	c.newest.Store(g)
 	return c, c.applyAssignment()
 }
@@ -224,6 +228,7 @@ func (c *Client) Close() {
 		p.disconnect()
 	}
 	c.peers = nil
+	c.backups.close()
 	c.vectors.close()
 }
 

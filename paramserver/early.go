@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/transport"
-	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/worker"
@@ -81,11 +79,4 @@ func (c *Client) finishEarlyStep(contributions []Contribution) (Summary, error) 
 		return Summary{}, err
 	}
 	return c.summary(), nil
-}
-
-// stage reads the next version of a partition without touching the parameters.
-func (e *earlyStep) stage(r *transport.Reader, s *partitionView) error {
-	err := r.Part(wire.Bytes(e.staging[s.first:s.end]))
-	s.staged = err == nil
-	return err
 }

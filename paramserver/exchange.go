@@ -354,6 +354,8 @@ func (c *Client) handleResults() error {
 			e = worker.Event{Kind: worker.Responded, Header: p.received}
 		case errors.Is(err, ErrGone):
 			e = worker.Event{Kind: worker.Responded, Header: p.received}
+		case errors.Is(err, errUnresolved):
+			e = worker.Event{Kind: worker.Unresolved, Header: p.received}
 		default:
 			p.disconnect()
 			e = worker.Event{Kind: worker.Broken, From: p.server.GetTaskId()}

@@ -1,6 +1,7 @@
 package paramserver
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"unsafe"
@@ -39,6 +40,8 @@ func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 		h.ResponseOffset = p.w.ResponseOffset(wire.Bytes(s.parametersOf(x)), p.pullSize(s))
 		if !s.pullsValues {
 			h.Flags |= training.FlagEmpty
+		} else if !r.Whole {
+			h.Flags |= p.shortcuts(s.partition, s.end-s.first)
 		}
 	case training.FrameRead:
 		first := max(x.offset, s.first) - s.first
@@ -116,7 +119,7 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 		return p.r.Discard()
 	case h.Type == training.FrameGone:
 		return errors.Join(ErrGone, p.r.Discard())
-	case h.Type == training.FrameValues && x.request == training.FramePull:
+	case (h.Type == training.FrameValues || h.Type == training.FramePublished) && x.request == training.FramePull:
 		if err := p.readValues(x, s, h); err != nil {
 			return err
 		}
@@ -181,17 +184,23 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 
 // readValues reads the response to a pull into the caller's memory.
 func (p *peer) readValues(x *exchange, s *partitionView, h *wire.Header) error {
-	if size := p.pullSize(s); !p.acceptsVersion(x, h.Version) || int(h.PayloadBytes) != size {
+	dst, size := s.parametersOf(x), p.pullSize(s)
+	if size -= 4*len(dst) - denseBytes(h, len(dst)); !p.acceptsVersion(x, h.Version) || int(h.PayloadBytes) != size {
 		return fmt.Errorf("%w: parameter response mismatch: got step %d (%d bytes), expected step %d (%d bytes)",
 			wire.ErrCorrupt, h.Version, h.PayloadBytes, x.version, size)
 	}
-	if p.client.isComputing() {
-		return p.client.early.stage(p.r, s)
+	isEarly := p.client.isComputing()
+	if isEarly { // The parameters are in use.
+		dst = p.client.early.staging[s.first:s.end]
 	}
-	err := p.r.Part(wire.Bytes(s.parametersOf(x)))
+	err := p.readDense(h, dst)
+	if errors.Is(err, errUnresolved) {
+		return cmp.Or(p.r.Discard(), err)
+	}
 	for i := 0; i < len(s.rows) && !s.sharedRows && err == nil; i++ {
 		err = p.r.Part(wire.Bytes(s.rowsOf(x.tables, i, p.cfg.Dimensions[i])))
 	}
+	s.staged = isEarly && err == nil
 	return err
 }
 

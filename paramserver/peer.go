@@ -43,7 +43,8 @@ type peer struct {
 	cfg        ClientConfig
 	assignment *weirv1.Assignment
 	server     *weirv1.Member
-	secret     []byte // overrides that of assignment, because one returned by a server has none
+	secret     []byte   // overrides that of assignment, because one returned by a server has none
+	backups    *backups // nil unless the peer pulls for a Client
 	routing
 
 	pending int // queries without a response, sent or not
@@ -104,7 +105,7 @@ type partitionView struct {
 
 func newPeer(c *Client, server *weirv1.Member) *peer {
 	p := &peer{client: c, cfg: c.cfg, secret: c.secret, server: server, vectors: c.vectors, startRound: make(chan struct{}, 1), done: make(chan struct{}, 1)}
-	p.released = make(chan struct{}, 1)
+	p.released, p.backups = make(chan struct{}, 1), &c.backups
 	p.payload.encoder = encoder{codec: c.cfg.Codec, key: random.Key{Seed: c.cfg.Seed, Purpose: random.Round}}
 	p.ctx, p.cancel = context.WithCancel(c.ctx)
 	return p
@@ -241,7 +242,7 @@ func (p *peer) drain(x *exchange, stop <-chan struct{}) error {
 
 // needsDecision reports whether err calls for a decision of the state machine and leaves the connection usable.
 func needsDecision(err error) bool {
-	return err != nil && (errors.Is(err, ErrGone) || isReassigned(err) || errors.Is(err, errInterrupted))
+	return err != nil && (errors.Is(err, ErrGone) || isReassigned(err) || errors.Is(err, errInterrupted) || errors.Is(err, errUnresolved))
 }
 
 func isReassigned(err error) bool {

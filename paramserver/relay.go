@@ -85,19 +85,19 @@ func (h *relayHost) routeTo(task string) (*route, error) {
 		return r, nil
 	}
 	c, g := h.client, h.client.newest.Load()
-	for _, member := range g.GetServers() {
-		if member.GetTaskId() != task {
-			continue
-		}
-		r := &route{host: h, lineage: g.GetLineage(), core: relay.NewRoute(g), readers: make(map[training.Peer]*reader)}
-		r.ctx, r.cancel = context.WithCancel(c.ctx)
-		r.upstream = &peer{ctx: r.ctx, cfg: c.cfg, assignment: g.Assignment, secret: c.secret, server: member, released: make(chan struct{}, 1)}
-		r.upstream.cfg.Accuse = func(string, string) { r.unreachable.Store(true) }
-		h.routes[task] = r
-		c.relays.Go(r.run)
-		return r, nil
+	member := g.Server(task)
+	if member == nil {
+		return nil, fmt.Errorf("the relay knows no server %s", task)
 	}
-	return nil, fmt.Errorf("the relay knows no server %s", task)
+	r := &route{host: h, lineage: g.GetLineage(), core: relay.NewRoute(g), readers: make(map[training.Peer]*reader)}
+	r.ctx, r.cancel = context.WithCancel(c.ctx)
+	r.upstream = &peer{
+		ctx: r.ctx, cfg: c.cfg, assignment: g.Assignment, secret: c.secret, server: member, backups: &c.backups, released: make(chan struct{}, 1),
+	}
+	r.upstream.cfg.Accuse = func(string, string) { r.unreachable.Store(true) }
+	h.routes[task] = r
+	c.relays.Go(r.run)
+	return r, nil
 }
 
 // serve handles the frames of a worker until either end of its route fails.
@@ -247,6 +247,9 @@ func (r *route) send() error {
 	r.mu.Unlock()
 	for i := range p.sending {
 		request := &p.sending[i]
+		if h := &request.Header; h.Type == training.FramePull {
+			h.Flags |= p.shortcuts(h.Partition, r.host.client.lengthOf(h.Partition))
+		}
 		if request.Contribution < 0 {
 			p.w.Frame(&request.Header)
 		} else if err := r.push(request); err != nil {
@@ -287,18 +290,19 @@ func (r *route) receive(wakeups *wakeList) (err error) {
 	if err := p.readHeader(pingInterval); err != nil {
 		return err
 	}
-	var payload, into []byte
-	if h.Type != training.FrameValues {
+	var payload []byte
+	if h.Type != training.FrameValues && h.Type != training.FramePublished {
 		payload = make([]byte, h.PayloadBytes)
-		into = payload
-	} else if length := r.host.client.lengthOf(h.Partition); 4*length == int(h.PayloadBytes) {
+		err = p.r.Payload(payload)
+	} else if length := r.host.client.lengthOf(h.Partition); length >= 0 && denseBytes(h, length) == int(h.PayloadBytes) {
 		r.mu.Lock()
-		into = wire.Bytes(r.core.Buffer(h.Partition, length))
+		values := r.core.Buffer(h.Partition, length)
 		r.mu.Unlock()
+		err = p.readDense(h, values)
 	} else {
-		return fmt.Errorf("%w: %d bytes of values for partition %d", wire.ErrCorrupt, h.PayloadBytes, h.Partition)
+		err = fmt.Errorf("%w: %d bytes of values for partition %d", wire.ErrCorrupt, h.PayloadBytes, h.Partition)
 	}
-	if err := p.r.Payload(into); err != nil {
+	if err != nil {
 		return err
 	}
 	switch h.Type {

@@ -57,7 +57,7 @@ func (ls *serverLinks) assign(g *gang) {
 	defer ls.mu.Unlock()
 	ls.gang = g
 	for task, link := range ls.byTask {
-		if memberOf(g, task) == nil {
+		if g.Server(task) == nil {
 			link.cancel()
 			delete(ls.byTask, task)
 		}
@@ -70,15 +70,6 @@ func (ls *serverLinks) currentGang() *gang {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	return ls.gang
-}
-
-func memberOf(g *gang, task string) *weirv1.Member {
-	for _, member := range g.GetServers() {
-		if member.GetTaskId() == task {
-			return member
-		}
-	}
-	return nil
 }
 
 // send implements server.Out.Send. It connects in the background if necessary.
@@ -95,7 +86,7 @@ func (ls *serverLinks) find(task string) *serverLink {
 	if b != nil || ls.gang == nil {
 		return b
 	}
-	member := memberOf(ls.gang, task)
+	member := ls.gang.Server(task)
 	if member == nil {
 		return nil // The server has left the gang, and the partition is about to be reassigned.
 	}

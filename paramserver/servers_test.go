@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -66,6 +67,11 @@ func spec(tb testing.TB, units int) *weirv1.TaskSpec {
 
 // start runs a server on each listener, with the spec but without an assignment.
 func start(tb testing.TB, spec *weirv1.TaskSpec, store blob.Store, replicas, partitions int, listeners ...net.Listener) *servers {
+	return startEach(tb, slices.Repeat([]*weirv1.TaskSpec{spec}, len(listeners)), store, replicas, partitions, listeners)
+}
+
+// startEach is start with a spec for each server.
+func startEach(tb testing.TB, specs []*weirv1.TaskSpec, store blob.Store, replicas, partitions int, listeners []net.Listener) *servers {
 	s := &servers{assignment: &weirv1.Assignment{
 		Training: "run/train", Fence: &weirv1.Fence{Index: 1}, Lineage: 1,
 		Replicas: uint32(replicas), Partitions: uint32(partitions), Secret: []byte("secret"),
@@ -77,7 +83,7 @@ func start(tb testing.TB, spec *weirv1.TaskSpec, store blob.Store, replicas, par
 		}
 		s.assignment.Servers = append(s.assignment.Servers, m)
 		session := session{orders: make(chan *weirv1.TaskOrder, 8), delivered: make(chan *weirv1.TaskReport, 8)}
-		session.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: spec}}
+		session.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: specs[i]}}
 		result := make(chan error, 1)
 		ctx, kill := context.WithCancel(context.Background())
 		s.sessions, s.results, s.kill = append(s.sessions, session), append(s.results, result), append(s.kill, kill)

@@ -75,6 +75,12 @@ const (
 	FrameGrant                         // server: the push of the replicas [Lo, Hi) may follow
 )
 
+// Frames with which a worker reads a version from the backup on its node (B11).
+const (
+	FramePublished wire.Type = 0xa0 + iota // primary: FrameValues without the dense values; Digest is their checksum
+	FrameReadCopy                          // worker: requests the values of Version from any copy, which responds at once
+)
+
 // FrameRoute is the first frame after the hello on a connection to a relay (C9). Its payload is the server's task ID.
 const FrameRoute wire.Type = 0x90
 
@@ -123,4 +129,6 @@ const (
 	FlagRelayed = 512
 	// FlagSilent marks the pong of a relay whose server does not respond.
 	FlagSilent = 1024
+	// FlagHasBackup marks a pull whose sender can read the values from a backup, so that FramePublished suffices.
+	FlagHasBackup = 2048
 )

@@ -73,6 +73,33 @@ func (g *Gang) WorkerIndices() []uint32 {
 	return indices
 }
 
+// LocalBackup returns the server with a backup of a partition on the node of a worker (B11). It returns nil if there is
+// none, or if the primary is on that node too.
+func (g *Gang) LocalBackup(worker string, partition int) *weirv1.Member {
+	node := memberOf(g.GetWorkers(), worker).GetNode()
+	for i, task := range g.Partitions[partition].Listed {
+		if server := memberOf(g.GetServers(), task); node != "" && server.GetNode() == node {
+			if i == 0 {
+				return nil
+			}
+			return server
+		}
+	}
+	return nil
+}
+
+// Server returns the server with a task ID, or nil.
+func (g *Gang) Server(task string) *weirv1.Member { return memberOf(g.GetServers(), task) }
+
+func memberOf(members []*weirv1.Member, task string) *weirv1.Member {
+	for _, m := range members {
+		if m.GetTaskId() == task {
+			return m
+		}
+	}
+	return nil
+}
+
 // GangOf decodes an assignment.
 func GangOf(a *weirv1.Assignment) *Gang {
 	g := &Gang{Assignment: a, Partitions: make([]Copies, a.GetPartitions()), Replicated: len(a.GetCopies()) > 0}

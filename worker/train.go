@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/training/warmstart"
+	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training"
@@ -242,7 +243,7 @@ func (t *trainer) clientConfig(a *weirv1.Assignment) paramserver.ClientConfig {
 	}
 	return paramserver.ClientConfig{
 		TaskID: t.cfg.TaskID, NumParameters: size, Dimensions: dimensions, Codec: t.codec, Seed: t.plan.Seed,
-		Ends: ends, First: first, Last: last, Logger: t.cfg.Logger,
+		Ends: ends, First: first, Last: last, Logger: t.cfg.Logger, DialLocal: transport.DialUnix,
 		Async: t.async, Staleness: t.staleness, Faults: t.cfg.Faults, Dial: t.cfg.Dial, Fallbacks: t.cfg.fallbacks, Meter: t.meter,
 		Accuse: func(taskID, reason string) { t.reportSuspect(t.orders.latest(), taskID, reason) }, Learned: t.orders.applyFromServer,
 	}

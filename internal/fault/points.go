@@ -76,6 +76,7 @@ const (
 	RelayReceived    Point = "relay-received"
 	RelayAdded       Point = "relay-added"
 	RelayPulled      Point = "relay-pulled"
+	ReadingBackup    Point = "reading-backup"
 	AnsweredHalf     Point = "answered-half"
 	StepEnded        Point = "step-ended"
 	CheckpointWished Point = "checkpoint-wished"
@@ -236,6 +237,7 @@ var points = []PointInfo{
 	{RelayReceived, []Role{Worker}, "adds for its node, and received a worker's gradient", onlyRelayed},
 	{RelayAdded, []Role{Worker}, "added its node's gradients, but has not sent the sum", onlyRelayed},
 	{RelayPulled, []Role{Worker}, "received new parameters for its node, but has not passed them on", onlyRelayed},
+	{ReadingBackup, []Role{Worker}, "learned of new parameters, but has not read them from the backup on its node", onlyRemote + ", and two copies"},
 	{AnsweredHalf, []Role{Worker}, "received new parameters from some servers", ""},
 	{StepEnded, []Role{Worker}, "finished a training step, but has not reported it", ""},
 	{CheckpointWished, []Role{Worker}, "runs replica 0, and decided to checkpoint the next step", ""},

@@ -104,6 +104,7 @@ faults:
   - {at: "worker/9@pushed-early:140"}
   - {at: "ps/5@offer-received:170"}
   - {at: "worker/0@relay-added:200", kind: stop, for: 3s}
+  - {at: "worker/4@reading-backup:230"}
 `)
 	var report struct {
 		Faults, Rollbacks int
@@ -113,8 +114,8 @@ faults:
 	if err := json.Unmarshal([]byte(c.laptop.mustRun("drill", "run", "plan.yaml", "--shrink", "0", "-o", "json")), &report); err != nil {
 		t.Fatal(err)
 	}
-	if report.Faults != 7 || report.Rollbacks > 0 || report.Repeated > 1 {
-		t.Errorf("%+v, want 7 faults, no rollback, and at most one repeated step", report)
+	if report.Faults != 8 || report.Rollbacks > 0 || report.Repeated > 1 {
+		t.Errorf("%+v, want 8 faults, no rollback, and at most one repeated step", report)
 	}
 	if want := c.trainLarge("workers=1", "servers=1", "copies=1").Outputs["digest"]; report.Digest != strings.Trim(want, `"`) {
 		t.Errorf("the digest is %s, and %s with one worker and one server", report.Digest, want)

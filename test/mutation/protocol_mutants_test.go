@@ -35,6 +35,10 @@ var protocolMutants = map[string][]protocolMutant{
 		{"a version is served before all copies hold it (B3)", []patch{
 			{"training/server/responses.go", "if !p.isReplicated(h.Version) {", "if false {"},
 		}},
+		{"a worker takes a backup's values for another version (B11)", []patch{
+			{"training/server/responses.go", "p.state.Read(r.header.Version); err == nil", "p.state.Read(p.state.Oldest()); err == nil"},
+			{"training/sim/backups.go", " && shard.Checksum(r.values) == published.header.Digest", " && shard.Checksum(r.values) != 0"},
+		}},
 		{"a primary does not wait for a joining copy that it has reported (B4)", []patch{
 			{
 				"training/server/primary.go",

@@ -278,6 +278,9 @@ func (p *Partition) drop(f *Frame) {
 // and ErrFull also fail the training job.
 func (p *Partition) Handle(f *Frame, out *Out) error {
 	h := &f.Header
+	if h.Type == training.FrameReadCopy {
+		return p.readCopy(f, out)
+	}
 	if !p.acceptsFence(h.Fence) || p.state == nil {
 		if h.Type == training.FramePush {
 			p.drop(f)

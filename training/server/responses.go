@@ -108,11 +108,36 @@ func (p *Partition) respondValues(r *request, values *shard.Values, out *Out) {
 	if values.Frozen {
 		resp.Header.Flags = training.FlagFreeze
 	}
-	if h.Flags&training.FlagEmpty != 0 {
+	hasBackup := h.Flags&training.FlagHasBackup != 0 && !p.async()
+	if hasBackup {
+		resp.Header.Type = training.FramePublished
+		resp.Header.Digest = values.Checksum()
+	}
+	if hasBackup || h.Flags&training.FlagEmpty != 0 {
 		p.state.Release(values)
 		resp.Values = nil
 	}
 	out.Responses = append(out.Responses, resp)
+}
+
+// readCopy responds with a version that this copy has, in whatever role. It needs no fence, because the worker compares
+// the values with the checksum that the primary has published (B11).
+func (p *Partition) readCopy(f *Frame, out *Out) error {
+	r := request{from: f.From, header: f.Header}
+	if err := p.CatchUp(out); err != nil {
+		return err
+	}
+	if p.state != nil {
+		if values, err := p.state.Read(r.header.Version); err == nil {
+			out.Responses = append(out.Responses, Response{
+				To: r.from, Values: values, Room: r.header.ResponseOffset,
+				Header: wire.Header{Type: training.FrameValues, Request: r.header.Request, Version: values.Version, Partition: p.index()},
+			})
+			return nil
+		}
+	}
+	r.replyGone(out)
+	return nil
 }
 
 func (r *request) reply(out *Out, h wire.Header, payload []byte) {

@@ -18,7 +18,10 @@ import (
 	"math"
 	"slices"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/weir-ml/weir/internal/invariant"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/training/optim"
 )
@@ -195,7 +198,19 @@ type Values struct {
 	Frozen bool
 
 	numReaders int
+	checksum   uint64 // 0 until it is needed
 }
+
+// Checksum returns the checksum of Data.
+func (v *Values) Checksum() uint64 {
+	if v.checksum == 0 {
+		v.checksum = Checksum(v.Data)
+	}
+	return v.checksum
+}
+
+// Checksum identifies the values of a version, for a worker that does not receive them from the primary.
+func Checksum(values []float32) uint64 { return xxhash.Sum64(raw.Bytes(values)) }
 
 // Partition is the state of one partition and the training step in progress.
 type Partition struct {
@@ -355,6 +370,7 @@ func (p *Partition) Apply(u Update) error {
 	next.Records = u.Records
 	next.Loss = u.Loss
 	next.Frozen = u.Freeze
+	next.checksum = 0
 	p.squaredNorm = 0
 	if p.cfg.Reducer != nil {
 		scale = 1 // Rows are not averaged either.

@@ -161,11 +161,16 @@ func (c *control) assign(g *training.Gang) {
 	}
 }
 
-// withNodes names the node of each worker, as a task stream does.
+// withNodes names the node of each member, as a task stream does.
 func (c *control) withNodes(a *weirv1.Assignment) *weirv1.Assignment {
 	a = proto.CloneOf(a)
 	for _, m := range a.GetWorkers() {
 		if s := c.workers[m.GetTaskId()]; s != nil {
+			m.Node = s.node
+		}
+	}
+	for _, m := range a.GetServers() {
+		if s := c.servers[m.GetTaskId()]; s != nil {
 			m.Node = s.node
 		}
 	}

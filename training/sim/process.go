@@ -82,6 +82,8 @@ type link struct {
 	client *client
 	outbox worker.Outbox
 	server string // that the client's frames are for
+	// onReply receives the response on a connection that has only one request.
+	onReply func(*reply)
 	// relay is the worker that a client has connected to in place of the server. route is set once that worker has
 	// accepted the connection, and on its own connection to the server.
 	relay *simWorker

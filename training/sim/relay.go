@@ -138,6 +138,7 @@ func (r *simRoute) send() {
 		if request.Contribution >= 0 {
 			h.Digest = noise(h.Version, uint64(h.Lo), uint64(h.Hi)).next()
 		}
+		h.Flags |= s.shortcuts(&h)
 		s.reach(beforeRelay, s.process)
 		l.queue(s.process, func() {
 			var fill func(*server.Partition, *server.Payload)
@@ -168,7 +169,7 @@ func (r *simRoute) receive(from *reply) {
 		}
 		s.reach(beforeRelay, s.process)
 		responses, err := r.core.Respond(&from.header, nil)
-		if err != nil {
+		if err != nil || from.isUnresolved {
 			r.close()
 			return
 		}

@@ -242,6 +242,8 @@ type reply struct {
 	values []float32
 	rows   [][]float32
 	bytes  []byte
+	// isUnresolved is set by a worker that has failed to obtain the values from elsewhere.
+	isUnresolved bool
 }
 
 // respond delivers a response to the other end of a connection.

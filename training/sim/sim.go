@@ -56,6 +56,7 @@ type world struct {
 	window                 int  // of admission; 0 if workers push without offers
 	overlaps               bool // workers push while they compute
 	relays                 bool // the workers of a node add their gradients
+	readsBackups           bool // workers read from the backups on their node
 	connections            uint64
 	faults                 []fault
 	reached                [numPoints]int
@@ -141,6 +142,7 @@ func newWorld(seed uint64, o Options) *world {
 	}
 	w.overlaps = !w.noJitter && !w.model.async && w.model.keys == nil && w.random.IntN(2) == 0
 	w.relays = !w.noJitter && !w.model.async && w.model.keys == nil && w.random.IntN(2) == 0
+	w.readsBackups = !w.noJitter && rand.New(rand.NewPCG(seed, 5)).IntN(4) > 0
 	c := newControl(w, workers)
 	w.control = c
 	w.faults = slices.Clone(o.faults)
@@ -195,7 +197,7 @@ func frameName(t wire.Type) string {
 
 var frameNames = map[wire.Type]string{
 	training.FramePush: "push", training.FramePull: "pull", training.FrameNewest: "newest?", training.FrameVersion: "newest", training.FrameValues: "values",
-	training.FrameOffer: "offer", training.FrameGrant: "grant",
+	training.FrameOffer: "offer", training.FrameGrant: "grant", training.FramePublished: "published", training.FrameReadCopy: "copy?",
 	training.FrameGone: "gone", training.FrameRefused: "refused", training.FrameMarks: "marks?", training.FrameMarksReply: "marks",
 	training.FrameNorm: "norm", training.FrameNormTotal: "total norm", training.FrameFollow: "follow",
 	training.FrameSum: "sum", training.FrameRowSums: "sums of rows",

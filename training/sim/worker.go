@@ -311,6 +311,8 @@ func (c *client) request(l *link, r *worker.Request) {
 	if h.Type == training.FramePull && l.unix() {
 		h.ResponseOffset = h.Request
 		l.sharedMemory[h.ResponseOffset] = m
+	} else if !r.Whole {
+		h.Flags |= c.shortcuts(&h)
 	}
 	l.queue(c.process, func() {
 		l.send(c.process, func() {
@@ -340,6 +342,14 @@ func (c *client) request(l *link, r *worker.Request) {
 func (s *simWorker) handleResponse(l *link, r *reply) {
 	c := l.client
 	s.traceFrame(l.other(s.process).id, s.id, &r.header)
+	if l.onReply != nil {
+		l.onReply(r)
+		return
+	}
+	if r.header.Type == training.FramePublished && !r.isUnresolved {
+		s.readBackup(l, r)
+		return
+	}
 	if c == nil {
 		l.route.receive(r)
 		return
@@ -356,6 +366,8 @@ func (s *simWorker) handleResponse(l *link, r *reply) {
 	p := int(r.header.Partition)
 	e := worker.Event{Kind: worker.Responded, From: l.server, Header: r.header}
 	switch r.header.Type {
+	case training.FramePublished:
+		e.Kind = worker.Unresolved
 	case training.FrameGrant:
 		s.reach(beforeResponse, s.process)
 		l.outbox.Grant(&r.header)

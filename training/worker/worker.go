@@ -46,6 +46,8 @@ const (
 	// Responded delivers the response Header from the server From. The caller has checked Expects and stored the
 	// payload. For a refusal, it has first delivered the enclosed assignment as Assigned.
 	Responded
+	// Unresolved delivers the response Header to a pull, from which the caller could not obtain the values (B11).
+	Unresolved
 	// Broken reports that the connection to From has closed and its frames in flight are lost.
 	Broken
 )
@@ -109,6 +111,8 @@ type Request struct {
 	Header wire.Header
 	// Contribution is the index of a push's gradient in Event.Contributions, or -1 for a query.
 	Contribution int
+	// Whole marks a pull whose values must come from the primary itself.
+	Whole bool
 }
 
 // Worker is the protocol state of one worker. It is not safe for concurrent use.
@@ -219,6 +223,10 @@ func (w *Worker) Next(e *Event, out *Out) {
 		w.sharesMemory[e.From] = true
 	case Responded:
 		w.handleResponse(e, out)
+	case Unresolved:
+		if w.Expects(&e.Header) {
+			w.repeatPull(int(e.Header.Partition), out)
+		}
 	case Broken:
 		w.handleDisconnect(e.From, out)
 	}
@@ -279,6 +287,15 @@ func (w *Worker) send(p int, out *Out) {
 	h.Version = w.query.Version
 	h.Records = w.query.Records
 	out.Requests = append(out.Requests, Request{To: part.to, Header: h, Contribution: -1})
+}
+
+// repeatPull requests a version again. It is published, so the partition needs no contribution.
+func (w *Worker) repeatPull(p int, out *Out) {
+	w.send(p, out)
+	if n := len(out.Requests); n > 0 {
+		out.Requests = append(out.Requests[:0], out.Requests[n-1])
+		out.Requests[0].Whole = true
+	}
 }
 
 // Expects reports whether a response matches a pending request. The caller discards other responses, which are stale.

@@ -1,0 +1,143 @@
+package paramserver_test
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/test/memnet"
+	"github.com/weir-ml/weir/paramserver"
+)
+
+// The model of these tests has two partitions, each large enough for the shortcuts of a pull.
+const (
+	wideUnits      = 2000
+	wideParameters = 7*wideUnits + 2
+)
+
+// countedConn counts the bytes that cross a connection.
+type countedConn struct {
+	net.Conn
+	read, written *atomic.Int64
+}
+
+func (c countedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.read.Add(int64(n))
+	return n, err
+}
+
+func (c countedConn) Write(b []byte) (int, error) {
+	c.written.Add(int64(len(b)))
+	return c.Conn.Write(b)
+}
+
+// twoNodes is a worker whose node has the backups of all partitions. Their primary is on another node.
+type twoNodes struct {
+	*paramserver.Client
+	read, written atomic.Int64 // by the worker, from and to the primary
+	log           strings.Builder
+}
+
+// startTwoNodes starts the primary and the backup with their specs. If isFrozen is set, the backup ignores the worker.
+func startTwoNodes(t *testing.T, cfg paramserver.ClientConfig, specs [2]*weirv1.TaskSpec, isFrozen bool) *twoNodes {
+	t.Helper()
+	network := memnet.New()
+	store, err := blob.Open(t.Context(), "mem://")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.TaskID, cfg.NumParameters = "run/train/1/worker/0/1", wideParameters
+	var listeners []net.Listener
+	for _, address := range []string{"far:0", "near:0"} {
+		l, err := network.Listen(address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		listeners = append(listeners, l)
+	}
+	s := startEach(t, specs[:], store, 2, 2, listeners)
+	t.Cleanup(func() { s.stop(t) })
+	s.dial = network.Dial
+	a := s.assignment
+	a.Servers[0].Node, a.Servers[1].Node = "far", "near"
+	a.Servers[0].Indices, a.Servers[1].Indices = []uint32{0, 1}, nil
+	a.Workers = []*weirv1.Member{{TaskId: cfg.TaskID, Node: "near", Indices: []uint32{0, 1}}}
+	a.Copies = slices.Repeat([]*weirv1.Copies{{Fence: a.Fence, Listed: []uint32{0, 1}}}, 2)
+	s.assign(a)
+
+	n := new(twoNodes)
+	cfg.Accuse, cfg.Logger = failOnSuspicion(t), slog.New(slog.NewTextHandler(&n.log, nil))
+	cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		if address == a.Servers[1].Address && isFrozen {
+			conn, _ := net.Pipe()
+			return conn, nil
+		}
+		conn, err := network.Dial(ctx, address)
+		if err == nil && address == a.Servers[0].Address {
+			conn = countedConn{conn, &n.read, &n.written}
+		}
+		return conn, err
+	}
+	cfg.DialLocal = cfg.Dial
+	if n.Client, err = paramserver.Connect(context.WithoutCancel(t.Context()), cfg, a); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(n.Close)
+	return n
+}
+
+func TestWorkerReadsFromTheBackupOnItsNode(t *testing.T) {
+	const steps = 3
+	for name, c := range map[string]struct {
+		seed     uint64
+		isFrozen bool
+		warning  string
+	}{
+		"healthy": {seed: 1},
+		"faulty":  {seed: 2, warning: "level=WARN msg=\"a backup has other parameters than its primary"},
+		"frozen":  {seed: 1, isFrozen: true, warning: "pulling them from the primary"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				specs := [2]*weirv1.TaskSpec{spec(t, wideUnits), spec(t, wideUnits)}
+				specs[1].Seed = c.seed
+				n := startTwoNodes(t, paramserver.ClientConfig{}, specs, c.isFrozen)
+				values, want := make([]float32, wideParameters), make([]float32, wideParameters)
+				if err := n.Read(0, want, 0); err != nil {
+					t.Fatal(err)
+				}
+				n.read.Store(0)
+				contributions := gradient(0, 2, 4)
+				contributions[0].Gradient = slices.Repeat([]float32{4}, wideParameters)
+				for step := range uint64(steps) {
+					if _, err := n.Step(step, contributions, false, values); err != nil {
+						t.Fatal(err)
+					}
+					for i := range want {
+						want[i] -= float32(0.1 * 2)
+					}
+					if !slices.Equal(values, want) {
+						t.Fatalf("version %d has other values than the primary", step+1)
+					}
+				}
+				if usesPrimary := n.read.Load() > wideParameters; usesPrimary != (c.warning != "") {
+					t.Errorf("%d bytes came from the primary", n.read.Load())
+				}
+				if pushed := n.written.Load(); pushed > 4*wideParameters*steps+wideParameters {
+					t.Errorf("the worker sent %d bytes, so it has repeated a push", pushed)
+				}
+				if log := n.log.String(); !strings.Contains(log, c.warning) || (log == "") != (c.warning == "") {
+					t.Errorf("the log is %q, want %q", log, c.warning)
+				}
+			})
+		})
+	}
+}
