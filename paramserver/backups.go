@@ -52,8 +52,11 @@ func (b *backups) serverOf(partition uint32) *weirv1.Member {
 	return b.client.newest.Load().LocalBackup(b.client.cfg.TaskID, int(partition))
 }
 
-// read reads the version that a training.FramePublished describes, and reports whether dst has it.
+// read reads the version that a training.FramePublished describes, and reports whether dst has it. b may be nil.
 func (b *backups) read(published *wire.Header, dst []float32) bool {
+	if b == nil {
+		return false
+	}
 	cfg, server := &b.client.cfg, b.serverOf(published.Partition)
 	cfg.Faults.At(fault.ReadingBackup, published.Version)
 	b.mu.Lock()

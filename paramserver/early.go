@@ -63,19 +63,21 @@ func (c *Client) finishEarlyStep(contributions []Contribution) (Summary, error) 
 	}
 	e.computing.Store(false)
 	for _, p := range c.peers {
+		p.noteReady(c.current.version)
 		wait.Notify(p.released)
 	}
 	e.running.Wait()
+	if e.err == nil {
+		e.err = c.handleResults()
+	}
+	err := c.complete(e.err)
 	for i := range c.parts {
 		if s := &c.parts[i]; s.staged {
 			raw.Copy(s.parametersOf(&c.current), e.staging[s.first:s.end])
 			s.staged = false
 		}
 	}
-	if e.err == nil {
-		e.err = c.handleResults()
-	}
-	if err := c.complete(e.err); err != nil {
+	if err != nil {
 		return Summary{}, err
 	}
 	return c.summary(), nil

@@ -1,6 +1,7 @@
 package paramserver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -153,6 +154,9 @@ func (c *Client) applyActions() error {
 			c.current.tables = c.current.prepare(q.Version)
 		}
 	}
+	if c.isComputing() { // A partition advances only if all workers send it at once (C10), however far their backward passes are.
+		slices.SortStableFunc(c.out.Requests, func(a, b worker.Request) int { return cmp.Compare(b.Header.Partition, a.Header.Partition) })
+	}
 	for i := range c.out.Requests {
 		r := &c.out.Requests[i]
 		c.parts[r.Header.Partition].peer.outbox.Add(*r)
@@ -269,7 +273,7 @@ func (c *Client) transfer() error {
 	if c.newest.Load() != c.worker.Gang() {
 		return nil
 	}
-	if !slices.ContainsFunc(c.peers, (*peer).isRemote) || !c.current.isLarge() {
+	if !slices.ContainsFunc(c.peers, (*peer).isRemote) || !c.current.isLarge() && !slices.ContainsFunc(c.peers, (*peer).isSlow) {
 		if decided := c.transferSequentially(); decided {
 			return context.Cause(c.ctx)
 		}

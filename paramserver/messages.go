@@ -41,7 +41,7 @@ func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 		if !s.pullsValues {
 			h.Flags |= training.FlagEmpty
 		} else if !r.Whole {
-			h.Flags |= p.shortcuts(s.partition, s.end-s.first)
+			h.Flags |= p.shortcuts(&h, s.end-s.first)
 		}
 	case training.FrameRead:
 		first := max(x.offset, s.first) - s.first
@@ -67,6 +67,9 @@ func (p *peer) writePush(x *exchange, r *worker.Request, s *partitionView) {
 	if !p.client.isComputing() { // An early push has no use for a control, because all its tensors have a gradient.
 		p.writeControl(r.Header, c.Control, s.first, s.end)
 	}
+	if x.request == training.FramePull && s.pullsValues {
+		h.Flags |= p.shortcuts(&h, s.end-s.first)
+	}
 	if reuseKeys {
 		h.Flags |= training.FlagReuseKeys
 		p.payload.omitKeys()
@@ -75,6 +78,7 @@ func (p *peer) writePush(x *exchange, r *worker.Request, s *partitionView) {
 		h.Flags |= training.FlagSharedRows
 	}
 	p.w.Frame(&h, p.payload.parts...)
+	p.pace(h.Version+1, int(h.PayloadBytes))
 }
 
 // writeControl buffers the control of a push for the values [first, end), if it has one. It is a separate frame so that
@@ -119,8 +123,8 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 		return p.r.Discard()
 	case h.Type == training.FrameGone:
 		return errors.Join(ErrGone, p.r.Discard())
-	case (h.Type == training.FrameValues || h.Type == training.FramePublished) && x.request == training.FramePull:
-		if err := p.readValues(x, s, h); err != nil {
+	case hasDense(h) && x.request == training.FramePull:
+		if err := p.readValues(x, s, h); err != nil || h.Type == training.FramePreview {
 			return err
 		}
 	case h.Type == training.FrameValues && x.request == training.FrameFrozen:
@@ -182,25 +186,29 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 	return nil
 }
 
-// readValues reads the response to a pull into the caller's memory.
+// readValues reads the response to a pull, or a preview of it, into the caller's memory.
 func (p *peer) readValues(x *exchange, s *partitionView, h *wire.Header) error {
-	dst, size := s.parametersOf(x), p.pullSize(s)
-	if size -= 4*len(dst) - denseBytes(h, len(dst)); !p.acceptsVersion(x, h.Version) || int(h.PayloadBytes) != size {
-		return fmt.Errorf("%w: parameter response mismatch: got step %d (%d bytes), expected step %d (%d bytes)",
-			wire.ErrCorrupt, h.Version, h.PayloadBytes, x.version, size)
+	if !p.acceptsVersion(x, h.Version) {
+		return fmt.Errorf("%w: parameter response mismatch: got step %d, expected step %d", wire.ErrCorrupt, h.Version, x.version)
 	}
-	isEarly := p.client.isComputing()
-	if isEarly { // The parameters are in use.
+	dst := s.parametersOf(x)
+	if h.Lo == 0 || h.Flags&training.FlagHasBackup != 0 { // Otherwise the values continue where the previews went.
+		s.isStaging = p.client.isComputing()
+	}
+	if s.isStaging {
 		dst = p.client.early.staging[s.first:s.end]
 	}
-	err := p.readDense(h, dst)
+	if h.Type == training.FramePreview {
+		return p.readDense(h, dst, 0)
+	}
+	err := p.readDense(h, dst, p.pullSize(s)-4*len(dst))
 	if errors.Is(err, errUnresolved) {
 		return cmp.Or(p.r.Discard(), err)
 	}
 	for i := 0; i < len(s.rows) && !s.sharedRows && err == nil; i++ {
 		err = p.r.Part(wire.Bytes(s.rowsOf(x.tables, i, p.cfg.Dimensions[i])))
 	}
-	s.staged = isEarly && err == nil
+	s.staged = s.isStaging && err == nil
 	return err
 }
 

@@ -45,6 +45,7 @@ type peer struct {
 	server     *weirv1.Member
 	secret     []byte   // overrides that of assignment, because one returned by a server has none
 	backups    *backups // nil unless the peer pulls for a Client
+	pacer      pacer
 	routing
 
 	pending int // queries without a response, sent or not
@@ -94,7 +95,8 @@ type partitionView struct {
 	pulled      bool       // rows were pulled over the current connection
 	pulledKeys  [][]uint64 // their keys, per table
 	sharedRows  bool       // the server writes the rows directly to shared memory
-	staged      bool       // the values are in earlyStep.staging
+	isStaging   bool       // the values arrive in earlyStep.staging
+	staged      bool       // all of them are there
 	marks       []uint64   // response to training.FrameMarks
 	missing     []uint32   // response to training.FrameMissing
 
@@ -195,12 +197,12 @@ func (p *peer) backOff() bool {
 }
 
 // attempt sends the requests and reads the responses over one connection. It does both concurrently if requests are held
-// back, and for a large exchange, where that keeps both directions and both ends busy (W1).
+// back, and for a large or slow exchange, where that keeps both directions and both ends busy (W1).
 func (p *peer) attempt(x *exchange) error {
 	if err := p.connect(); err != nil {
 		return err
 	}
-	if p.outbox.Len() == 0 || p.memory != nil || !x.isLarge() {
+	if p.outbox.Len() == 0 || p.memory != nil || !x.isLarge() && !p.isSlow() {
 		if held, err := p.send(x); err != nil {
 			return err
 		} else if !held {

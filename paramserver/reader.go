@@ -18,9 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
-	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/server"
-	"github.com/weir-ml/weir/training/shard"
 )
 
 // helloTimeout bounds the handshake.
@@ -330,63 +328,6 @@ func (r *reader) readLookup(p *partition) error {
 	return nil
 }
 
-// push reads the gradient of a contribution and adds it. control is the encoded optim.Control, or nil.
-func (r *reader) push(p *partition, control []byte) error {
-	h := &r.frame.Header
-	if r.host.spec.Trees != nil {
-		return r.pushIntegers(p)
-	}
-	tables := r.host.spec.Tables
-	r.decoder.codec = r.host.spec.Codec
-	dense := r.decoder.codec.Bytes(p.length)
-	if got := int(h.PayloadBytes); got < dense || len(tables) == 0 && got != dense {
-		return fmt.Errorf("received a gradient of %d bytes for partition %d, which has %d parameters", h.PayloadBytes, h.Partition, p.length)
-	}
-	if r.helper.hasPending(p) {
-		r.helper.wait() // The push may reuse the keys of a pull that the helper is still handling.
-	}
-	var start time.Time
-	if r.numPushes++; r.numPushes%pushSampleInterval == 0 {
-		start = time.Now()
-	}
-	gradient, retained := r.decoder.view(r.frames, r.decoder.codec, p.length)
-	borrowed := gradient != nil
-	p.mu.Lock()
-	payload := p.core.PushBuffer(!borrowed)
-	p.mu.Unlock()
-	r.host.cfg.Faults.At(fault.PushPlaced, h.Version)
-	var err error
-	if payload.Borrowed = borrowed; borrowed {
-		payload.Dense = gradient
-	} else {
-		err = r.decoder.read(r.frames, r.decoder.codec, payload.Dense)
-	}
-	if err == nil && len(tables) > 0 {
-		err = r.readRows(int(h.PayloadBytes)-dense, tables, &payload)
-	}
-	if err == nil && control != nil {
-		payload.Control, err = optim.DecodeControl(control, p.length)
-	}
-	if err != nil {
-		return err // The connection closes, and the buffers are garbage collected.
-	}
-	if retained {
-		payload.Release = r.mapping.ref()
-	}
-	r.frame.Payload = payload
-	r.host.cfg.Faults.At(fault.PushReceived, h.Version)
-	r.host.metrics.pushBytes.Add(float64(h.PayloadBytes))
-	if start.IsZero() && gradientBytes(&payload) >= minHelperBytes && r.helper.isFree() {
-		r.helper.submit(p, &r.frame, r.conn)
-		return nil
-	}
-	err = r.host.handle(p, &r.frame, &r.wakeups)
-	if !start.IsZero() {
-		r.host.metrics.pushSeconds.Observe(time.Since(start).Seconds())
-	}
-	return err
-}
-
 // maxStreamBytes bounds the raw payloads between servers, the largest of which hold tens of thousands of rows.
 const maxStreamBytes = 64 << 20
 
@@ -434,19 +375,6 @@ func (r *reader) follow(p *partition) (err error) {
 		err = r.flush()
 	}
 	return err
-}
-
-// readRows reads the row gradients of a push.
-func (r *reader) readRows(payloadBytes int, tables []shard.Table, dst *server.Payload) error {
-	r.rows.decoder, r.rows.tables, r.rows.pulled = &r.decoder, tables, nil
-	if r.frame.Header.Flags&training.FlagReuseKeys != 0 {
-		last := r.lastPull[r.frame.Header.Partition]
-		if last == nil {
-			return fmt.Errorf("%w: received row gradients without a preceding pull", wire.ErrCorrupt)
-		}
-		r.rows.pulled, dst.Pulled = last.Names, &last.Lookup
-	}
-	return r.rows.read(r.frames, &r.frame.Header, payloadBytes, dst.Rows)
 }
 
 // awaitGang waits until the current gang is at least as new as the frame's fence. Meanwhile it sends pongs, because

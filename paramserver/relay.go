@@ -175,6 +175,7 @@ func (r *route) handle(from *reader) (err error) {
 				return err
 			}
 		}
+		r.upstream.noteReady(f.Header.Version + 1)
 		r.host.client.cfg.Faults.At(fault.RelayReceived, f.Header.Version)
 	}
 	if err := from.frames.Discard(); err != nil {
@@ -247,9 +248,7 @@ func (r *route) send() error {
 	r.mu.Unlock()
 	for i := range p.sending {
 		request := &p.sending[i]
-		if h := &request.Header; h.Type == training.FramePull {
-			h.Flags |= p.shortcuts(h.Partition, r.host.client.lengthOf(h.Partition))
-		}
+		request.Header.Flags |= p.shortcuts(&request.Header, r.host.client.lengthOf(request.Header.Partition))
 		if request.Contribution < 0 {
 			p.w.Frame(&request.Header)
 		} else if err := r.push(request); err != nil {
@@ -272,6 +271,7 @@ func (r *route) push(request *worker.Request) error {
 	p.cfg.Faults.At(fault.RelayAdded, h.Version)
 	p.writeControl(h, sum.Control, 0, len(sum.Gradient))
 	p.w.Frame(&h, wire.Bytes(sum.Gradient))
+	p.pace(h.Version+1, int(h.PayloadBytes))
 	err := p.flush()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -291,18 +291,18 @@ func (r *route) receive(wakeups *wakeList) (err error) {
 		return err
 	}
 	var payload []byte
-	if h.Type != training.FrameValues && h.Type != training.FramePublished {
+	if !hasDense(h) {
 		payload = make([]byte, h.PayloadBytes)
 		err = p.r.Payload(payload)
-	} else if length := r.host.client.lengthOf(h.Partition); length >= 0 && denseBytes(h, length) == int(h.PayloadBytes) {
+	} else if length := r.host.client.lengthOf(h.Partition); length >= 0 {
 		r.mu.Lock()
 		values := r.core.Buffer(h.Partition, length)
 		r.mu.Unlock()
-		err = p.readDense(h, values)
+		err = p.readDense(h, values, 0)
 	} else {
-		err = fmt.Errorf("%w: %d bytes of values for partition %d", wire.ErrCorrupt, h.PayloadBytes, h.Partition)
+		err = fmt.Errorf("%w: values for the unknown partition %d", wire.ErrCorrupt, h.Partition)
 	}
-	if err != nil {
+	if err != nil || h.Type == training.FramePreview {
 		return err
 	}
 	switch h.Type {

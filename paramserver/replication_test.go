@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"testing"
@@ -153,12 +154,15 @@ func (rs *replicaSet) applyReports(t *testing.T) (joined int) {
 }
 
 func clippedSpec(t *testing.T) *weirv1.TaskSpec {
-	sp := spec(t, numUnits)
+	return withSettings(t, spec(t, numUnits), map[string]any{"clip_norm": 1e6})
+}
+
+func withSettings(t *testing.T, sp *weirv1.TaskSpec, settings map[string]any) *weirv1.TaskSpec {
 	var config map[string]any
 	if err := json.Unmarshal([]byte(sp.Config), &config); err != nil {
 		t.Fatal(err)
 	}
-	config["clip_norm"] = 1e6
+	maps.Copy(config, settings)
 	encoded, err := json.Marshal(config)
 	if err != nil {
 		t.Fatal(err)

@@ -75,9 +75,10 @@ const (
 	FrameGrant                         // server: the push of the replicas [Lo, Hi) may follow
 )
 
-// Frames with which a worker reads a version from the backup on its node (B11).
+// Frames for the shortcuts of a pull (B11, C10). Servers send them only to a worker that has asked with a flag.
 const (
-	FramePublished wire.Type = 0xa0 + iota // primary: FrameValues without the dense values; Digest is their checksum
+	FramePublished wire.Type = 0xa0 + iota // primary: FrameValues with only the dense values [Lo, Hi); Digest is the checksum of all
+	FramePreview                           // primary: payload has the values [Lo, Hi) of Version, which is not published yet
 	FrameReadCopy                          // worker: requests the values of Version from any copy, which responds at once
 )
 
@@ -129,6 +130,9 @@ const (
 	FlagRelayed = 512
 	// FlagSilent marks the pong of a relay whose server does not respond.
 	FlagSilent = 1024
-	// FlagHasBackup marks a pull whose sender can read the values from a backup, so that FramePublished suffices.
+	// FlagHasBackup marks a pull whose sender can read the values from a backup, and the FramePublished that tells it to.
 	FlagHasBackup = 2048
+	// FlagPreviews marks a push whose sender accepts a FramePreview for the pull that follows. It also marks the
+	// response to a pull if the primary has worked on the version while that sender's push was arriving.
+	FlagPreviews = 4096
 )

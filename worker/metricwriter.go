@@ -25,6 +25,9 @@ const (
 	// to 1/flushDivisor of the elapsed time, so that a long job writes hundreds of chunks rather than millions.
 	minFlushInterval = time.Second
 	flushDivisor     = 50
+	// Collecting the points stalls the job for a round trip, so the interval is also flushDivisor times as long as that took,
+	// up to maxDistantInterval.
+	maxDistantInterval = 10 * time.Second
 	// minThroughputWindow is the shortest time over which throughput is measured.
 	minThroughputWindow = 100 * time.Millisecond
 	// storeRetryInterval is the delay between attempts of a write that must succeed.
@@ -56,7 +59,8 @@ type metricWriter struct {
 	goodput *goodputRecorder
 	faults  *fault.Plan
 
-	startTime, lastWrite time.Time // used only by the training loop
+	startTime, lastWrite time.Time     // used only by the training loop
+	collectTime          time.Duration // likewise
 
 	// storeSem is a semaphore that keeps chunks in order. The training loop waits for it only when it joins the job.
 	storeSem chan struct{}
@@ -163,7 +167,11 @@ func (w *metricWriter) open(ctx context.Context, a *weirv1.Assignment, baseStep 
 // collect fetches the new loss values from the servers and queues them as points. The worker has pulled version, so every
 // partition has published it.
 func (w *metricWriter) collect(o *objective, client *paramserver.Client, version uint64) error {
-	for more := w != nil; more; {
+	if w == nil {
+		return nil
+	}
+	defer func(start time.Time) { w.collectTime = time.Since(start) }(time.Now())
+	for more := true; more; {
 		w.mu.Lock()
 		collected := w.collected
 		w.mu.Unlock()
@@ -316,7 +324,10 @@ func (w *metricWriter) compact(ctx context.Context) error {
 // isDue reports whether a periodic write is due, and if so restarts the interval. None is due while a write is in
 // progress.
 func (w *metricWriter) isDue(now time.Time) bool {
-	if w == nil || len(w.storeSem) > 0 || now.Sub(w.lastWrite) < max(minFlushInterval, now.Sub(w.startTime)/flushDivisor) {
+	if w == nil || len(w.storeSem) > 0 {
+		return false
+	}
+	if now.Sub(w.lastWrite) < max(minFlushInterval, now.Sub(w.startTime)/flushDivisor, min(flushDivisor*w.collectTime, maxDistantInterval)) {
 		return false
 	}
 	w.lastWrite = now

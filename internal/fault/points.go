@@ -76,6 +76,7 @@ const (
 	RelayReceived    Point = "relay-received"
 	RelayAdded       Point = "relay-added"
 	RelayPulled      Point = "relay-pulled"
+	PreviewSent      Point = "preview-sent"
 	ReadingBackup    Point = "reading-backup"
 	AnsweredHalf     Point = "answered-half"
 	StepEnded        Point = "step-ended"
@@ -184,6 +185,7 @@ var points = []PointInfo{
 	{Pulled, []Role{Server}, "responded to a pull", ""},
 	{OfferReceived, []Role{Server}, "received a request for room for a gradient, but has not granted it", onlyAdmitted},
 	{PushPlaced, []Role{Server}, "reserved a buffer for a gradient, but has not read it", ""},
+	{PreviewSent, []Role{Server}, "sent workers a part of the new parameters, while a gradient is still arriving", onlyRemote + ", without clip_norm"},
 	{PushReceived, []Role{Server}, "received a whole gradient, but has not accumulated it", ""},
 	{PushCounted, []Role{Server}, "accumulated a gradient that is not the last of the step", ""},
 	{Reduced, []Role{Server}, "received all gradients of a training step", ""},

@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/weir-ml/weir/internal/transport/linkfail"
 )
@@ -63,4 +64,16 @@ func (c *ClientConn) Activity() linkfail.Activity {
 func (c *ClientConn) HasBacklog() bool {
 	_, unsent, _ := delivery(c.socket)
 	return unsent > 0
+}
+
+// RoundTrip returns the shortest round trip that the kernel has measured, or 0.
+func (c *ClientConn) RoundTrip() time.Duration { return minRoundTrip(c.socket) }
+
+// LimitRate makes the kernel spread the packets of this connection, so that it sends at most this many bytes per second.
+// 0 means no limit. It is only a hint: outside Linux it does nothing.
+func (c *ClientConn) LimitRate(bytesPerSecond float64) {
+	if bytesPerSecond != c.rateLimit {
+		c.rateLimit = bytesPerSecond
+		limitRate(c.socket, bytesPerSecond)
+	}
 }

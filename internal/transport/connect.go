@@ -155,6 +155,7 @@ type ClientConn struct {
 	// socket is the connection below TLS. source counts what is received: it is socket, unless that also carries the
 	// control frames of HTTP/2, or is not read through.
 	socket, source *countingConn
+	rateLimit      float64     // see LimitRate
 	stopAutoClose  func() bool // cancels the automatic Close when the context is done
 }
 

@@ -37,7 +37,14 @@ type Writer struct {
 const PipelineBytes = 128 << 10
 
 // NewWriter returns a Writer. Nothing is written until Flush.
-func NewWriter(w io.Writer) *Writer { return &Writer{w: w, socket: newSocket(w)} }
+func NewWriter(w io.Writer) *Writer {
+	if client, ok := w.(*ClientConn); ok {
+		if secureConn, ok := client.Conn.(*tlsConn); ok { // It can batch a header with its payload.
+			w = secureConn
+		}
+	}
+	return &Writer{w: w, socket: newSocket(w)}
+}
 
 // Share sets the memory shared with the reader. Payloads are passed through it as long as they fit.
 func (w *Writer) Share(memory Shared) { w.shared, w.scratchUsed = memory, 0 }

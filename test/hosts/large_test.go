@@ -91,7 +91,7 @@ func TestDrillOfLargeJob(t *testing.T) {
 		c.addNode("--cpus", "6", "--memory", "4GiB")
 	}
 	c.awaitReady()
-	c.writeLargeWorkflow("{cpu: 1, memory: 256MiB}", 400, "epochs: 12", "replicas: 16", "workers: 16", "servers: 8", "copies: 2")
+	c.writeLargeWorkflow("{cpu: 1, memory: 256MiB}", 500, "epochs: 12", "replicas: 16", "workers: 16", "servers: 8", "copies: 2")
 	c.laptop.write("plan.yaml", `apiVersion: weir/v1
 kind: Drill
 workflow: large.yaml
@@ -105,6 +105,7 @@ faults:
   - {at: "ps/5@offer-received:170"}
   - {at: "worker/0@relay-added:200", kind: stop, for: 3s}
   - {at: "worker/4@reading-backup:230"}
+  - {at: "ps/2@preview-sent:250"}
 `)
 	var report struct {
 		Faults, Rollbacks int
@@ -114,8 +115,8 @@ faults:
 	if err := json.Unmarshal([]byte(c.laptop.mustRun("drill", "run", "plan.yaml", "--shrink", "0", "-o", "json")), &report); err != nil {
 		t.Fatal(err)
 	}
-	if report.Faults != 8 || report.Rollbacks > 0 || report.Repeated > 1 {
-		t.Errorf("%+v, want 8 faults, no rollback, and at most one repeated step", report)
+	if report.Faults != 9 || report.Rollbacks > 0 || report.Repeated > 1 {
+		t.Errorf("%+v, want 9 faults, no rollback, and at most one repeated step", report)
 	}
 	if want := c.trainLarge("workers=1", "servers=1", "copies=1").Outputs["digest"]; report.Digest != strings.Trim(want, `"`) {
 		t.Errorf("the digest is %s, and %s with one worker and one server", report.Digest, want)

@@ -37,7 +37,14 @@ var protocolMutants = map[string][]protocolMutant{
 		}},
 		{"a worker takes a backup's values for another version (B11)", []patch{
 			{"training/server/responses.go", "p.state.Read(r.header.Version); err == nil", "p.state.Read(p.state.Oldest()); err == nil"},
-			{"training/sim/backups.go", " && shard.Checksum(r.values) == published.header.Digest", " && shard.Checksum(r.values) != 0"},
+			{"training/sim/shortcuts.go", " && shard.Checksum(r.values) == published.header.Digest", " && shard.Checksum(r.values) != 0"},
+		}},
+		{"a joining copy lacks the sums that were previewed (C10)", []patch{
+			{"training/server/snapshot.go", "p.preview.void() //", "//"},
+			{"training/server/primary.go", "if copies.Fence != p.copies.Fence {", "if false {"},
+		}},
+		{"a preview uses values that have not arrived (C10)", []patch{
+			{"training/server/preview.go", "min(values, v.arriving[i].arrived)", "max(values, v.arriving[i].arrived)"},
 		}},
 		{"a primary does not wait for a joining copy that it has reported (B4)", []patch{
 			{

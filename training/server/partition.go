@@ -67,6 +67,7 @@ type Partition struct {
 	reduced       shard.Update // update that waits for the global norm
 	awaitingNorm  bool         // whether reduced is valid
 	norm          norm         // of the latest update
+	preview       preview
 	followers     []follower
 	blocks        blockSender
 	frame         wire.Header // next frame for followers; a local variable would escape to the heap
@@ -169,12 +170,20 @@ type Response struct {
 	Header wire.Header
 	// Refused means that the payload must be the current assignment.
 	Refused bool
-	// The payload is Values, which are borrowed until Done, then Lookup.Sent(), then Bytes.
+	// The payload is Dense() of Values, which are borrowed until Done, then Lookup.Sent(), then Bytes.
 	Values *shard.Values
 	Lookup *Lookup
 	Bytes  []byte
 	// Room is the shared memory location that the request specified for the payload; see wire.Header.
 	Room uint64
+}
+
+// Dense returns the dense values in the payload.
+func (r *Response) Dense() []float32 {
+	if r.Values == nil {
+		return nil
+	}
+	return r.Values.Data[r.Header.Lo:]
 }
 
 // EventKind is the type of an Event.
@@ -218,7 +227,13 @@ type request struct {
 func New(cfg Config, state *shard.Partition) *Partition {
 	p := &Partition{cfg: cfg, state: state, layout: new(layout), counts: make(Counts), lostUpdates: make(map[string]uint64)}
 	p.admission = newAdmission(&cfg)
-	p.blocks.send = func(first int, sum []float32) { p.broadcastSum(p.blocks.version, first, sum, p.blocks.out) }
+	p.blocks.send = func(first int, sum []float32) {
+		sent := 0
+		if p.preview.version == p.blocks.version {
+			sent = min(max(p.preview.summed-first, 0), len(sum))
+		}
+		p.broadcastSum(p.blocks.version, first+sent, sum[sent:], p.blocks.out)
+	}
 	return p
 }
 
@@ -283,6 +298,7 @@ func (p *Partition) Handle(f *Frame, out *Out) error {
 	}
 	if !p.acceptsFence(h.Fence) || p.state == nil {
 		if h.Type == training.FramePush {
+			p.preview.abort(f.From)
 			p.drop(f)
 		}
 		p.refuse(f.From, h, f.Payload.Lookup, out)
@@ -391,11 +407,7 @@ func (p *Partition) push(f *Frame, out *Out) error {
 			payload.Rows[i].Resize(len(payload.Rows[i].Keys), p.cfg.Shard.Tables[i].Dimension) // Resize keeps the contents and drops the stale row locations.
 		}
 	}
-	c := shard.Contribution{
-		Name: nameOf(f), Step: h.Version, Freeze: h.Flags&training.FlagFreeze != 0,
-		Gradient: payload.Dense, Borrowed: payload.Borrowed, Release: payload.Release, Tables: payload.Rows, Control: payload.Control,
-		Integers: payload.Integers,
-	}
+	c := contributionOf(f)
 	if p.async() {
 		err := p.pushAsync(c, out)
 		if errors.Is(err, shard.ErrPartlyApplied) { // The worker rejoins, rereads the marks, and pushes its replicas separately.
@@ -403,6 +415,11 @@ func (p *Partition) push(f *Frame, out *Out) error {
 			return nil
 		}
 		return err
+	}
+	if h.Version == p.state.Version() {
+		p.preview.arrive(f)
+	} else {
+		p.preview.abort(f.From)
 	}
 	complete, err := p.state.Add(c)
 	if err != nil || !complete {
@@ -426,6 +443,15 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		return nil
 	}
 	return p.apply(&u, out)
+}
+
+func contributionOf(f *Frame) shard.Contribution {
+	h, payload := &f.Header, &f.Payload
+	return shard.Contribution{
+		Name: nameOf(f), Step: h.Version, Freeze: h.Flags&training.FlagFreeze != 0,
+		Gradient: payload.Dense, Borrowed: payload.Borrowed, Release: payload.Release, Tables: payload.Rows, Control: payload.Control,
+		Integers: payload.Integers,
+	}
 }
 
 // nameOf returns the name of the contribution in a push or an offer.
@@ -507,6 +533,7 @@ func (p *Partition) apply(u *shard.Update, out *Out) error {
 		}
 		p.broadcastUpdate(p.norm.part, u.Norm, workCounts, out)
 	}
+	p.showRest(out)
 	p.recordPoint(p.norm.part)
 	if p.state.CheckpointDue() {
 		p.freeze(out)
@@ -555,6 +582,7 @@ func (p *Partition) Disconnect(peer training.Peer, out *Out) error {
 	}
 	clear(p.waiting[len(kept):])
 	p.waiting = kept
+	p.preview.abort(peer)
 	p.admission.forget(func(o *offer) bool { return o.from == peer }) // Its grants would keep their room forever (C7).
 	if peer != p.source {
 		return p.admit(out)

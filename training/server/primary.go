@@ -55,6 +55,9 @@ func (p *Partition) WaitsFor(task string) bool {
 // pending requests.
 func (p *Partition) Assign(copies training.Copies, strict bool, out *Out) error {
 	p.admission.grants = p.admission.grants[:0] // The assignment may have replaced a frozen worker that holds one.
+	if copies.Fence != p.copies.Fence {
+		p.preview.void()
+	}
 	if err := p.adopt(copies, strict, out); err != nil {
 		return err
 	}
@@ -200,6 +203,7 @@ func (p *Partition) abandon() {
 	if p.state != nil {
 		p.state.Abandon()
 	}
+	p.preview.void()
 	p.reduced = shard.Update{}
 	p.awaitingNorm = false
 	p.releaseFrozen()

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/transport/wire"
@@ -108,16 +109,29 @@ func (p *Partition) respondValues(r *request, values *shard.Values, out *Out) {
 	if values.Frozen {
 		resp.Header.Flags = training.FlagFreeze
 	}
-	hasBackup := h.Flags&training.FlagHasBackup != 0 && !p.async()
-	if hasBackup {
-		resp.Header.Type = training.FramePublished
-		resp.Header.Digest = values.Checksum()
-	}
-	if hasBackup || h.Flags&training.FlagEmpty != 0 {
+	if h.Flags&training.FlagEmpty != 0 {
 		p.state.Release(values)
 		resp.Values = nil
+	} else if !p.async() {
+		p.takeShortcut(r, &resp)
 	}
 	out.Responses = append(out.Responses, resp)
+}
+
+// takeShortcut omits the dense values that the sender of a pull has, or can read on its node.
+func (p *Partition) takeShortcut(r *request, resp *Response) {
+	h, first := &resp.Header, p.preview.sentTo(r, resp.Values.Version)
+	if p.preview.version == h.Version && slices.Contains(p.preview.streamed, pushID{r.from, r.header.Request}) {
+		h.Flags |= training.FlagPreviews
+	}
+	if r.header.Flags&training.FlagHasBackup != 0 {
+		first = p.length()
+		h.Flags |= training.FlagHasBackup
+	}
+	if first > 0 {
+		h.Type = training.FramePublished
+		h.Lo, h.Hi, h.Digest = uint32(first), uint32(p.length()), resp.Values.Checksum()
+	}
 }
 
 // readCopy responds with a version that this copy has, in whatever role. It needs no fence, because the worker compares

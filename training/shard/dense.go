@@ -116,18 +116,26 @@ type Adder struct {
 // They may be nested, in any order, and must have no rows.
 func (a *Adder) Sum(node Subtree, contributions []Contribution, gradient []float32) Contribution {
 	var parts []Contribution
-	sum := Fold(node, func(s Subtree) (Contribution, bool) {
-		i := slices.IndexFunc(contributions, func(c Contribution) bool { return c.Subtree == s })
-		if i < 0 {
-			return Contribution{}, false
-		}
-		parts = append(parts, contributions[i])
-		return contributions[i], true
-	}, addTotals)
+	sum := totalOf(node, contributions, func(c Contribution) { parts = append(parts, c) })
 	a.addAll(parts, gradient)
 	sum.Subtree = node
 	sum.Gradient = gradient
 	return sum
+}
+
+// totalOf adds everything but the gradients of the contributions that cover a subtree. It passes those that it uses to
+// visit, which may be nil.
+func totalOf(node Subtree, contributions []Contribution, visit func(Contribution)) Contribution {
+	return Fold(node, func(s Subtree) (Contribution, bool) {
+		i := slices.IndexFunc(contributions, func(c Contribution) bool { return c.Subtree == s })
+		if i < 0 {
+			return Contribution{}, false
+		}
+		if visit != nil {
+			visit(contributions[i])
+		}
+		return contributions[i], true
+	}, addTotals)
 }
 
 // addTotals adds everything but the gradients of two sibling subtrees.

@@ -77,6 +77,8 @@ type Config struct {
 	Async bool
 	// Nondeterministic means that a recomputed gradient may differ. Duplicates are then dropped without comparison.
 	Nondeterministic bool
+	// SmallPreviews, a power of two, replaces the size of a block in Preview. It lets a simulation use a tiny model.
+	SmallPreviews int
 	// VerifyVersions maintains a hash chain over all versions.
 	VerifyVersions bool
 }
@@ -248,9 +250,10 @@ type Partition struct {
 	freeIntegers [][]int64 // buffers for Contribution.Integers
 	integers     [][]int64 // argument of the Reducer
 
-	adder  Adder
-	sum    []float32   // buffer of Update.Gradient, until it is applied
-	slices [][]float32 // buffer for changeState
+	adder     Adder
+	sum       []float32   // buffer of Update.Gradient, until it is applied
+	slices    [][]float32 // buffer for changeState
+	stateCopy [][]float32 // buffer for copyState
 }
 
 // Initial returns version 0: the given parameters and zeroed optimizer state.

@@ -82,6 +82,8 @@ type link struct {
 	client *client
 	outbox worker.Outbox
 	server string // that the client's frames are for
+	// previews has the values that the worker has received ahead of the responses, by partition.
+	previews map[uint32][]float32
 	// onReply receives the response on a connection that has only one request.
 	onReply func(*reply)
 	// relay is the worker that a client has connected to in place of the server. route is set once that worker has

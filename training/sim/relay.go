@@ -7,7 +7,7 @@ import (
 	"github.com/weir-ml/weir/internal/transport/relay"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
-	"github.com/weir-ml/weir/training/server"
+	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/training/worker"
 )
 
@@ -141,16 +141,12 @@ func (r *simRoute) send() {
 		h.Flags |= s.shortcuts(&h)
 		s.reach(beforeRelay, s.process)
 		l.queue(s.process, func() {
-			var fill func(*server.Partition, *server.Payload)
-			if h.Type == training.FramePush {
-				dense := slices.Clone(r.core.Payload(&request).Gradient)
-				r.core.Sent(&request)
-				fill = func(part *server.Partition, payload *server.Payload) {
-					*payload = part.PushBuffer(true)
-					copy(payload.Dense, dense)
-				}
+			if h.Type != training.FramePush {
+				l.send(s.process, func() { r.server.serve(l, s.id, h, nil) })
+				return
 			}
-			l.sendFrame(s.process, h.Type == training.FramePush, func() { r.server.serve(l, s.id, h, fill) })
+			s.sendPush(l, h, slices.Clone(r.core.Payload(&request).Gradient), func([]shard.RowGradients) {})
+			r.core.Sent(&request)
 		}, nil)
 	}
 }

@@ -201,17 +201,21 @@ func (s *simServer) serve(from *link, task string, h wire.Header, fill func(*ser
 // deferFrame queues a frame that was sent under an assignment that this server has not received yet, and all later
 // frames of its connection. It reports whether it did.
 func (s *simServer) deferFrame(from *link, h wire.Header, retry func()) bool {
-	known := s.gang != nil && s.gang.GetLineage() >= h.Lineage
-	if known && h.Type == training.FrameNorm {
-		known = !training.FenceOf(s.gang.Fence).Less(h.Fence)
-	} else if known {
-		known = !s.gang.Partitions[h.Partition].Fence.Less(h.Fence)
-	}
-	if known && len(from.waiting) == 0 {
+	if s.canHandle(from, h) {
 		return false
 	}
 	from.waiting = append(from.waiting, retry)
 	return true
+}
+
+func (s *simServer) canHandle(from *link, h wire.Header) bool {
+	switch {
+	case s.gang == nil || s.gang.GetLineage() < h.Lineage || len(from.waiting) > 0:
+		return false
+	case h.Type == training.FrameNorm:
+		return !training.FenceOf(s.gang.Fence).Less(h.Fence)
+	}
+	return !s.gang.Partitions[h.Partition].Fence.Less(h.Fence)
 }
 
 // resumeDeferred retries the frames that waited for an assignment.
@@ -249,7 +253,7 @@ type reply struct {
 // respond delivers a response to the other end of a connection.
 func (s *simServer) respond(to *link, r *reply) {
 	receiver := to.other(s.process)
-	to.sendFrame(s.process, r.header.Type == training.FrameValues, func() {
+	to.sendFrame(s.process, r.header.Type == training.FrameValues || len(r.values) > 0, func() {
 		if w := s.workers[receiver.id]; w != nil {
 			w.handleResponse(to, r)
 		} else if other := s.servers[receiver.id]; other != nil {
@@ -282,7 +286,7 @@ func (s *simServer) writeResponse(p int, resp server.Response) {
 	}
 	to.queue(s.process, func() {
 		if resp.Values != nil {
-			r.values = slices.Clone(resp.Values.Data)
+			r.values = slices.Clone(resp.Dense())
 		}
 		if resp.Lookup != nil {
 			for _, rows := range resp.Lookup.Into {

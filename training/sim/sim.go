@@ -57,6 +57,7 @@ type world struct {
 	overlaps               bool // workers push while they compute
 	relays                 bool // the workers of a node add their gradients
 	readsBackups           bool // workers read from the backups on their node
+	streams                bool // pushes arrive in pieces
 	connections            uint64
 	faults                 []fault
 	reached                [numPoints]int
@@ -142,7 +143,8 @@ func newWorld(seed uint64, o Options) *world {
 	}
 	w.overlaps = !w.noJitter && !w.model.async && w.model.keys == nil && w.random.IntN(2) == 0
 	w.relays = !w.noJitter && !w.model.async && w.model.keys == nil && w.random.IntN(2) == 0
-	w.readsBackups = !w.noJitter && rand.New(rand.NewPCG(seed, 5)).IntN(4) > 0
+	w.readsBackups = !w.noJitter && w.random.IntN(4) > 0
+	w.streams = !w.noJitter && w.random.IntN(3) > 0
 	c := newControl(w, workers)
 	w.control = c
 	w.faults = slices.Clone(o.faults)
@@ -198,7 +200,8 @@ func frameName(t wire.Type) string {
 var frameNames = map[wire.Type]string{
 	training.FramePush: "push", training.FramePull: "pull", training.FrameNewest: "newest?", training.FrameVersion: "newest", training.FrameValues: "values",
 	training.FrameOffer: "offer", training.FrameGrant: "grant", training.FramePublished: "published", training.FrameReadCopy: "copy?",
-	training.FrameGone: "gone", training.FrameRefused: "refused", training.FrameMarks: "marks?", training.FrameMarksReply: "marks",
+	training.FramePreview: "preview",
+	training.FrameGone:    "gone", training.FrameRefused: "refused", training.FrameMarks: "marks?", training.FrameMarksReply: "marks",
 	training.FrameNorm: "norm", training.FrameNormTotal: "total norm", training.FrameFollow: "follow",
 	training.FrameSum: "sum", training.FrameRowSums: "sums of rows",
 	training.FrameUpdate: "update", training.FrameAck: "held", training.FrameNeedSnapshot: "unfit", training.FrameInSync: "vouch",
@@ -236,7 +239,7 @@ func (w *world) config(p int) server.Config {
 	first, end := m.span(p)
 	cfg := shard.Config{
 		Partition: p, Partitions: m.partitions, First: first, End: end, Replicas: m.replicas, Optimizer: m.optimizer,
-		Guard: shard.Guard{ClipNorm: m.clip}, Async: m.async,
+		Guard: shard.Guard{ClipNorm: m.clip}, Async: m.async, SmallPreviews: 2,
 	}
 	if m.keys != nil {
 		cfg.Tables = []shard.Table{{Name: "t", Dimension: m.dimension, Optimizer: m.rowOptimizer, Seed: m.seed, Initialize: m.initializeRow}}

@@ -283,19 +283,16 @@ func (c *client) request(l *link, r *worker.Request) {
 		dense := push.values[first:end]
 		l.queue(c.process, func() {
 			if !l.unix() {
-				dense = slices.Clone(dense)
+				c.sendPush(l, h, slices.Clone(dense), func(rows []shard.RowGradients) { push.fillRows(c.model, p, rows, false) })
+				return
 			}
 			l.sendFrame(c.process, true, func() {
 				to.serve(l, c.id, h, func(part *server.Partition, payload *server.Payload) {
-					*payload = part.PushBuffer(!l.unix())
-					if l.unix() {
-						payload.Dense = dense
-						payload.Borrowed = true
-						payload.Release = func() {}
-					} else {
-						copy(payload.Dense, dense)
-					}
-					push.fillRows(c.model, p, payload.Rows, l.unix())
+					*payload = part.PushBuffer(false)
+					payload.Dense = dense
+					payload.Borrowed = true
+					payload.Release = func() {}
+					push.fillRows(c.model, p, payload.Rows, true)
 				})
 			})
 		}, nil)
@@ -346,8 +343,7 @@ func (s *simWorker) handleResponse(l *link, r *reply) {
 		l.onReply(r)
 		return
 	}
-	if r.header.Type == training.FramePublished && !r.isUnresolved {
-		s.readBackup(l, r)
+	if !s.resolve(l, r) {
 		return
 	}
 	if c == nil {

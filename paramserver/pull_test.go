@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
@@ -18,36 +19,53 @@ import (
 
 // The model of these tests has two partitions, each large enough for the shortcuts of a pull.
 const (
-	wideUnits      = 2000
+	wideUnits      = 20000
 	wideParameters = 7*wideUnits + 2
 )
 
 // countedConn counts the bytes that cross a connection.
 type countedConn struct {
 	net.Conn
-	read, written *atomic.Int64
+	*traffic
+}
+
+type traffic struct {
+	read, written atomic.Int64
+	// If isSlow is set, writing a kilobyte takes a millisecond.
+	isSlow bool
+	// pushedAtRead is what had been written when the first large read returned.
+	pushedAtRead atomic.Int64
 }
 
 func (c countedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	c.read.Add(int64(n))
+	if c.read.Add(int64(n)); n > 1<<10 {
+		c.pushedAtRead.CompareAndSwap(0, c.written.Load())
+	}
 	return n, err
 }
 
 func (c countedConn) Write(b []byte) (int, error) {
-	c.written.Add(int64(len(b)))
-	return c.Conn.Write(b)
+	for piece := range slices.Chunk(b, 1<<10) {
+		if _, err := c.Conn.Write(piece); err != nil {
+			return 0, err
+		}
+		if c.written.Add(int64(len(piece))); c.isSlow {
+			time.Sleep(time.Millisecond)
+		}
+	}
+	return len(b), nil
 }
 
 // twoNodes is a worker whose node has the backups of all partitions. Their primary is on another node.
 type twoNodes struct {
 	*paramserver.Client
-	read, written atomic.Int64 // by the worker, from and to the primary
-	log           strings.Builder
+	traffic // between the worker and the primary
+	log     strings.Builder
 }
 
 // startTwoNodes starts the primary and the backup with their specs. If isFrozen is set, the backup ignores the worker.
-func startTwoNodes(t *testing.T, cfg paramserver.ClientConfig, specs [2]*weirv1.TaskSpec, isFrozen bool) *twoNodes {
+func startTwoNodes(t *testing.T, cfg paramserver.ClientConfig, specs [2]*weirv1.TaskSpec, readsBackup, isFrozen bool) *twoNodes {
 	t.Helper()
 	network := memnet.New()
 	store, err := blob.Open(t.Context(), "mem://")
@@ -82,11 +100,13 @@ func startTwoNodes(t *testing.T, cfg paramserver.ClientConfig, specs [2]*weirv1.
 		}
 		conn, err := network.Dial(ctx, address)
 		if err == nil && address == a.Servers[0].Address {
-			conn = countedConn{conn, &n.read, &n.written}
+			conn = countedConn{conn, &n.traffic}
 		}
 		return conn, err
 	}
-	cfg.DialLocal = cfg.Dial
+	if readsBackup {
+		cfg.DialLocal = cfg.Dial
+	}
 	if n.Client, err = paramserver.Connect(context.WithoutCancel(t.Context()), cfg, a); err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +129,7 @@ func TestWorkerReadsFromTheBackupOnItsNode(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				specs := [2]*weirv1.TaskSpec{spec(t, wideUnits), spec(t, wideUnits)}
 				specs[1].Seed = c.seed
-				n := startTwoNodes(t, paramserver.ClientConfig{}, specs, c.isFrozen)
+				n := startTwoNodes(t, paramserver.ClientConfig{}, specs, true, c.isFrozen)
 				values, want := make([]float32, wideParameters), make([]float32, wideParameters)
 				if err := n.Read(0, want, 0); err != nil {
 					t.Fatal(err)
@@ -136,6 +156,45 @@ func TestWorkerReadsFromTheBackupOnItsNode(t *testing.T) {
 				}
 				if log := n.log.String(); !strings.Contains(log, c.warning) || (log == "") != (c.warning == "") {
 					t.Errorf("the log is %q, want %q", log, c.warning)
+				}
+			})
+		})
+	}
+}
+
+func TestNewValuesArriveWhileASlowPushIsSent(t *testing.T) {
+	for name, c := range map[string]struct {
+		spec          *weirv1.TaskSpec
+		wantsPreviews bool
+	}{
+		"plain":   {spec(t, wideUnits), true},
+		"clipped": {withSettings(t, spec(t, wideUnits), map[string]any{"clip_norm": 1e9}), false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := startTwoNodes(t, paramserver.ClientConfig{}, [2]*weirv1.TaskSpec{c.spec, c.spec}, false, false)
+				values, want := make([]float32, wideParameters), make([]float32, wideParameters)
+				if _, err := n.Pull(0, values); err != nil {
+					t.Fatal(err)
+				}
+				contributions := gradient(0, 2, 4)
+				contributions[0].Gradient = slices.Clone(values)
+				n.isSlow = true
+				for step := range uint64(2) { // The first shows the client that it should read while it writes.
+					n.written.Store(0)
+					n.pushedAtRead.Store(0)
+					if _, err := n.Step(step, contributions, false, values); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if pushed := n.pushedAtRead.Load(); (pushed < 4*wideParameters/2) != c.wantsPreviews {
+					t.Errorf("the first values arrived after %d bytes of the pushes", pushed)
+				}
+				if err := n.Read(2, want, 0); err != nil || !slices.Equal(values, want) {
+					t.Errorf("the worker has other values than the primary: %v", err)
+				}
+				if log := n.log.String(); log != "" {
+					t.Errorf("the worker logged %q", log)
 				}
 			})
 		})

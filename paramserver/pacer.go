@@ -1,0 +1,97 @@
+package paramserver
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// paceGain is by how much a connection may exceed the mean rate of its fastest recent step. It can thus double that
+	// rate from step to step.
+	paceGain = 2
+	// pacedRoundTrips is the most round trips of a step, which no rate could shorten.
+	pacedRoundTrips = 3
+	// minPacedBytes is the size of a connection's pushes below which a burst is faster than any steady rate.
+	minPacedBytes = 256 << 10
+)
+
+// pacer chooses a limit for the rate of the pushes over one connection (W8). TCP shares a link unevenly, and a partition
+// advances only as fast as its slowest push, so a faster one takes what the others need. It is safe for concurrent use.
+type pacer struct {
+	mu      sync.Mutex // guards the fields below
+	current pacedStep
+	rates   [4]float64 // of the latest steps, in bytes per second; 0 if one needed no limit
+}
+
+// pacedStep describes the traffic of a connection in one training step.
+type pacedStep struct {
+	version uint64 // that it produces
+	bytes   int
+	// readyAt is when its gradients were complete, and endedAt when its last response arrived.
+	readyAt, endedAt time.Time
+	// isStreamed is set if the server has worked on a push while it arrived (C10). Otherwise the time includes other waits.
+	isStreamed bool
+}
+
+// record changes the description of the step that produces a version.
+func (p *pacer) record(version uint64, change func(*pacedStep)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.current.version == version {
+		change(&p.current)
+	}
+}
+
+// begin starts the step that produces a version. Unless it has done so before, it returns the limit for that step in
+// bytes per second, or 0 for none.
+func (p *pacer) begin(version uint64, roundTrip func() time.Duration) (limit float64, isNew bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	last := p.current
+	if last.version == version {
+		return 0, false
+	}
+	p.current = pacedStep{version: version}
+	copy(p.rates[1:], p.rates[:])
+	p.rates[0] = 0
+	if last.isStreamed && last.bytes >= minPacedBytes {
+		if busy := last.endedAt.Sub(last.readyAt) - pacedRoundTrips*roundTrip(); busy > 0 && !last.readyAt.IsZero() {
+			p.rates[0] = float64(last.bytes) / busy.Seconds()
+		}
+	}
+	if p.rates[0] == 0 {
+		return 0, true
+	}
+	return paceGain * slices.Max(p.rates[:]), true
+}
+
+// pace precedes each push, of this many bytes, for the step that produces a version. p.writeMu must be held.
+func (p *peer) pace(version uint64, bytes int) {
+	if !p.isRemote() {
+		return
+	}
+	hasRivals := len(p.assignment.GetServers()) > 2
+	if limit, isNew := p.pacer.begin(version, p.conn.RoundTrip); isNew && hasRivals {
+		p.conn.LimitRate(limit)
+	} else if isNew {
+		p.conn.LimitRate(0)
+	}
+	p.pacer.record(version, func(s *pacedStep) {
+		if s.bytes += bytes; s.readyAt.IsZero() {
+			s.readyAt = time.Now()
+		}
+	})
+}
+
+// isSlow reports whether the connection's last pushes took long enough to be streamed.
+func (p *peer) isSlow() bool {
+	p.pacer.mu.Lock()
+	defer p.pacer.mu.Unlock()
+	return p.pacer.current.isStreamed
+}
+
+// noteReady records that the gradients for a version were not complete before now.
+func (p *peer) noteReady(version uint64) {
+	p.pacer.record(version, func(s *pacedStep) { s.readyAt = time.Now() })
+}

@@ -1,0 +1,124 @@
+package paramserver
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/codec"
+	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/training/server"
+	"github.com/weir-ml/weir/training/shard"
+)
+
+// push reads the gradient of a contribution and adds it. control is the encoded optim.Control, or nil.
+func (r *reader) push(p *partition, control []byte) error {
+	h := &r.frame.Header
+	if r.host.spec.Trees != nil {
+		return r.pushIntegers(p)
+	}
+	tables := r.host.spec.Tables
+	r.decoder.codec = r.host.spec.Codec
+	dense := r.decoder.codec.Bytes(p.length)
+	if got := int(h.PayloadBytes); got < dense || len(tables) == 0 && got != dense {
+		return fmt.Errorf("received a gradient of %d bytes for partition %d, which has %d parameters", h.PayloadBytes, h.Partition, p.length)
+	}
+	if r.helper.hasPending(p) {
+		r.helper.wait() // The push may reuse the keys of a pull that the helper is still handling.
+	}
+	var start time.Time
+	if r.numPushes++; r.numPushes%pushSampleInterval == 0 {
+		start = time.Now()
+	}
+	gradient, retained := r.decoder.view(r.frames, r.decoder.codec, p.length)
+	borrowed := gradient != nil
+	p.mu.Lock()
+	payload := p.core.PushBuffer(!borrowed)
+	p.mu.Unlock()
+	r.host.cfg.Faults.At(fault.PushPlaced, h.Version)
+	var err error
+	if control != nil {
+		payload.Control, err = optim.DecodeControl(control, p.length)
+	}
+	switch payload.Borrowed = borrowed; {
+	case err != nil:
+	case borrowed:
+		payload.Dense = gradient
+	case r.decoder.codec == codec.None:
+		r.frame.Payload = payload
+		err = r.readGradient(p)
+	default:
+		err = r.decoder.read(r.frames, r.decoder.codec, payload.Dense)
+	}
+	if err == nil && len(tables) > 0 {
+		err = r.readRows(int(h.PayloadBytes)-dense, tables, &payload)
+	}
+	if err != nil {
+		return err // The connection closes, and the buffers are garbage collected.
+	}
+	if retained {
+		payload.Release = r.mapping.ref()
+	}
+	r.frame.Payload = payload
+	r.host.cfg.Faults.At(fault.PushReceived, h.Version)
+	r.host.metrics.pushBytes.Add(float64(h.PayloadBytes))
+	if start.IsZero() && gradientBytes(&payload) >= minHelperBytes && r.helper.isFree() {
+		r.helper.submit(p, &r.frame, r.conn)
+		return nil
+	}
+	err = r.host.handle(p, &r.frame, &r.wakeups)
+	if !start.IsZero() {
+		r.host.metrics.pushSeconds.Observe(time.Since(start).Seconds())
+	}
+	return err
+}
+
+const (
+	// chunkValues is how much of a gradient is read at once.
+	chunkValues = 4 << 10
+	// slowRate is the rate of a connection, in bytes per second, below which previews save more time than they cost.
+	slowRate = 64 << 20
+)
+
+// readGradient reads the dense gradient of the current push. If it arrives slowly, the partition may work on its
+// beginning meanwhile (C10).
+func (r *reader) readGradient(p *partition) error {
+	gradient, start := r.frame.Payload.Dense, time.Now()
+	for first, end := 0, 0; first < len(gradient); first = end {
+		end = min(first+chunkValues, len(gradient))
+		if err := r.frames.Part(wire.Bytes(gradient[first:end])); err != nil {
+			return err
+		}
+		isSlow := time.Since(start).Seconds()*slowRate >= float64(4*end) || r.host.cfg.Faults.Planned()
+		if end == len(gradient) || !isSlow {
+			continue
+		}
+		hasSent := false
+		if err := r.host.withPartition(p, &r.wakeups, func(core *server.Partition, out *server.Out) error {
+			core.Arriving(&r.frame, end, out)
+			hasSent = len(out.Responses) > 0
+			return nil
+		}); err != nil {
+			return err
+		}
+		if r.wakeups.wake(); hasSent {
+			r.host.cfg.Faults.At(fault.PreviewSent, r.frame.Header.Version+1)
+		}
+	}
+	return nil
+}
+
+// readRows reads the row gradients of a push.
+func (r *reader) readRows(payloadBytes int, tables []shard.Table, dst *server.Payload) error {
+	r.rows.decoder, r.rows.tables, r.rows.pulled = &r.decoder, tables, nil
+	if r.frame.Header.Flags&training.FlagReuseKeys != 0 {
+		last := r.lastPull[r.frame.Header.Partition]
+		if last == nil {
+			return fmt.Errorf("%w: received row gradients without a preceding pull", wire.ErrCorrupt)
+		}
+		r.rows.pulled, dst.Pulled = last.Names, &last.Lookup
+	}
+	return r.rows.read(r.frames, &r.frame.Header, payloadBytes, dst.Rows)
+}

@@ -1,0 +1,129 @@
+package server
+
+import (
+	"slices"
+
+	"github.com/weir-ml/weir/internal/invariant"
+	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/shard"
+)
+
+// preview is the part of the next version that a primary has sent while the last pushes were still arriving (C10). It is
+// void unless exactly those pushes complete the step, under the same followers.
+type preview struct {
+	version  uint64
+	arriving []arrivingPush
+	viewers  []pushID  // pushes whose senders accept previews
+	streamed []pushID  // pushes that were still arriving at the first preview
+	summed   int       // values whose sums the followers have
+	shown    int       // values that the viewers have
+	unshown  []float32 // the values between the two
+}
+
+// minShownUnits makes a preview for workers about 100 KB. Smaller ones gain little, and slow down the pushes on a long link.
+const minShownUnits = 6
+
+// pushID identifies the frames that one connection sends for one pull.
+type pushID struct {
+	from    training.Peer
+	request uint64
+}
+
+type arrivingPush struct {
+	pushID
+	shard.Contribution
+	arrived int
+}
+
+func idOf(f *Frame) pushID { return pushID{f.From, f.Header.Request} }
+
+// void forgets what was sent. The responses and the update will be whole.
+func (v *preview) void() {
+	clear(v.arriving)
+	*v = preview{arriving: v.arriving[:0], viewers: v.viewers[:0], streamed: v.streamed[:0]}
+}
+
+// enter registers a push, and returns its index in arriving. It returns -1 for a new one.
+func (v *preview) enter(f *Frame) int {
+	id, name := idOf(f), nameOf(f)
+	i := slices.IndexFunc(v.arriving, func(a arrivingPush) bool { return a.pushID == id && a.Name == name })
+	if v.version != f.Header.Version+1 || i < 0 && v.summed > 0 { // All replicas were accounted for, so this push may replace one.
+		v.void()
+		v.version, i = f.Header.Version+1, -1
+	}
+	if f.Header.Flags&training.FlagPreviews != 0 && !slices.Contains(v.viewers, id) {
+		v.viewers = append(v.viewers, id)
+	}
+	return i
+}
+
+// arrive records that a push is complete.
+func (v *preview) arrive(f *Frame) {
+	if i := v.enter(f); i >= 0 {
+		v.arriving = slices.Delete(v.arriving, i, i+1)
+	}
+}
+
+// abort forgets the incomplete pushes of a connection.
+func (v *preview) abort(from training.Peer) {
+	if slices.ContainsFunc(v.arriving, func(a arrivingPush) bool { return a.from == from }) {
+		v.void()
+	}
+}
+
+// sentTo returns how many values of a version a pull has received in previews.
+func (v *preview) sentTo(r *request, version uint64) int {
+	if v.version == version && slices.Contains(v.viewers, pushID{r.from, r.header.Request}) {
+		return v.shown
+	}
+	return 0
+}
+
+// Arriving reports that the first values of a push's dense gradient are in its payload, while the rest is still being
+// read. Calling it is optional, and pays if that takes long. Handle or Disconnect must follow.
+func (p *Partition) Arriving(f *Frame, values int, out *Out) {
+	h, v := &f.Header, &p.preview
+	if p.state == nil || p.async() || !p.acceptsFence(h.Fence) || h.Version != p.state.Version() {
+		return
+	}
+	i := v.enter(f)
+	if i < 0 {
+		i = len(v.arriving)
+		v.arriving = append(v.arriving, arrivingPush{pushID: idOf(f), Contribution: contributionOf(f)})
+	}
+	v.arriving[i].arrived = values
+	parts := make([]shard.Contribution, len(v.arriving))
+	for i := range v.arriving {
+		parts[i], values = v.arriving[i].Contribution, min(values, v.arriving[i].arrived)
+	}
+	next := p.state.Preview(parts, v.summed, values, func(first int, sum []float32) { p.broadcastSum(v.version, first, sum, out) })
+	for i := 0; i < len(v.arriving) && v.summed == 0 && len(next) > 0; i++ {
+		v.streamed = append(v.streamed, v.arriving[i].pushID)
+	}
+	v.summed += len(next)
+	if v.unshown = append(v.unshown, next...); len(v.unshown) >= minShownUnits*p.cfg.Shard.PreviewUnit() {
+		p.show(v.unshown, out)
+	}
+}
+
+// showRest sends the viewers the rest of the version that was just produced, if it must wait for the followers.
+func (p *Partition) showRest(out *Out) {
+	if v := &p.preview; v.summed > 0 && v.version == p.state.Version() && !p.isReplicated(v.version) {
+		values := p.state.Newest()
+		defer p.state.Release(values)
+		p.show(slices.Clone(values.Data[v.shown:]), out)
+	}
+}
+
+// show sends the viewers their next values, and takes ownership of them.
+func (p *Partition) show(values []float32, out *Out) {
+	invariant.Check(p.Leads(), "C10")
+	v := &p.preview
+	h := wire.Header{Type: training.FramePreview, Version: v.version, Partition: p.index(), Lo: uint32(v.shown), Hi: uint32(v.shown + len(values))}
+	for _, viewer := range v.viewers {
+		h.Request = viewer.request
+		out.Responses = append(out.Responses, Response{To: viewer.from, Header: h, Bytes: wire.Bytes(values)})
+	}
+	v.shown, v.unshown = int(h.Hi), nil
+}

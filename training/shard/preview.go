@@ -1,0 +1,69 @@
+package shard
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/model/sparse"
+)
+
+// maxPreviews bounds the previews of one version.
+const maxPreviews = 256
+
+// PreviewUnit returns the number of values that the size of a preview is a multiple of.
+func (c *Config) PreviewUnit() int { return cmp.Or(c.SmallPreviews, blockValues) }
+
+// Preview computes a range of the next version ahead of Apply, and changes nothing (C10). arriving are the contributions
+// that the step in progress lacks; of each gradient, only the first arrived values are valid. The range starts at first,
+// which is 0 or the end of the last preview. It is empty if too little is known. onBlock is as Update.OnBlock.
+func (p *Partition) Preview(arriving []Contribution, first, arrived int, onBlock func(first int, sum []float32)) []float32 {
+	unit := p.cfg.PreviewUnit()
+	end := min(arrived, p.Len()-p.cfg.Averages) / unit * unit
+	if end-first < max(p.Len()/maxPreviews, 1) || p.reduced || p.cfg.Guard.Active() {
+		return nil
+	}
+	parts, ok := p.complete(arriving)
+	if !ok {
+		return nil
+	}
+	total := totalOf(Subtree{0, p.cfg.Replicas}, parts, nil)
+	if total.Control != nil && len(total.Control.Writes) > 0 {
+		end = min(end, total.Control.Writes[0].First/unit*unit)
+	}
+	if total.Records == 0 || end <= first {
+		return nil
+	}
+	next := slices.Clone(p.current.Data[first:end])
+	for from := first; from < end; from += unit {
+		sum := p.adder.block(0, unit)
+		p.adder.add(parts, sum, from)
+		onBlock(from, sum)
+		kernel.Scale(1/float32(total.Records), sum)
+		p.tensors.Update(p.cfg.Optimizer, total.Control, 0, p.current.Version+1, p.cfg.First+from, next[from-first:][:unit], p.copyState(from, unit), sum)
+	}
+	return next
+}
+
+// complete returns the accepted and the arriving contributions in ascending order, if they have each replica once.
+func (p *Partition) complete(arriving []Contribution) (parts []Contribution, ok bool) {
+	parts = slices.Concat(p.contributions, arriving)
+	slices.SortFunc(parts, func(a, b Contribution) int { return a.Lo - b.Lo })
+	next := 0
+	for i := range parts {
+		if parts[i].Lo != next || !parts[i].IsNode(p.cfg.Replicas) {
+			return nil, false
+		}
+		next = parts[i].Hi
+	}
+	return parts, next == p.cfg.Replicas
+}
+
+// copyState returns a copy of the optimizer state for some values of one block, valid until the next call.
+func (p *Partition) copyState(first, n int) [][]float32 {
+	p.stateCopy = sparse.Resize(p.stateCopy, len(p.state))
+	for i, slot := range p.state {
+		p.stateCopy[i] = append(p.stateCopy[i][:0], slot[first/blockValues][first%blockValues:][:n]...)
+	}
+	return p.stateCopy
+}
