@@ -53,6 +53,9 @@ type ClientConfig struct {
 	Dimensions []int
 	// Codec compresses the gradients. With a lossy codec, each contribution must cover a single replica (C5).
 	Codec codec.Codec
+	// Precision rounds what crosses the network, except the NumAverages values at the end of the flat vector (C11).
+	Precision   codec.Precision
+	NumAverages int
 	// Seed is the run's seed, for the codec's stochastic rounding.
 	Seed uint64
 	// Async selects ssp or async mode, in which a pull may return a version up to Staleness older than requested.
@@ -208,6 +211,7 @@ func (cfg *ClientConfig) partitionView(index, partitions int) partitionView {
 	}
 	return partitionView{
 		partition: uint32(index), partitions: partitions, first: first, end: end, rows: make([][2]int, len(cfg.Dimensions)),
+		format:      cfg.Precision.Of(min(end, cfg.NumParameters-cfg.NumAverages) - first),
 		pulledKeys:  make([][]uint64, len(cfg.Dimensions)),
 		pullsValues: owner >= cfg.First && owner <= cfg.Last, offset: first - start(cfg.First), shardOffset: first - start(owner),
 	}

@@ -205,7 +205,7 @@ func (c *conn) release() {
 
 // isLarge reports whether part of the payload is too large to buffer, so that writing it may block.
 func (r *response) isLarge() bool {
-	large := len(r.Bytes) > transport.CopyBytes || 4*len(r.Dense()) > transport.CopyBytes
+	large := len(r.Bytes) > transport.CopyBytes || len(r.Dense) > transport.CopyBytes
 	for _, rows := range r.Lookup.Sent() {
 		large = large || 4*len(rows) > transport.CopyBytes
 	}
@@ -214,8 +214,8 @@ func (r *response) isLarge() bool {
 
 // parts appends the slices of the response's payload to dst.
 func (r *response) parts(dst [][]byte) [][]byte {
-	if r.Values != nil {
-		dst = append(dst, wire.Bytes(r.Dense()))
+	if r.Dense != nil {
+		dst = append(dst, r.Dense)
 	}
 	for _, rows := range r.Lookup.Sent() {
 		dst = append(dst, wire.Bytes(rows))

@@ -4,8 +4,10 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
 )
 
@@ -27,13 +29,49 @@ func (e *encoder) append(parts [][]byte, c codec.Codec, values []float32, first 
 	if c == codec.None {
 		return append(parts, wire.Bytes(values))
 	}
+	encoded := e.take()
+	encoded.Encode(c, values, e.key, uint64(first))
+	return appendParts(parts, encoded)
+}
+
+func (e *encoder) take() *codec.Encoded {
 	if e.numUsed == len(e.memory) {
 		e.memory = append(e.memory, new(codec.Encoded))
 	}
-	encoded := e.memory[e.numUsed]
 	e.numUsed++
-	encoded.Encode(c, values, e.key, uint64(first))
-	return appendParts(parts, encoded)
+	return e.memory[e.numUsed-1]
+}
+
+// round returns the dense part of a push over the network, and marks its header if that is not the gradient itself.
+func (e *encoder) round(h *wire.Header, format codec.Format, gradient []float32) []byte {
+	if !format.Rounds() {
+		return wire.Bytes(gradient)
+	}
+	h.Flags |= training.FlagRounded
+	buffer := e.take()
+	buffer.Steps = sparse.Resize(buffer.Steps, format.Bytes(0, len(gradient)))
+	for first := 0; first < len(gradient); first += chunkValues { // Go cannot preempt a kernel.
+		end := min(first+chunkValues, len(gradient))
+		format.Encode(buffer.Steps[format.Bytes(0, first):format.Bytes(0, end)], gradient[first:end], first)
+	}
+	return buffer.Steps
+}
+
+// chunkValues is how many values are read or converted at once.
+const chunkValues = 4 << 10
+
+// readRounded reads the values [first, end) of a partition, and passes them to use in chunks.
+func readRounded(r *transport.Reader, format codec.Format, first, end int, use func(from, to int, encoded []byte) error) (err error) {
+	buffer := encodedPool.Get().(*codec.Encoded)
+	defer encodedPool.Put(buffer)
+	for from := first; from < end && err == nil; from += chunkValues {
+		to := min(from+chunkValues, end)
+		buffer.Steps = sparse.Resize(buffer.Steps, format.Bytes(from, to))
+		if err = r.Part(buffer.Steps); err == nil {
+			err = use(from, to, buffer.Steps)
+		}
+	}
+	return err
 }
 
 // appendParts appends the buffers of e in wire order.

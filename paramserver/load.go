@@ -79,7 +79,7 @@ func (s *host) loadShards(g *gang) ([]*shard.Partition, error) {
 
 func (s *host) newPartition(g *gang, index uint32, state *shard.Partition) *partition {
 	cfg := s.spec.Shard(g.Assignment, int(index))
-	p := &partition{index: index, length: cfg.End - cfg.First, hasTables: len(cfg.Tables) > 0}
+	p := &partition{index: index, length: cfg.End - cfg.First, format: cfg.Format(), hasTables: len(cfg.Tables) > 0}
 	p.core = server.New(server.Config{
 		Task: s.cfg.TaskID, Lineage: g.GetLineage(), Shard: cfg, Staleness: s.spec.Staleness, PointEvery: s.spec.PointEvery, Now: time.Now,
 		KeepsNorms: s.spec.Config.RecordsEveryStep(), Workers: func() []uint32 { return p.gang.workers() },
@@ -153,7 +153,7 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 	case from.start != nil:
 		state = shard.Initial(cfg, raw.Clone(from.start.Slots[0][first:end]))
 		state.Missed = maps.Clone(from.start.Missed)
-		for slot := 1; slot < len(from.start.Slots); slot++ {
+		for slot := 1; slot < min(len(from.start.Slots), 1+cfg.Optimizer.Slots()); slot++ { // Residuals are not inherited.
 			raw.Copy(state.Slots[slot], from.start.Slots[slot][first:end])
 		}
 		for _, table := range cfg.Tables {

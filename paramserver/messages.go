@@ -41,7 +41,7 @@ func (p *peer) writeRequest(x *exchange, r *worker.Request, s *partitionView) {
 		if !s.pullsValues {
 			h.Flags |= training.FlagEmpty
 		} else if !r.Whole {
-			h.Flags |= p.shortcuts(&h, s.end-s.first)
+			h.Flags |= p.shortcuts(h.Type, s, len(x.contributions) > 0)
 		}
 	case training.FrameRead:
 		first := max(x.offset, s.first) - s.first
@@ -68,7 +68,10 @@ func (p *peer) writePush(x *exchange, r *worker.Request, s *partitionView) {
 		p.writeControl(r.Header, c.Control, s.first, s.end)
 	}
 	if x.request == training.FramePull && s.pullsValues {
-		h.Flags |= p.shortcuts(&h, s.end-s.first)
+		h.Flags |= p.shortcuts(h.Type, s, true)
+	}
+	if p.isRemote() && s.format.Rounds() {
+		parts[0] = p.payload.encoder.round(&h, s.format, wire.Floats(parts[0]))
 	}
 	if reuseKeys {
 		h.Flags |= training.FlagReuseKeys
@@ -191,7 +194,8 @@ func (p *peer) readValues(x *exchange, s *partitionView, h *wire.Header) error {
 	if !p.acceptsVersion(x, h.Version) {
 		return fmt.Errorf("%w: parameter response mismatch: got step %d, expected step %d", wire.ErrCorrupt, h.Version, x.version)
 	}
-	dst := s.parametersOf(x)
+	previous := s.parametersOf(x)
+	dst := previous
 	if h.Lo == 0 || h.Flags&training.FlagHasBackup != 0 { // Otherwise the values continue where the previews went.
 		s.isStaging = p.client.isComputing()
 	}
@@ -199,9 +203,9 @@ func (p *peer) readValues(x *exchange, s *partitionView, h *wire.Header) error {
 		dst = p.client.early.staging[s.first:s.end]
 	}
 	if h.Type == training.FramePreview {
-		return p.readDense(h, dst, 0)
+		return p.readDense(h, s.format, dst, previous, 0)
 	}
-	err := p.readDense(h, dst, p.pullSize(s)-4*len(dst))
+	err := p.readDense(h, s.format, dst, previous, p.pullSize(s)-4*len(dst))
 	if errors.Is(err, errUnresolved) {
 		return cmp.Or(p.r.Discard(), err)
 	}

@@ -27,6 +27,7 @@ import (
 type partition struct {
 	index     uint32
 	length    int // number of dense values
+	format    codec.Format
 	hasTables bool
 
 	mu      sync.Mutex // guards the fields below

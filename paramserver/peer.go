@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/backoff"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/worker"
 )
 
@@ -86,8 +87,9 @@ type peer struct {
 type partitionView struct {
 	peer        *peer // its primary
 	partition   uint32
-	partitions  int        // P
-	first, end  int        // its range of the flat vector
+	partitions  int // P
+	first, end  int // its range of the flat vector
+	format      codec.Format
 	pullsValues bool       // whether this worker pulls its values
 	offset      int        // offset of the values in the worker's parameters
 	shardOffset int        // offset of the values in the shard's parameters

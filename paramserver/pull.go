@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/shard"
 )
 
@@ -15,16 +16,22 @@ import (
 
 var errUnresolved = errors.New("the new parameters must be pulled from their primary")
 
-// shortcuts returns the flags that a request gains, for a partition with this many values.
-func (p *peer) shortcuts(h *wire.Header, length int) uint16 {
-	switch {
-	case !p.isRemote():
-	case h.Type == training.FramePull && p.backups.has(h.Partition, length):
-		return training.FlagHasBackup
-	case h.Type == training.FramePush && !p.backups.has(h.Partition, length):
-		return training.FlagPreviews
+// shortcuts returns the flags that a push or pull gains. hasPrevious reports whether the destination of the pull has the
+// version before.
+func (p *peer) shortcuts(t wire.Type, s *partitionView, hasPrevious bool) (flags uint16) {
+	if !p.isRemote() || t != training.FramePush && t != training.FramePull {
+		return 0
 	}
-	return 0
+	if hasPrevious && s.format.Rounds() {
+		flags = training.FlagHasPrevious
+	}
+	switch hasBackup := p.backups.has(s.partition, s.end-s.first); {
+	case t == training.FramePull && hasBackup:
+		flags |= training.FlagHasBackup
+	case t == training.FramePush && !hasBackup:
+		flags |= training.FlagPreviews
+	}
+	return flags
 }
 
 // hasDense reports whether a frame belongs to the response to a pull.
@@ -32,22 +39,34 @@ func hasDense(h *wire.Header) bool {
 	return h.Type == training.FrameValues || h.Type == training.FramePreview || h.Type == training.FramePublished
 }
 
-// readDense reads the dense values of such a frame into dst, which is for the whole partition. otherBytes of the payload
-// follow them. Once dst is complete, h has the type training.FrameValues. After errUnresolved the connection is still
-// usable.
-func (p *peer) readDense(h *wire.Header, dst []float32, otherBytes int) error {
+// readDense reads the dense values of such a frame into dst, which is for the whole partition and may be previous.
+// otherBytes of the payload follow them. Once dst is complete, h has the type training.FrameValues. After errUnresolved the
+// connection is still usable.
+func (p *peer) readDense(h *wire.Header, format codec.Format, dst, previous []float32, otherBytes int) error {
 	first, end := int(h.Lo), int(h.Hi)
 	if h.Type == training.FrameValues {
 		first, end = 0, len(dst)
 	}
-	if first > end || end > len(dst) || int(h.PayloadBytes) != 4*(end-first)+otherBytes {
+	if h.Flags&training.FlagRounded == 0 {
+		format = codec.Format{}
+	}
+	if first > end || end > len(dst) || int(h.PayloadBytes) != format.Bytes(first, end)+otherBytes {
 		return fmt.Errorf("%w: received %d bytes for the values [%d, %d) of partition %d, which has %d",
 			wire.ErrCorrupt, h.PayloadBytes, first, end, h.Partition, len(dst))
 	}
 	defer p.pacer.record(h.Version, func(s *pacedStep) {
 		s.endedAt, s.isStreamed = time.Now(), s.isStreamed || h.Flags&training.FlagPreviews != 0
 	})
-	if err := p.r.Part(wire.Bytes(dst[first:end])); err != nil || h.Type != training.FramePublished {
+	var err error
+	if format.Rounds() {
+		err = readRounded(p.r, format, first, end, func(from, to int, change []byte) error {
+			format.Advance(dst[from:to], previous[from:to], change, from)
+			return nil
+		})
+	} else {
+		err = p.r.Part(wire.Bytes(dst[first:end]))
+	}
+	if err != nil || h.Type != training.FramePublished {
 		return err
 	}
 	if h.Flags&training.FlagHasBackup != 0 {

@@ -21,7 +21,10 @@ func (r *reader) push(p *partition, control []byte) error {
 	}
 	tables := r.host.spec.Tables
 	r.decoder.codec = r.host.spec.Codec
-	dense := r.decoder.codec.Bytes(p.length)
+	dense, isRounded := r.decoder.codec.Bytes(p.length), h.Flags&training.FlagRounded != 0
+	if isRounded {
+		dense = p.format.Bytes(0, p.length)
+	}
 	if got := int(h.PayloadBytes); got < dense || len(tables) == 0 && got != dense {
 		return fmt.Errorf("received a gradient of %d bytes for partition %d, which has %d parameters", h.PayloadBytes, h.Partition, p.length)
 	}
@@ -32,7 +35,11 @@ func (r *reader) push(p *partition, control []byte) error {
 	if r.numPushes++; r.numPushes%pushSampleInterval == 0 {
 		start = time.Now()
 	}
-	gradient, retained := r.decoder.view(r.frames, r.decoder.codec, p.length)
+	var gradient []float32
+	retained := false
+	if !isRounded {
+		gradient, retained = r.decoder.view(r.frames, r.decoder.codec, p.length)
+	}
 	borrowed := gradient != nil
 	p.mu.Lock()
 	payload := p.core.PushBuffer(!borrowed)
@@ -75,39 +82,46 @@ func (r *reader) push(p *partition, control []byte) error {
 	return err
 }
 
-const (
-	// chunkValues is how much of a gradient is read at once.
-	chunkValues = 4 << 10
-	// slowRate is the rate of a connection, in bytes per second, below which previews save more time than they cost.
-	slowRate = 64 << 20
-)
+// slowRate is the rate of a connection, in values per second, below which previews save more time than they cost.
+const slowRate = 16 << 20
 
 // readGradient reads the dense gradient of the current push. If it arrives slowly, the partition may work on its
 // beginning meanwhile (C10).
-func (r *reader) readGradient(p *partition) error {
+func (r *reader) readGradient(p *partition) (err error) {
 	gradient, start := r.frame.Payload.Dense, time.Now()
-	for first, end := 0, 0; first < len(gradient); first = end {
-		end = min(first+chunkValues, len(gradient))
-		if err := r.frames.Part(wire.Bytes(gradient[first:end])); err != nil {
-			return err
+	arrived := func(values int) error {
+		if isSlow := time.Since(start).Seconds()*slowRate >= float64(values); values < len(gradient) && (isSlow || r.host.cfg.Faults.Planned()) {
+			return r.preview(p, values)
 		}
-		isSlow := time.Since(start).Seconds()*slowRate >= float64(4*end) || r.host.cfg.Faults.Planned()
-		if end == len(gradient) || !isSlow {
-			continue
-		}
-		hasSent := false
-		if err := r.host.withPartition(p, &r.wakeups, func(core *server.Partition, out *server.Out) error {
-			core.Arriving(&r.frame, end, out)
-			hasSent = len(out.Responses) > 0
-			return nil
-		}); err != nil {
-			return err
-		}
-		if r.wakeups.wake(); hasSent {
-			r.host.cfg.Faults.At(fault.PreviewSent, r.frame.Header.Version+1)
+		return nil
+	}
+	if r.frame.Header.Flags&training.FlagRounded != 0 {
+		return readRounded(r.frames, p.format, 0, len(gradient), func(from, to int, encoded []byte) error {
+			p.format.Decode(gradient[from:to], encoded, from)
+			return arrived(to)
+		})
+	}
+	for from := 0; from < len(gradient) && err == nil; from += chunkValues {
+		to := min(from+chunkValues, len(gradient))
+		if err = r.frames.Part(wire.Bytes(gradient[from:to])); err == nil {
+			err = arrived(to)
 		}
 	}
-	return nil
+	return err
+}
+
+// preview passes the values of the current push that have arrived to the partition, and sends what that yields.
+func (r *reader) preview(p *partition, values int) error {
+	hasSent := false
+	err := r.host.withPartition(p, &r.wakeups, func(core *server.Partition, out *server.Out) error {
+		core.Arriving(&r.frame, values, out)
+		hasSent = len(out.Responses) > 0
+		return nil
+	})
+	if r.wakeups.wake(); hasSent {
+		r.host.cfg.Faults.At(fault.PreviewSent, r.frame.Header.Version+1)
+	}
+	return err
 }
 
 // readRows reads the row gradients of a push.

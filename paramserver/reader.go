@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/internal/transport/wire"
@@ -44,6 +45,7 @@ type reader struct {
 	lastPull map[uint32]*lookup // rows pulled last, by partition
 	rows     rowDecoder         // decoder for the rows of a push
 	control  []byte             // control of the next push, or nil
+	rounded  []byte             // payload of the last rounded training.FrameSum
 	decoder  decoder
 	helper   helper
 }
@@ -334,8 +336,12 @@ const maxStreamBytes = 64 << 20
 // follow handles a replication frame from a partition's primary.
 func (r *reader) follow(p *partition) (err error) {
 	h, payload := &r.frame.Header, &r.frame.Payload
-	switch h.Type {
-	case training.FrameSum, training.FrameSlot, training.FrameRowSums:
+	switch {
+	case h.Type == training.FrameSum && h.Flags&training.FlagRounded != 0 && h.PayloadBytes <= maxStreamBytes:
+		r.rounded = sparse.Resize(r.rounded, int(h.PayloadBytes))
+		payload.Bytes = r.rounded
+		err = r.frames.Payload(payload.Bytes)
+	case h.Type == training.FrameSum, h.Type == training.FrameSlot, h.Type == training.FrameRowSums:
 		if h.PayloadBytes%4 != 0 {
 			return fmt.Errorf("%w: invalid parameter data size: %d bytes for partition %d", wire.ErrCorrupt, h.PayloadBytes, h.Partition)
 		}
@@ -348,9 +354,6 @@ func (r *reader) follow(p *partition) (err error) {
 		} else if err == nil {
 			err = r.frames.Payload(wire.Bytes(payload.Dense))
 		}
-		if h.Type == training.FrameSum {
-			r.host.cfg.Faults.At(fault.UpdateHalfReceived, h.Version)
-		}
 	default:
 		if h.PayloadBytes > maxStreamBytes && h.Type != training.FrameUpdateControl { // A control may replace every value.
 			return fmt.Errorf("%w: invalid part size: %d bytes", wire.ErrCorrupt, h.PayloadBytes)
@@ -362,6 +365,8 @@ func (r *reader) follow(p *partition) (err error) {
 		return err
 	}
 	switch h.Type {
+	case training.FrameSum:
+		r.host.cfg.Faults.At(fault.UpdateHalfReceived, h.Version)
 	case training.FrameUpdate:
 		r.host.cfg.Faults.At(fault.UpdateReceived, h.Version)
 	case training.FrameSnapshotEnd:

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/worker"
@@ -89,7 +90,11 @@ func (h *relayHost) routeTo(task string) (*route, error) {
 	if member == nil {
 		return nil, fmt.Errorf("the relay knows no server %s", task)
 	}
-	r := &route{host: h, lineage: g.GetLineage(), core: relay.NewRoute(g), readers: make(map[training.Peer]*reader)}
+	formats := make([]codec.Format, len(c.parts))
+	for i := range formats {
+		formats[i] = c.parts[i].format
+	}
+	r := &route{host: h, lineage: g.GetLineage(), core: relay.NewRoute(g, formats), readers: make(map[training.Peer]*reader)}
 	r.ctx, r.cancel = context.WithCancel(c.ctx)
 	r.upstream = &peer{
 		ctx: r.ctx, cfg: c.cfg, assignment: g.Assignment, secret: c.secret, server: member, backups: &c.backups, released: make(chan struct{}, 1),
@@ -245,10 +250,17 @@ func (r *route) send() error {
 	defer p.writeMu.Unlock()
 	r.mu.Lock()
 	p.sending = r.core.Take(p.sending[:0], r)
+	for i := range p.sending {
+		h := &p.sending[i].Header
+		previous := h.Version
+		if h.Type == training.FramePull {
+			previous--
+		}
+		h.Flags |= p.shortcuts(h.Type, &r.host.client.parts[h.Partition], r.core.Holds(h.Partition, previous))
+	}
 	r.mu.Unlock()
 	for i := range p.sending {
 		request := &p.sending[i]
-		request.Header.Flags |= p.shortcuts(&request.Header, r.host.client.lengthOf(request.Header.Partition))
 		if request.Contribution < 0 {
 			p.w.Frame(&request.Header)
 		} else if err := r.push(request); err != nil {
@@ -270,7 +282,9 @@ func (r *route) push(request *worker.Request) error {
 	}
 	p.cfg.Faults.At(fault.RelayAdded, h.Version)
 	p.writeControl(h, sum.Control, 0, len(sum.Gradient))
-	p.w.Frame(&h, wire.Bytes(sum.Gradient))
+	p.payload.encoder.reset()
+	payload := p.payload.encoder.round(&h, r.host.client.parts[h.Partition].format, sum.Gradient)
+	p.w.Frame(&h, payload)
 	p.pace(h.Version+1, int(h.PayloadBytes))
 	err := p.flush()
 	r.mu.Lock()
@@ -298,7 +312,7 @@ func (r *route) receive(wakeups *wakeList) (err error) {
 		r.mu.Lock()
 		values := r.core.Buffer(h.Partition, length)
 		r.mu.Unlock()
-		err = p.readDense(h, values, 0)
+		err = p.readDense(h, r.host.client.parts[h.Partition].format, values, values, 0)
 	} else {
 		err = fmt.Errorf("%w: values for the unknown partition %d", wire.ErrCorrupt, h.Partition)
 	}

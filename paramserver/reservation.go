@@ -57,5 +57,8 @@ func memoryNeeds(job *trainspec.Spec) (least, enough uint64) {
 	}
 	gradients := max(min(senders, server.MaxGradients(c.Replicas))-2, 0)
 	least = runtimeBytes + uint64(3+job.Optimizer.Slots())*share(1) // two versions and a gradient
-	return least, overhead + perValue*share(copies) + uint64(gradients)*share(1) + perConnection*uint64(max(c.Workers-8, 0))
+	if job.Precision != codec.Bits32 {                              // The residuals, their copy for a checkpoint, and the changes of two versions.
+		least, enough = least+share(1), 3*share(copies)
+	}
+	return least, enough + overhead + perValue*share(copies) + uint64(gradients)*share(1) + perConnection*uint64(max(c.Workers-8, 0))
 }

@@ -135,4 +135,9 @@ const (
 	// FlagPreviews marks a push whose sender accepts a FramePreview for the pull that follows. It also marks the
 	// response to a pull if the primary has worked on the version while that sender's push was arriving.
 	FlagPreviews = 4096
+	// FlagHasPrevious marks a push or pull whose sender has the version before the requested one (P10).
+	FlagHasPrevious = 8192
+	// FlagRounded marks a frame whose dense values are in the job's codec.Format. In a FramePreview or FramePublished they
+	// are a change to the previous version.
+	FlagRounded = 16384
 )

@@ -12,9 +12,11 @@ import (
 	"github.com/weir-ml/weir/internal/data/stream"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/random"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
+	"github.com/weir-ml/weir/internal/training/trainspec"
 	"github.com/weir-ml/weir/internal/transport/shm"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
@@ -51,13 +53,14 @@ type objective struct {
 	feed *streamFeed
 	span *stream.Span
 	// release frees the table.
-	release func()
-	plan    dataloader.Plan
-	groups  *dataloader.Groups // nil unless the model ranks within groups
-	catalog *model.Catalog     // nil unless the model has one, as is sampler
-	sampler *retrieval.Sampler
-	codec   codec.Codec
-	local   *localSGD // nil unless the mode is local
+	release   func()
+	plan      dataloader.Plan
+	groups    *dataloader.Groups // nil unless the model ranks within groups
+	catalog   *model.Catalog     // nil unless the model has one, as is sampler
+	sampler   *retrieval.Sampler
+	codec     codec.Codec
+	precision codec.Precision
+	local     *localSGD // nil unless the mode is local
 	// external is nil for a model of built-in layers.
 	external gradientSource
 	// microBatch is program.Batch.MicroBatch. If countsTokens is set, a replica's count is its tokens instead of its records.
@@ -88,6 +91,9 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 		return o, Permanent(err)
 	}
 	if o.codec, err = codec.Parse(config.Codec); err != nil {
+		return o, Permanent(err)
+	}
+	if o.precision, err = trainspec.PrecisionOf(config); err != nil {
 		return o, Permanent(err)
 	}
 	o.consistency, o.partitions = consistencyOf(config), config.Partitions
@@ -402,7 +408,7 @@ func (s *replicaSet) computeReplica(r *replica, t uint64, parameters []float32) 
 
 // merge adds the right half of a subtree to the left half.
 func (s *replicaSet) merge(left, right *replica) *replica {
-	s.overlap.addRest(left.gradient, right.gradient)
+	s.addRest(left.gradient, right.gradient)
 	if s.prefetch != nil {
 		left.sums[0].Merge(&left.rows, &right.rows, s.prefetch.dimension)
 		left.rows = left.sums[0]
@@ -412,6 +418,24 @@ func (s *replicaSet) merge(left, right *replica) *replica {
 	left.loss += right.loss
 	left.count += right.count
 	return left
+}
+
+// addRest adds the gradient right to left, except in the partitions that were added for an early push.
+func (s *replicaSet) addRest(left, right []float32) {
+	partitions := max(s.objective.partitions, 1)
+	for p := range partitions {
+		if !s.overlap.hasAdded(p) {
+			first, end := shard.Range(len(left), partitions, p)
+			s.objective.addPartition(left, right, first, end)
+		}
+	}
+}
+
+// addPartition adds the values [first, end) of two gradients as their partition would (C11).
+func (o *objective) addPartition(left, right []float32, first, end int) {
+	format := o.precision.Of(min(end, len(left)-o.model.NumAverages()) - first)
+	left, right = left[first:end], right[first:end]
+	raw.InBlocks(len(left), func(from, to int) { format.Add(left[from:to], right[from:to], from) })
 }
 
 // loss returns the mean loss over all records of training step t. pull must read embedding rows at the same version as

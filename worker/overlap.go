@@ -4,8 +4,6 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/shard"
 )
@@ -89,7 +87,7 @@ func (o *overlap) push(partition int) {
 	first, end, isFirst := o.ranges[partition][0], o.ranges[partition][1], len(o.contributions) == 0
 	for _, subtree := range o.set.cover {
 		sum := o.set.fold(subtree, func(left, right *replica) *replica {
-			kernel.Add(left.gradient[first:end], right.gradient[first:end])
+			o.set.objective.addPartition(left.gradient, right.gradient, first, end)
 			if isFirst {
 				l, r := o.totals[left.index], o.totals[right.index]
 				o.totals[left.index] = shard.Totals{Records: l.Records + r.Records, Loss: l.Loss + r.Loss}
@@ -107,15 +105,7 @@ func (o *overlap) push(partition int) {
 	o.faults.At(fault.PushedEarly, o.step)
 }
 
-// addRest adds the gradient right to left, except in the partitions that push has added.
-func (o *overlap) addRest(left, right []float32) {
-	if o == nil || !o.active {
-		raw.InBlocks(len(left), func(first, end int) { kernel.Add(left[first:end], right[first:end]) })
-		return
-	}
-	for p, span := range o.ranges {
-		if o.unfinished[p] > 0 {
-			kernel.Add(left[span[0]:span[1]], right[span[0]:span[1]])
-		}
-	}
+// hasAdded reports whether push has added the gradients of a partition in this step.
+func (o *overlap) hasAdded(partition int) bool {
+	return o != nil && o.active && o.unfinished[partition] == 0
 }

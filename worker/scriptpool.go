@@ -23,6 +23,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/plugin"
+	"github.com/weir-ml/weir/internal/training/trainspec"
 	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -84,6 +85,9 @@ func replicate(ctx context.Context, cfg Config, step Step, session Session, o *o
 	}
 	t.objective = objective{
 		consistency: consistencyOf(&t.config), partitions: t.config.Partitions, plan: t.config.Plan(step.Spec.GetSeed()), external: s, release: func() {},
+	}
+	if t.precision, err = trainspec.PrecisionOf(&t.config); err != nil {
+		return nil, Permanent(err)
 	}
 	if fraction := step.Spec.GetFraction(); fraction > 0 {
 		t.end = t.config.VersionsOf(fraction)

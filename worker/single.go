@@ -38,8 +38,9 @@ func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.async || o.local != nil || o.codec != codec.None || trainspec.GuardOf(&config).Active() || config.StopAfter > 0 {
-		return nil, errors.New("single-process training requires 'mode: sync' and does not support 'codec', 'clip_norm', 'stop_after' or 'non_finite: skip'")
+	if o.async || o.local != nil || o.codec != codec.None || o.precision != codec.Bits32 || trainspec.GuardOf(&config).Active() || config.StopAfter > 0 {
+		return nil, errors.New("single-process training requires 'mode: sync' and does not support 'codec', 'transfer_precision', " +
+			"'clip_norm', 'stop_after' or 'non_finite: skip'")
 	}
 	optimizer, err := optim.New(config.Optimizer)
 	if err != nil {

@@ -243,6 +243,7 @@ func (t *trainer) clientConfig(a *weirv1.Assignment) paramserver.ClientConfig {
 	}
 	return paramserver.ClientConfig{
 		TaskID: t.cfg.TaskID, NumParameters: size, Dimensions: dimensions, Codec: t.codec, Seed: t.plan.Seed,
+		Precision: t.precision, NumAverages: t.model.NumAverages(),
 		Ends: ends, First: first, Last: last, Logger: t.cfg.Logger, DialLocal: transport.DialUnix,
 		Async: t.async, Staleness: t.staleness, Faults: t.cfg.Faults, Dial: t.cfg.Dial, Fallbacks: t.cfg.fallbacks, Meter: t.meter,
 		Accuse: func(taskID, reason string) { t.reportSuspect(t.orders.latest(), taskID, reason) }, Learned: t.orders.applyFromServer,

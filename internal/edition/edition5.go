@@ -26,6 +26,8 @@ const (
 	CheckpointInterval Edition = 5
 	// Forks is the settings fork, stop_after and checkpoint_history, and a job that starts from a checkpoint of another.
 	Forks Edition = 5
+	// TransferPrecision is the setting transfer_precision of train and replicate.
+	TransferPrecision Edition = 5
 	// BucketOutputs is a bucket URL in the setting to.
 	BucketOutputs Edition = 5
 )

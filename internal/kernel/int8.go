@@ -1,5 +1,10 @@
 package kernel
 
+import (
+	"math"
+	"slices"
+)
+
 // Magnitude returns the largest absolute value in x, or 0 if x is empty. The elements must be finite.
 func Magnitude(x []float32) float32 { return magnitude(x) }
 
@@ -35,5 +40,57 @@ func FromInt8(dst []float32, src []uint8, scale float32) {
 func fromInt8Portable(dst []float32, src []uint8, scale float32) {
 	for i, step := range src {
 		dst[i] = float32(int(step)-128) * scale
+	}
+}
+
+// GroupValues is the number of values that share an exponent in [ToGroups], and GroupBytes the size of such a group.
+const GroupValues, GroupBytes = 32, 33
+
+// GroupedBytes returns the size of n values after [ToGroups]. The last group may be short.
+func GroupedBytes(n int) int { return n + (n+GroupValues-1)/GroupValues }
+
+// ToGroups converts src to block floating point, like the format MXINT8. Each group is the biased exponent of its largest
+// magnitude, then one int8 per value in units of 2^-6 times that power of two, rounded to nearest even and clamped to ±127.
+// Converting the result of [FromGroups] again loses nothing. If a value is not finite, none of its group will be.
+func ToGroups(dst []byte, src []float32) {
+	checkLengths("ToGroups", len(dst), GroupedBytes(len(src)))
+	toGroups(dst, src)
+}
+
+// FromGroups converts the output of [ToGroups] to float32. The conversion is exact.
+func FromGroups(dst []float32, src []byte) {
+	checkLengths("FromGroups", GroupedBytes(len(dst)), len(src))
+	fromGroups(dst, src)
+}
+
+const (
+	// minGroupExponent keeps the unit of a group a normal number.
+	minGroupExponent = 7
+	// Adding and subtracting roundToInteger rounds a small float32 to nearest even.
+	roundToInteger = 3 << 22
+)
+
+func toGroupsPortable(dst []byte, src []float32) {
+	for group := range slices.Chunk(src, GroupValues) {
+		exponent := uint32(minGroupExponent)
+		for _, x := range group {
+			exponent = max(exponent, math.Float32bits(x)<<1>>24)
+		}
+		perUnit := math.Float32frombits((2*127 + 6 - exponent) << 23)
+		dst[0] = byte(exponent)
+		for i, x := range group {
+			dst[1+i] = byte(int8(min(max(float32(float32(x*perUnit)+roundToInteger)-roundToInteger, -127), 127)))
+		}
+		dst = dst[1+len(group):]
+	}
+}
+
+func fromGroupsPortable(dst []float32, src []byte) {
+	for group := range slices.Chunk(dst, GroupValues) {
+		unit := math.Float32frombits(uint32(src[0])<<23) * 0x1p-6
+		for i := range group {
+			group[i] = float32(int8(src[1+i])) * unit
+		}
+		src = src[1+len(group):]
 	}
 }

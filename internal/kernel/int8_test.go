@@ -1,6 +1,7 @@
 package kernel
 
 import (
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -27,6 +28,45 @@ func TestInt8ISAsAgree(t *testing.T) {
 			FromInt8(gotBack, steps, magnitude/127)
 			if Magnitude(src) != magnitude || !slices.Equal(gotSteps, steps) || firstDifference(gotBack, decoded) >= 0 {
 				t.Fatalf("%s, n=%d: results differ from the portable code", isa, n)
+			}
+		}
+	}
+}
+
+func TestGroupsRoundToNearestOnEveryISA(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	roundTrip := func(src []float32) ([]byte, []float32) {
+		encoded, decoded := make([]byte, GroupedBytes(len(src))), make([]float32, len(src))
+		ToGroups(encoded, src)
+		FromGroups(decoded, encoded)
+		return encoded, decoded
+	}
+	for n := range 2000 {
+		size := math.Ldexp(1, rng.IntN(270)-145) // from denormal to nearly the largest
+		src := fill(rng, n%100, func(rng *rand.Rand) float32 { return float32(size * float64(rng.IntN(1025)-512) / 128) })
+		useISA(t, "portable")
+		encoded, decoded := roundTrip(src)
+		for i, x := range src {
+			group := src[i/GroupValues*GroupValues : min((i/GroupValues+1)*GroupValues, len(src))]
+			unit := math.Ldexp(1, max(math.Ilogb(float64(Magnitude(group))), -120)-6)
+			if want := unit * min(max(math.RoundToEven(float64(x)/unit), -127), 127); float64(decoded[i]) != want {
+				t.Fatalf("%v became %v, want %v; its group is %v", x, decoded[i], want, group)
+			}
+		}
+		for _, isa := range append(vectorISAs(), "portable") {
+			useISA(t, isa)
+			if got, gotBack := roundTrip(src); !slices.Equal(got, encoded) || firstDifference(gotBack, decoded) >= 0 {
+				t.Fatalf("%s, n=%d: results differ from the portable code", isa, n)
+			}
+			if _, again := roundTrip(decoded); firstDifference(again, decoded) >= 0 {
+				t.Fatalf("%s: rounding %v again gives %v", isa, decoded, again)
+			}
+			if spoiled := slices.Clone(src); len(src) > 0 {
+				i := rng.IntN(len(src))
+				spoiled[i] = []float32{float32(math.NaN()), float32(math.Inf(1)), float32(math.Inf(-1))}[n%3]
+				if _, got := roundTrip(spoiled); Finite(got[i : i+1]) {
+					t.Fatalf("%s: %v became %v", isa, spoiled[i], got[i])
+				}
 			}
 		}
 	}

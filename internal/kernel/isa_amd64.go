@@ -269,3 +269,21 @@ func addToHistograms(histograms [][256][2]int64, bins []uint8, stride int, pairs
 		addToHistogramsPortable(histograms, bins, stride, pairs, rows)
 	}
 }
+
+func toGroups(dst []byte, src []float32) {
+	n := 0
+	if useAVX2() {
+		n = len(src) / GroupValues
+		toGroupsAVX2(dst[:n*GroupBytes], src[:n*GroupValues])
+	}
+	toGroupsPortable(dst[n*GroupBytes:], src[n*GroupValues:])
+}
+
+func fromGroups(dst []float32, src []byte) {
+	n := 0
+	if useAVX2() {
+		n = len(dst) / GroupValues
+		fromGroupsAVX2(dst[:n*GroupValues], src[:n*GroupBytes])
+	}
+	fromGroupsPortable(dst[n*GroupValues:], src[n*GroupBytes:])
+}

@@ -27,3 +27,6 @@ func sumRows(dst, m []float32, rows, cols int)          { sumRowsPortable(dst, m
 func addToHistograms(histograms [][256][2]int64, bins []uint8, stride int, pairs [][2]int32, rows []int32) {
 	addToHistogramsPortable(histograms, bins, stride, pairs, rows)
 }
+
+func toGroups(dst []byte, src []float32)   { toGroupsPortable(dst, src) }
+func fromGroups(dst []float32, src []byte) { fromGroupsPortable(dst, src) }

@@ -199,6 +199,16 @@ func toInt8AVX2(dst []uint8, src []float32, draws []float32, scale float32)
 //go:noescape
 func fromInt8AVX2(dst []float32, src []uint8, scale float32)
 
+// toGroupsAVX2 is the vectorized toGroupsPortable for a multiple of 32 elements.
+//
+//go:noescape
+func toGroupsAVX2(dst []byte, src []float32)
+
+// fromGroupsAVX2 is the vectorized fromGroupsPortable for a multiple of 32 elements.
+//
+//go:noescape
+func fromGroupsAVX2(dst []float32, src []byte)
+
 // packTransposedAVX2 sets dst[c][r] = src[r][c] for 1 to 8 rows and any cols. Strides are in elements.
 // It writes 8 columns of dst and rounds its row count up to a multiple of 4; the padding is unspecified.
 //

@@ -5299,6 +5299,158 @@ DATA lanes_43000000<>+24(SB)/4, $0x43000000
 DATA lanes_43000000<>+28(SB)/4, $0x43000000
 GLOBL lanes_43000000<>(SB), RODATA|NOPTR, $32
 
+// func toGroupsAVX2(dst []byte, src []float32)
+// Requires: AVX, AVX2
+TEXT ·toGroupsAVX2(SB), NOSPLIT, $0-48
+	MOVQ src_len+32(FP), AX
+	MOVQ dst_base+0(FP), CX
+	MOVQ src_base+24(FP), DX
+	XORQ BX, BX
+
+groups:
+	CMPQ    AX, $0x00000020
+	JL      done
+	VMOVUPS lanes_03800000<>+0(SB), Y4
+	VMOVUPS (DX)(BX*4), Y0
+	VANDPS  lanes_7f800000<>+0(SB), Y0, Y5
+	VPMAXSD Y5, Y4, Y4
+	VMOVUPS 32(DX)(BX*4), Y1
+	VANDPS  lanes_7f800000<>+0(SB), Y1, Y5
+	VPMAXSD Y5, Y4, Y4
+	VMOVUPS 64(DX)(BX*4), Y2
+	VANDPS  lanes_7f800000<>+0(SB), Y2, Y5
+	VPMAXSD Y5, Y4, Y4
+	VMOVUPS 96(DX)(BX*4), Y3
+	VANDPS  lanes_7f800000<>+0(SB), Y3, Y5
+	VPMAXSD Y5, Y4, Y4
+
+	// Give all lanes the largest exponent.
+	VPERM2I128 $0x01, Y4, Y4, Y5
+	VPMAXSD    Y5, Y4, Y4
+	VPSHUFD    $0x4e, Y4, Y5
+	VPMAXSD    Y5, Y4, Y4
+	VPSHUFD    $0xb1, Y4, Y5
+	VPMAXSD    Y5, Y4, Y4
+	VPSRLD     $0x17, Y4, Y5
+	VPEXTRB    $0x00, X5, (CX)
+	VMOVUPS    lanes_82000000<>+0(SB), Y5
+	VPSUBD     Y4, Y5, Y5
+	VMULPS     Y5, Y0, Y0
+	VCVTPS2DQ  Y0, Y0
+	VMULPS     Y5, Y1, Y1
+	VCVTPS2DQ  Y1, Y1
+	VMULPS     Y5, Y2, Y2
+	VCVTPS2DQ  Y2, Y2
+	VMULPS     Y5, Y3, Y3
+	VCVTPS2DQ  Y3, Y3
+
+	// Pack with saturation, clamp to -127, and undo the interleaving of the halves.
+	VPACKSSDW Y1, Y0, Y0
+	VPACKSSDW Y3, Y2, Y2
+	VPACKSSWB Y2, Y0, Y0
+	VPMAXSB   lanes_81818181<>+0(SB), Y0, Y0
+	VPERMQ    $0xd8, Y0, Y0
+	VPSHUFD   $0xd8, Y0, Y0
+	VMOVDQU   Y0, 1(CX)
+	ADDQ      $0x00000021, CX
+	ADDQ      $0x00000020, BX
+	SUBQ      $0x00000020, AX
+	JMP       groups
+
+done:
+	VZEROUPPER
+	RET
+
+DATA lanes_03800000<>+0(SB)/4, $0x03800000
+DATA lanes_03800000<>+4(SB)/4, $0x03800000
+DATA lanes_03800000<>+8(SB)/4, $0x03800000
+DATA lanes_03800000<>+12(SB)/4, $0x03800000
+DATA lanes_03800000<>+16(SB)/4, $0x03800000
+DATA lanes_03800000<>+20(SB)/4, $0x03800000
+DATA lanes_03800000<>+24(SB)/4, $0x03800000
+DATA lanes_03800000<>+28(SB)/4, $0x03800000
+GLOBL lanes_03800000<>(SB), RODATA|NOPTR, $32
+
+DATA lanes_7f800000<>+0(SB)/4, $0x7f800000
+DATA lanes_7f800000<>+4(SB)/4, $0x7f800000
+DATA lanes_7f800000<>+8(SB)/4, $0x7f800000
+DATA lanes_7f800000<>+12(SB)/4, $0x7f800000
+DATA lanes_7f800000<>+16(SB)/4, $0x7f800000
+DATA lanes_7f800000<>+20(SB)/4, $0x7f800000
+DATA lanes_7f800000<>+24(SB)/4, $0x7f800000
+DATA lanes_7f800000<>+28(SB)/4, $0x7f800000
+GLOBL lanes_7f800000<>(SB), RODATA|NOPTR, $32
+
+DATA lanes_82000000<>+0(SB)/4, $0x82000000
+DATA lanes_82000000<>+4(SB)/4, $0x82000000
+DATA lanes_82000000<>+8(SB)/4, $0x82000000
+DATA lanes_82000000<>+12(SB)/4, $0x82000000
+DATA lanes_82000000<>+16(SB)/4, $0x82000000
+DATA lanes_82000000<>+20(SB)/4, $0x82000000
+DATA lanes_82000000<>+24(SB)/4, $0x82000000
+DATA lanes_82000000<>+28(SB)/4, $0x82000000
+GLOBL lanes_82000000<>(SB), RODATA|NOPTR, $32
+
+DATA lanes_81818181<>+0(SB)/4, $0x81818181
+DATA lanes_81818181<>+4(SB)/4, $0x81818181
+DATA lanes_81818181<>+8(SB)/4, $0x81818181
+DATA lanes_81818181<>+12(SB)/4, $0x81818181
+DATA lanes_81818181<>+16(SB)/4, $0x81818181
+DATA lanes_81818181<>+20(SB)/4, $0x81818181
+DATA lanes_81818181<>+24(SB)/4, $0x81818181
+DATA lanes_81818181<>+28(SB)/4, $0x81818181
+GLOBL lanes_81818181<>(SB), RODATA|NOPTR, $32
+
+// func fromGroupsAVX2(dst []float32, src []byte)
+// Requires: AVX, AVX2
+TEXT ·fromGroupsAVX2(SB), NOSPLIT, $0-48
+	MOVQ dst_len+8(FP), AX
+	MOVQ dst_base+0(FP), CX
+	MOVQ src_base+24(FP), DX
+	XORQ BX, BX
+
+groups:
+	CMPQ         AX, $0x00000020
+	JL           done
+	VPBROADCASTB (DX), Y0
+	VPSLLD       $0x18, Y0, Y0
+	VPSRLD       $0x01, Y0, Y0
+	VMULPS       lanes_3c800000<>+0(SB), Y0, Y0
+	VPMOVSXBD    1(DX), Y1
+	VCVTDQ2PS    Y1, Y1
+	VMULPS       Y0, Y1, Y1
+	VMOVUPS      Y1, (CX)(BX*4)
+	VPMOVSXBD    9(DX), Y1
+	VCVTDQ2PS    Y1, Y1
+	VMULPS       Y0, Y1, Y1
+	VMOVUPS      Y1, 32(CX)(BX*4)
+	VPMOVSXBD    17(DX), Y1
+	VCVTDQ2PS    Y1, Y1
+	VMULPS       Y0, Y1, Y1
+	VMOVUPS      Y1, 64(CX)(BX*4)
+	VPMOVSXBD    25(DX), Y1
+	VCVTDQ2PS    Y1, Y1
+	VMULPS       Y0, Y1, Y1
+	VMOVUPS      Y1, 96(CX)(BX*4)
+	ADDQ         $0x00000021, DX
+	ADDQ         $0x00000020, BX
+	SUBQ         $0x00000020, AX
+	JMP          groups
+
+done:
+	VZEROUPPER
+	RET
+
+DATA lanes_3c800000<>+0(SB)/4, $0x3c800000
+DATA lanes_3c800000<>+4(SB)/4, $0x3c800000
+DATA lanes_3c800000<>+8(SB)/4, $0x3c800000
+DATA lanes_3c800000<>+12(SB)/4, $0x3c800000
+DATA lanes_3c800000<>+16(SB)/4, $0x3c800000
+DATA lanes_3c800000<>+20(SB)/4, $0x3c800000
+DATA lanes_3c800000<>+24(SB)/4, $0x3c800000
+DATA lanes_3c800000<>+28(SB)/4, $0x3c800000
+GLOBL lanes_3c800000<>(SB), RODATA|NOPTR, $32
+
 // func packTransposedAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int)
 // Requires: AVX, CMOV
 TEXT ·packTransposedAVX2(SB), NOSPLIT, $0-48

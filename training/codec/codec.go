@@ -3,7 +3,7 @@
 // keeps training reproducible, provided that each replica's gradient is encoded before any addition (rule C5 in
 // training/DESIGN.md).
 //
-// The package is pure. Start with Codec and Encoded.
+// The package is pure. Start with Codec and Encoded, or with Format for transfer_precision.
 package codec
 
 import (

@@ -32,7 +32,7 @@ func appendNorms(b []byte, part, total float64) []byte {
 }
 
 // UpdateBuffer returns the memory into which to read the payload of a FrameSum, FrameRowSums or FrameSlot from the
-// primary. values is the number of float32 values in the payload.
+// primary, unless it has training.FlagRounded. values is the number of float32 values in the payload.
 func (p *Partition) UpdateBuffer(h *wire.Header, values int) (payload Payload, err error) {
 	if h.Digest != p.session { // A deposed primary must not overwrite live buffers. Follow refuses its frame.
 		return p.discardBuffer(h, values)
@@ -100,6 +100,9 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 	p.source = f.From
 	switch h.Type {
 	case training.FrameSum, training.FrameRowSums, training.FrameSlot:
+		if h.Flags&training.FlagRounded != 0 {
+			return p.receiveRounded(h, f.Payload.Bytes)
+		}
 		return nil // The payload was read directly into its destination.
 	case training.FrameUpdateControl:
 		control, err := optim.DecodeControl(f.Payload.Bytes, p.length())
@@ -143,6 +146,16 @@ func (p *Partition) Follow(f *Frame, out *Out) error {
 	default:
 		return fmt.Errorf("%w: unexpected frame type %d", errProtocol, h.Type)
 	}
+	return nil
+}
+
+// receiveRounded decodes a FrameSum, whose payload is not retained.
+func (p *Partition) receiveRounded(h *wire.Header, payload []byte) error {
+	first, end := int(h.Lo), int(h.Hi)
+	if first > end || end > p.length() || len(payload) != p.format.Bytes(first, end) {
+		return fmt.Errorf("%w: %d bytes for the range [%d, %d) of partition %d", errProtocol, len(payload), first, end, h.Partition)
+	}
+	p.format.Decode(p.incomingUpdate(h.Version).dense[first:end], payload, first)
 	return nil
 }
 

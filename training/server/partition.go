@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
 )
@@ -48,7 +49,8 @@ type Config struct {
 
 // Partition is one server's copy of a partition, as primary or as follower.
 type Partition struct {
-	cfg Config
+	cfg    Config
+	format codec.Format
 	// copies is the current copy list. For strict, see Assign.
 	copies training.Copies
 	strict bool
@@ -74,6 +76,7 @@ type Partition struct {
 	parts         [][]byte
 	lengths       []uint64
 	norms         []byte
+	rounded       []byte
 	nextPublished uint64 // first version without a Published event
 
 	// Buffers for the rows of reduced, see keepRows.
@@ -170,20 +173,13 @@ type Response struct {
 	Header wire.Header
 	// Refused means that the payload must be the current assignment.
 	Refused bool
-	// The payload is Dense() of Values, which are borrowed until Done, then Lookup.Sent(), then Bytes.
+	// The payload is Dense, then Lookup.Sent(), then Bytes. Dense is a part of Values, which are borrowed until Done.
+	Dense  []byte
 	Values *shard.Values
 	Lookup *Lookup
 	Bytes  []byte
 	// Room is the shared memory location that the request specified for the payload; see wire.Header.
 	Room uint64
-}
-
-// Dense returns the dense values in the payload.
-func (r *Response) Dense() []float32 {
-	if r.Values == nil {
-		return nil
-	}
-	return r.Values.Data[r.Header.Lo:]
 }
 
 // EventKind is the type of an Event.
@@ -225,7 +221,7 @@ type request struct {
 
 // New returns a partition with the given state, which is nil for a copy that will receive a snapshot.
 func New(cfg Config, state *shard.Partition) *Partition {
-	p := &Partition{cfg: cfg, state: state, layout: new(layout), counts: make(Counts), lostUpdates: make(map[string]uint64)}
+	p := &Partition{cfg: cfg, format: cfg.Shard.Format(), state: state, layout: new(layout), counts: make(Counts), lostUpdates: make(map[string]uint64)}
 	p.admission = newAdmission(&cfg)
 	p.blocks.send = func(first int, sum []float32) {
 		sent := 0
@@ -417,7 +413,7 @@ func (p *Partition) push(f *Frame, out *Out) error {
 		return err
 	}
 	if h.Version == p.state.Version() {
-		p.preview.arrive(f)
+		p.arrive(f)
 	} else {
 		p.preview.abort(f.From)
 	}

@@ -14,11 +14,11 @@ import (
 type preview struct {
 	version  uint64
 	arriving []arrivingPush
-	viewers  []pushID  // pushes whose senders accept previews
-	streamed []pushID  // pushes that were still arriving at the first preview
-	summed   int       // values whose sums the followers have
-	shown    int       // values that the viewers have
-	unshown  []float32 // the values between the two
+	viewers  []pushID // pushes whose senders accept previews
+	streamed []pushID // pushes that were still arriving at the first preview
+	summed   int      // values whose sums the followers have
+	shown    int      // values that the viewers have
+	unshown  []byte   // the values between the two
 }
 
 // minShownUnits makes a preview for workers about 100 KB. Smaller ones gain little, and slow down the pushes on a long link.
@@ -45,23 +45,28 @@ func (v *preview) void() {
 }
 
 // enter registers a push, and returns its index in arriving. It returns -1 for a new one.
-func (v *preview) enter(f *Frame) int {
+func (p *Partition) enter(f *Frame) int {
+	v := &p.preview
 	id, name := idOf(f), nameOf(f)
 	i := slices.IndexFunc(v.arriving, func(a arrivingPush) bool { return a.pushID == id && a.Name == name })
 	if v.version != f.Header.Version+1 || i < 0 && v.summed > 0 { // All replicas were accounted for, so this push may replace one.
 		v.void()
 		v.version, i = f.Header.Version+1, -1
 	}
-	if f.Header.Flags&training.FlagPreviews != 0 && !slices.Contains(v.viewers, id) {
+	needed := uint16(training.FlagPreviews)
+	if p.format.Rounds() {
+		needed |= training.FlagHasPrevious
+	}
+	if f.Header.Flags&needed == needed && !slices.Contains(v.viewers, id) {
 		v.viewers = append(v.viewers, id)
 	}
 	return i
 }
 
 // arrive records that a push is complete.
-func (v *preview) arrive(f *Frame) {
-	if i := v.enter(f); i >= 0 {
-		v.arriving = slices.Delete(v.arriving, i, i+1)
+func (p *Partition) arrive(f *Frame) {
+	if i := p.enter(f); i >= 0 {
+		p.preview.arriving = slices.Delete(p.preview.arriving, i, i+1)
 	}
 }
 
@@ -87,7 +92,7 @@ func (p *Partition) Arriving(f *Frame, values int, out *Out) {
 	if p.state == nil || p.async() || !p.acceptsFence(h.Fence) || h.Version != p.state.Version() {
 		return
 	}
-	i := v.enter(f)
+	i := p.enter(f)
 	if i < 0 {
 		i = len(v.arriving)
 		v.arriving = append(v.arriving, arrivingPush{pushID: idOf(f), Contribution: contributionOf(f)})
@@ -97,13 +102,13 @@ func (p *Partition) Arriving(f *Frame, values int, out *Out) {
 	for i := range v.arriving {
 		parts[i], values = v.arriving[i].Contribution, min(values, v.arriving[i].arrived)
 	}
-	next := p.state.Preview(parts, v.summed, values, func(first int, sum []float32) { p.broadcastSum(v.version, first, sum, out) })
-	for i := 0; i < len(v.arriving) && v.summed == 0 && len(next) > 0; i++ {
+	end, payload := p.state.Preview(parts, v.summed, values, func(first int, sum []float32) { p.broadcastSum(v.version, first, sum, out) })
+	for i := 0; i < len(v.arriving) && v.summed == 0 && end > 0; i++ {
 		v.streamed = append(v.streamed, v.arriving[i].pushID)
 	}
-	v.summed += len(next)
-	if v.unshown = append(v.unshown, next...); len(v.unshown) >= minShownUnits*p.cfg.Shard.PreviewUnit() {
-		p.show(v.unshown, out)
+	v.summed, v.unshown = end, append(v.unshown, payload...)
+	if end-v.shown >= minShownUnits*p.cfg.Shard.PreviewUnit() {
+		p.show(end, v.unshown, p.format.Rounds(), out)
 	}
 }
 
@@ -112,18 +117,26 @@ func (p *Partition) showRest(out *Out) {
 	if v := &p.preview; v.summed > 0 && v.version == p.state.Version() && !p.isReplicated(v.version) {
 		values := p.state.Newest()
 		defer p.state.Release(values)
-		p.show(slices.Clone(values.Data[v.shown:]), out)
+		payload := values.ChangeOf(p.format, v.shown, p.length())
+		isChange := payload != nil
+		if !isChange {
+			payload = wire.Bytes(values.Data[v.shown:])
+		}
+		p.show(p.length(), slices.Clone(payload), isChange, out)
 	}
 }
 
-// show sends the viewers their next values, and takes ownership of them.
-func (p *Partition) show(values []float32, out *Out) {
+// show sends the viewers their next values, and takes ownership of the payload.
+func (p *Partition) show(end int, payload []byte, isChange bool, out *Out) {
 	invariant.Check(p.Leads(), "C10")
 	v := &p.preview
-	h := wire.Header{Type: training.FramePreview, Version: v.version, Partition: p.index(), Lo: uint32(v.shown), Hi: uint32(v.shown + len(values))}
+	h := wire.Header{Type: training.FramePreview, Version: v.version, Partition: p.index(), Lo: uint32(v.shown), Hi: uint32(end)}
+	if isChange {
+		h.Flags = training.FlagRounded
+	}
 	for _, viewer := range v.viewers {
 		h.Request = viewer.request
-		out.Responses = append(out.Responses, Response{To: viewer.from, Header: h, Bytes: wire.Bytes(values)})
+		out.Responses = append(out.Responses, Response{To: viewer.from, Header: h, Bytes: payload})
 	}
-	v.shown, v.unshown = int(h.Hi), nil
+	v.shown, v.unshown = end, nil
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/invariant"
+	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
@@ -324,11 +325,17 @@ func (p *Partition) broadcast(out *Out) {
 
 // broadcastSum sends a block of the summed gradient while it is in the CPU cache.
 func (p *Partition) broadcastSum(version uint64, first int, sum []float32, out *Out) {
-	if len(sum) > 0 {
-		p.frame = wire.Header{Type: training.FrameSum, Version: version, Lo: uint32(first)}
-		p.parts = append(p.parts[:0], wire.Bytes(sum))
-		p.broadcast(out)
+	if len(sum) == 0 || len(p.followers) == 0 {
+		return
 	}
+	p.frame = wire.Header{Type: training.FrameSum, Version: version, Lo: uint32(first)}
+	p.parts = append(p.parts[:0], wire.Bytes(sum))
+	if end := first + len(sum); p.format.Rounds() { // The sum is rounded already, so this loses nothing.
+		p.rounded = sparse.Resize(p.rounded, p.format.Bytes(first, end))
+		p.format.Encode(p.rounded, sum, first)
+		p.frame.Flags, p.frame.Hi, p.parts[0] = training.FlagRounded, uint32(end), p.rounded
+	}
+	p.broadcast(out)
 }
 
 // broadcastControl sends the control of an update, if it has one.

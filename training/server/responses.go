@@ -100,7 +100,7 @@ func (p *Partition) respondValues(r *request, values *shard.Values, out *Out) {
 		}
 	}
 	resp := Response{
-		To: r.from, Values: values, Lookup: r.lookup, Room: h.ResponseOffset,
+		To: r.from, Values: values, Dense: wire.Bytes(values.Data), Lookup: r.lookup, Room: h.ResponseOffset,
 		Header: wire.Header{
 			Type: training.FrameValues, Request: h.Request, Version: values.Version, Partition: p.index(),
 			Records: uint32(values.Records), Loss: values.Loss,
@@ -111,14 +111,14 @@ func (p *Partition) respondValues(r *request, values *shard.Values, out *Out) {
 	}
 	if h.Flags&training.FlagEmpty != 0 {
 		p.state.Release(values)
-		resp.Values = nil
+		resp.Values, resp.Dense = nil, nil
 	} else if !p.async() {
 		p.takeShortcut(r, &resp)
 	}
 	out.Responses = append(out.Responses, resp)
 }
 
-// takeShortcut omits the dense values that the sender of a pull has, or can read on its node.
+// takeShortcut omits the dense values that the sender of a pull has, or can read on its node or derive.
 func (p *Partition) takeShortcut(r *request, resp *Response) {
 	h, first := &resp.Header, p.preview.sentTo(r, resp.Values.Version)
 	if p.preview.version == h.Version && slices.Contains(p.preview.streamed, pushID{r.from, r.header.Request}) {
@@ -128,7 +128,14 @@ func (p *Partition) takeShortcut(r *request, resp *Response) {
 		first = p.length()
 		h.Flags |= training.FlagHasBackup
 	}
-	if first > 0 {
+	resp.Dense = resp.Dense[4*first:]
+	change := resp.Values.ChangeOf(p.format, first, p.length())
+	isChange := len(change) > 0 && r.header.Flags&training.FlagHasPrevious != 0
+	if isChange {
+		resp.Dense = change
+		h.Flags |= training.FlagRounded
+	}
+	if first > 0 || isChange {
 		h.Type = training.FramePublished
 		h.Lo, h.Hi, h.Digest = uint32(first), uint32(p.length()), resp.Values.Checksum()
 	}
@@ -144,7 +151,7 @@ func (p *Partition) readCopy(f *Frame, out *Out) error {
 	if p.state != nil {
 		if values, err := p.state.Read(r.header.Version); err == nil {
 			out.Responses = append(out.Responses, Response{
-				To: r.from, Values: values, Room: r.header.ResponseOffset,
+				To: r.from, Values: values, Dense: wire.Bytes(values.Data), Room: r.header.ResponseOffset,
 				Header: wire.Header{Type: training.FrameValues, Request: r.header.Request, Version: values.Version, Partition: p.index()},
 			})
 			return nil

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
 )
 
@@ -16,23 +18,23 @@ func (p *Partition) Sum(u *Update) {
 	u.Gradient = p.Buffer()
 	p.sum = u.Gradient
 	p.adder.addAll(p.contributions, u.Gradient)
+	p.adder.Format.Round(u.Gradient, 0)
 }
 
-// advance sets next to the current parameters with the update applied.
-func (p *Partition) advance(u *Update, next []float32, scale float32) {
-	current := p.current.Data
-	if u.Control != nil && len(u.Control.Writes) > 0 {
-		copy(next, current)
-		for _, w := range u.Control.Writes {
-			copy(next[w.First:], w.Values)
-		}
-		current = next
+// advance sets the values of next to the current parameters with the update applied.
+func (p *Partition) advance(u *Update, next *Values, scale float32) {
+	current, format, numTrainable := p.current.Data, p.cfg.Format(), p.Len()-p.cfg.Averages
+	isWritten := u.Control != nil && len(u.Control.Writes) > 0
+	if isWritten {
+		current = p.write(next.Data, u.Control.Writes)
 	}
 	if scale == 0 {
-		copy(next, current)
+		copy(next.Data, current)
 		return
 	}
-	numTrainable := len(next) - p.cfg.Averages
+	if format.Rounds() {
+		next.Change = sparse.Resize(next.Change, format.Bytes(0, p.Len()))
+	}
 	for first, end := 0, 0; first < numTrainable; first = end {
 		end = min(first+blockValues, numTrainable)
 		gradient := p.gradient(u, first, end)
@@ -43,19 +45,65 @@ func (p *Partition) advance(u *Update, next []float32, scale float32) {
 			p.squaredNorm += sumSquares(gradient)
 		}
 		kernel.Scale(scale, gradient)
-		copy(next[first:end], current[first:end])
-		p.tensors.Update(p.cfg.Optimizer, u.Control, 0, u.Version, p.cfg.First+first, next[first:end], p.changeState(first, end), gradient)
+		copy(next.Data[first:end], current[first:end])
+		p.updateBlock(u, first, next.Data[first:end], p.changeState(first, end), gradient, next.ChangeOf(format, first, end))
 	}
-	for first, end := numTrainable, 0; first < len(next); first = end {
-		end = min(first+blockValues, len(next))
+	for first, end := numTrainable, 0; first < p.Len(); first = end {
+		end = min(first+blockValues, p.Len())
 		distances := p.gradient(u, first, end)
 		if u.OnBlock != nil {
 			u.OnBlock(first, distances)
 		}
 		kernel.Scale(1/float32(u.Records), distances)
-		copy(next[first:end], current[first:end])
-		optim.UpdateAverages(next[first:end], distances)
+		copy(next.Data[first:end], current[first:end])
+		optim.UpdateAverages(next.Data[first:end], distances)
+		if format.Rounds() {
+			format.Encode(next.ChangeOf(format, first, end), next.Data[first:end], first)
+		}
 	}
+	if isWritten && u.Control.Writes[0].First < numTrainable { // A worker does not have the values that it leads from.
+		next.Change = next.Change[:0]
+	}
+}
+
+// ChangeOf returns the part of Change for the values [first, end), or nil if there is none.
+func (v *Values) ChangeOf(format codec.Format, first, end int) []byte {
+	if len(v.Change) == 0 {
+		return nil
+	}
+	return v.Change[format.Bytes(0, first):format.Bytes(0, end)]
+}
+
+// write sets next to the current parameters with some of them replaced, and returns it.
+func (p *Partition) write(next []float32, writes []optim.Write) []float32 {
+	copy(next, p.current.Data)
+	for _, w := range writes {
+		copy(next[w.First:], w.Values)
+		for first, end := w.First, w.First+len(w.Values); first < end && p.cfg.Precision != codec.Bits32; {
+			block := first / blockValues * blockValues
+			to := min(block+blockValues, end)
+			clear(p.changeState(block, to)[len(p.state)-1][first-block:]) // Their residuals are obsolete.
+			first = to
+		}
+	}
+	return next
+}
+
+// updateBlock runs the optimizer on values at offset first. It overwrites gradient. If the partition rounds, the optimizer
+// works on the values plus their residuals, and the values follow by a rounded step, which goes to change (P10).
+func (p *Partition) updateBlock(u *Update, first int, values []float32, state [][]float32, gradient []float32, change []byte) {
+	if change == nil {
+		p.tensors.Update(p.cfg.Optimizer, u.Control, 0, u.Version, p.cfg.First+first, values, state, gradient)
+		return
+	}
+	format, exact, difference := p.cfg.Format(), state[len(state)-1], gradient
+	kernel.Add(exact, values)
+	p.tensors.Update(p.cfg.Optimizer, u.Control, 0, u.Version, p.cfg.First+first, exact, state[:len(state)-1], gradient)
+	copy(difference, exact)
+	kernel.Axpy(-1, values, difference)
+	format.Encode(change, difference, first)
+	format.Advance(values, values, change, first)
+	kernel.Axpy(-1, values, exact) // It is the residual again.
 }
 
 func (p *Partition) numBlocks() int { return (p.Len() + blockValues - 1) / blockValues }
@@ -100,13 +148,14 @@ func (p *Partition) gradient(u *Update, first, end int) []float32 {
 	if u.Gradient != nil {
 		return u.Gradient[first:end]
 	}
-	sum := p.adder.block(0, end-first)
-	p.adder.add(p.contributions, sum, first)
-	return sum
+	return p.adder.total(p.contributions, first, end)
 }
 
 // Adder sums the gradients of contributions block by block along the fixed tree (C2). The zero value is ready for use.
 type Adder struct {
+	// Format rounds the operands of every addition (C11).
+	Format codec.Format
+
 	contributions []Contribution // not yet added
 	offset        int            // offset of the current block
 	blocks        [][]float32    // scratch for the sums of subtrees, by depth
@@ -146,6 +195,14 @@ func addTotals(left, right Contribution) Contribution {
 	return left
 }
 
+// total returns up to blockValues values of the rounded sum over all replicas, valid until the next call.
+func (a *Adder) total(contributions []Contribution, first, end int) []float32 {
+	sum := a.block(0, end-first)
+	a.add(contributions, sum, first)
+	a.Format.Round(sum, first)
+	return sum
+}
+
 // addAll is add for whole gradients.
 func (a *Adder) addAll(contributions []Contribution, sum []float32) {
 	for first := 0; first < len(sum); first += blockValues {
@@ -175,7 +232,7 @@ func (a *Adder) subtree(s Subtree, sum []float32, depth int) {
 		gradient = a.block(depth, len(sum))
 		a.subtree(right, gradient, depth+1)
 	}
-	kernel.Add(sum, gradient)
+	a.Format.Add(sum, gradient, a.offset)
 }
 
 // take consumes the next contribution and returns its current block if it covers exactly s. Otherwise it returns nil.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/sparse"
 )
 
@@ -15,34 +16,43 @@ const maxPreviews = 256
 func (c *Config) PreviewUnit() int { return cmp.Or(c.SmallPreviews, blockValues) }
 
 // Preview computes a range of the next version ahead of Apply, and changes nothing (C10). arriving are the contributions
-// that the step in progress lacks; of each gradient, only the first arrived values are valid. The range starts at first,
-// which is 0 or the end of the last preview. It is empty if too little is known. onBlock is as Update.OnBlock.
-func (p *Partition) Preview(arriving []Contribution, first, arrived int, onBlock func(first int, sum []float32)) []float32 {
+// that the step in progress lacks; of each gradient, only the first arrived values are valid. onBlock is as Update.OnBlock.
+//
+// The range starts at first, which is 0 or the end of the last preview, and is empty if too little is known. payload has its
+// values, or their Values.Change if the partition rounds.
+func (p *Partition) Preview(arriving []Contribution, first, arrived int, onBlock func(first int, sum []float32)) (end int, payload []byte) {
 	unit := p.cfg.PreviewUnit()
-	end := min(arrived, p.Len()-p.cfg.Averages) / unit * unit
+	end = min(arrived, p.Len()-p.cfg.Averages) / unit * unit
 	if end-first < max(p.Len()/maxPreviews, 1) || p.reduced || p.cfg.Guard.Active() {
-		return nil
+		return first, nil
 	}
 	parts, ok := p.complete(arriving)
 	if !ok {
-		return nil
+		return first, nil
 	}
 	total := totalOf(Subtree{0, p.cfg.Replicas}, parts, nil)
 	if total.Control != nil && len(total.Control.Writes) > 0 {
 		end = min(end, total.Control.Writes[0].First/unit*unit)
 	}
 	if total.Records == 0 || end <= first {
-		return nil
+		return first, nil
 	}
+	u, format := Update{Version: p.current.Version + 1, Control: total.Control}, p.cfg.Format()
 	next := slices.Clone(p.current.Data[first:end])
+	if payload = raw.Bytes(next); format.Rounds() {
+		payload = make([]byte, format.Bytes(first, end))
+	}
 	for from := first; from < end; from += unit {
-		sum := p.adder.block(0, unit)
-		p.adder.add(parts, sum, from)
+		sum := p.adder.total(parts, from, from+unit)
 		onBlock(from, sum)
 		kernel.Scale(1/float32(total.Records), sum)
-		p.tensors.Update(p.cfg.Optimizer, total.Control, 0, p.current.Version+1, p.cfg.First+from, next[from-first:][:unit], p.copyState(from, unit), sum)
+		var change []byte
+		if format.Rounds() {
+			change = payload[format.Bytes(first, from):format.Bytes(first, from+unit)]
+		}
+		p.updateBlock(&u, from, next[from-first:][:unit], p.copyState(from, unit), sum, change)
 	}
-	return next
+	return end, payload
 }
 
 // complete returns the accepted and the arriving contributions in ascending order, if they have each replica once.

@@ -23,6 +23,7 @@ import (
 	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
 )
 
@@ -73,6 +74,8 @@ type Config struct {
 	// Tables are the embedding tables of the model, if it has any.
 	Tables []Table
 	Guard  Guard
+	// Precision rounds the gradients and the published versions (C11, P10). It requires a synchronous job.
+	Precision codec.Precision
 	// Async selects ssp or async mode, in which Push replaces Add, Reduce and Apply.
 	Async bool
 	// Nondeterministic means that a recomputed gradient may differ. Duplicates are then dropped without comparison.
@@ -83,10 +86,22 @@ type Config struct {
 	VerifyVersions bool
 }
 
+// Format returns how the partition's vectors are rounded.
+func (c *Config) Format() codec.Format { return c.Precision.Of(c.End - c.First - c.Averages) }
+
+// StateSlots returns the number of slots after the parameters.
+func (c *Config) StateSlots() int {
+	if c.Precision != codec.Bits32 {
+		return c.Optimizer.Slots() + 1
+	}
+	return c.Optimizer.Slots()
+}
+
 // State is everything that is needed to resume a partition exactly at one version.
 type State struct {
 	Version uint64
-	// Slots are slices of End-First values: first the parameters, then the optimizer's state.
+	// Slots are slices of End-First values: first the parameters, then the optimizer's state, and last the
+	// residuals if there is a Config.Precision.
 	Slots [][]float32
 	// Tables has the rows of each table in any order, followed by the keys awaiting admission for each table that uses
 	// AdmitAfter.
@@ -198,6 +213,8 @@ type Values struct {
 	Loss    float64
 	// Frozen means that the version is being checkpointed.
 	Frozen bool
+	// Change leads from the previous version to Data; see codec.Format.Advance. It is empty if there is none.
+	Change []byte
 
 	numReaders int
 	checksum   uint64 // 0 until it is needed
@@ -259,7 +276,7 @@ type Partition struct {
 // Initial returns version 0: the given parameters and zeroed optimizer state.
 func Initial(cfg Config, parameters []float32) State {
 	s := State{Slots: [][]float32{parameters}}
-	for range cfg.Optimizer.Slots() {
+	for range cfg.StateSlots() {
 		s.Slots = append(s.Slots, make([]float32, len(parameters)))
 	}
 	s.Tables = make([]sparse.Rows, len(cfg.Tables))
@@ -277,7 +294,7 @@ func Initial(cfg Config, parameters []float32) State {
 // New returns a partition that takes ownership of s. It fails if s does not match cfg, for example because it comes
 // from another model's checkpoint.
 func New(cfg Config, s State) (*Partition, error) {
-	if want := 1 + cfg.Optimizer.Slots(); len(s.Slots) != want {
+	if want := 1 + cfg.StateSlots(); len(s.Slots) != want {
 		return nil, fmt.Errorf("partition %d: the restored state has %d slots, but the optimizer needs %d", cfg.Partition, len(s.Slots), want)
 	}
 	for i, slot := range s.Slots {
@@ -289,6 +306,7 @@ func New(cfg Config, s State) (*Partition, error) {
 		cfg: cfg, chain: s.Chain, skipped: s.Skipped, partial: s.Partial, tensors: optim.Tensors{Ends: cfg.Ends, Missed: s.Missed},
 		current: &Values{Version: s.Version, Data: s.Slots[0], Records: s.Records, Loss: s.Loss, Frozen: s.CheckpointDue},
 	}
+	p.adder.Format = cfg.Format()
 	for _, slot := range s.Slots[1:] {
 		p.state = append(p.state, cutBlocks(slot))
 	}
@@ -374,12 +392,13 @@ func (p *Partition) Apply(u Update) error {
 	next.Loss = u.Loss
 	next.Frozen = u.Freeze
 	next.checksum = 0
+	next.Change = next.Change[:0]
 	p.squaredNorm = 0
 	if p.cfg.Reducer != nil {
 		scale = 1 // Rows are not averaged either.
 		u.assign(next.Data)
 	} else {
-		p.advance(&u, next.Data, scale)
+		p.advance(&u, next, scale)
 	}
 	if u.Measure {
 		p.squaredNorm = addRowSquares(p.squaredNorm, u.Tables)

@@ -2,14 +2,17 @@ package sim
 
 import (
 	"math/bits"
+	"slices"
 
+	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
 )
 
 // newModel returns a small model with four replicas and four partitions.
-func newModel(name string, optimizer optim.Spec) *model {
-	m := &model{name: name, seed: 11, replicas: 4, partitions: 4, initial: make([]float32, 64)}
+func newModel(name string, size int, optimizer optim.Spec) *model {
+	m := &model{name: name, seed: 11, replicas: 4, partitions: 4, initial: make([]float32, size), previewUnit: 2}
 	var err error
 	m.optimizer, err = optim.New(optimizer)
 	if err != nil {
@@ -22,24 +25,37 @@ func newModel(name string, optimizer optim.Spec) *model {
 	return m
 }
 
-// models returns the simulated kinds of job: dense, with an embedding table, with gradient clipping, async and ssp.
+// models returns the simulated kinds of job: dense, with an embedding table, with gradient clipping, async, ssp, and with
+// transfers of 8 bits.
 func models() []*model {
-	dense := newModel("dense", optim.Spec{Name: "momentum", Rate: 0.01})
-	rows := newModel("rows", optim.Spec{Name: "adagrad", Rate: 0.01})
+	dense := newModel("dense", 64, optim.Spec{Name: "momentum", Rate: 0.01})
+	rows := newModel("rows", 64, optim.Spec{Name: "adagrad", Rate: 0.01})
 	rows.dimension = 2
 	rows.rowOptimizer = rows.optimizer
 	for i := range uint64(12) {
 		rows.keys = append(rows.keys, i*0x1555555555555555+i)
 	}
-	clipped := newModel("clipped", optim.Spec{Name: "adam", Rate: 0.01})
+	clipped := newModel("clipped", 64, optim.Spec{Name: "adam", Rate: 0.01})
 	clipped.clip = 0.5
 	async, ssp := newAsync("async", 1<<40), newAsync("ssp", 2)
-	return []*model{dense, rows, clipped, async, ssp}
+	rounded := newModel("rounded", 4*7*kernel.GroupValues, optim.Spec{Name: "momentum", Rate: 0.001})
+	rounded.precision, rounded.previewUnit = codec.Bits8, kernel.GroupValues
+	return []*model{dense, rows, clipped, async, ssp, rounded}
+}
+
+// format returns that of each partition.
+func (m *model) format() codec.Format { return m.precision.Of(len(m.initial) / m.partitions) }
+
+// round returns values as they would cross the network. The partitions start with whole groups.
+func (m *model) round(values []float32) []float32 {
+	rounded := slices.Clone(values)
+	m.precision.Of(len(values)).Round(rounded, 0)
+	return rounded
 }
 
 // newAsync returns a model whose values encode exactly which steps were applied.
 func newAsync(name string, staleness uint64) *model {
-	m := newModel(name, optim.Spec{Name: "sgd", Rate: 1})
+	m := newModel(name, 64, optim.Spec{Name: "sgd", Rate: 1})
 	m.optimizer = m.optimizer.Async(m.replicas)
 	m.async = true
 	m.staleness = staleness

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
 )
@@ -50,6 +51,9 @@ func newReference(m *model) *reference {
 	first := &version{values: slices.Clone(m.initial)}
 	for range m.optimizer.Slots() {
 		first.slots = append(first.slots, make([]float32, len(m.initial)))
+	}
+	if m.precision != codec.Bits32 {
+		first.slots = append(first.slots, make([]float32, len(m.initial))) // the residuals
 	}
 	if m.keys != nil {
 		first.rows = make(map[uint64]*row)
@@ -121,7 +125,12 @@ func (ref *reference) sum(v *version, lo, hi int) *gradient {
 		return g
 	}
 	middle := lo + 1<<(bits.Len(uint(hi-lo-1))-1)
-	g := add(ref.sum(v, lo, middle), ref.sum(v, middle, hi))
+	left, right := *ref.sum(v, lo, middle), *ref.sum(v, middle, hi)
+	left.values, right.values = ref.round(left.values), ref.round(right.values)
+	g := add(&left, &right)
+	if hi-lo == ref.replicas {
+		g.values = ref.round(g.values)
+	}
 	v.sums[[2]int{lo, hi}] = g
 	return g
 }
@@ -175,11 +184,32 @@ func (ref *reference) next() *version {
 	for _, slot := range previous.slots {
 		next.slots = append(next.slots, slices.Clone(slot))
 	}
-	ref.optimizer.Update(step+1, next.values, next.slots, mean)
+	if ref.precision == codec.Bits32 {
+		ref.optimizer.Update(step+1, next.values, next.slots, mean)
+	} else {
+		ref.updateRounded(next, step+1, mean)
+	}
 	if previous.rows != nil {
 		ref.updateRows(previous, next, g, step+1, scale)
 	}
 	return ref.withGradients(next, step+1)
+}
+
+// updateRounded updates the exact values, and moves the published ones toward them (P10).
+func (ref *reference) updateRounded(v *version, version uint64, mean []float32) {
+	residuals := v.slots[len(v.slots)-1]
+	exact, differences := make([]float32, len(mean)), make([]float32, len(mean))
+	for i := range exact {
+		exact[i] = v.values[i] + residuals[i]
+	}
+	ref.optimizer.Update(version, exact, v.slots[:len(v.slots)-1], mean)
+	for i := range exact {
+		differences[i] = exact[i] - v.values[i]
+	}
+	for i, difference := range ref.round(differences) {
+		v.values[i] += difference
+		residuals[i] = exact[i] - v.values[i]
+	}
 }
 
 func (ref *reference) updateRows(before, next *version, g *gradient, version uint64, scale float32) {
@@ -255,6 +285,8 @@ type model struct {
 	rowOptimizer         optim.Optimizer
 	async                bool
 	staleness            uint64
+	precision            codec.Precision
+	previewUnit          int
 }
 
 // owner returns the partition that holds a key.

@@ -7,6 +7,7 @@ import (
 	"github.com/weir-ml/weir/internal/transport/relay"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/training/worker"
 )
@@ -105,7 +106,8 @@ func (s *simWorker) relayFrame(l *link, f *relay.Frame) {
 
 func (s *simWorker) routeTo(task string) *simRoute {
 	if s.routes[task] == nil {
-		r := &simRoute{host: s, core: relay.NewRoute(s.gang), server: s.servers[task], lineage: s.gang.GetLineage()}
+		formats := slices.Repeat([]codec.Format{s.model.format()}, s.model.partitions)
+		r := &simRoute{host: s, core: relay.NewRoute(s.gang, formats), server: s.servers[task], lineage: s.gang.GetLineage()}
 		r.upstream = s.connect(s.process, r.server.process)
 		r.upstream.route = r
 		s.routes[task] = r

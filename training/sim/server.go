@@ -253,7 +253,7 @@ type reply struct {
 // respond delivers a response to the other end of a connection.
 func (s *simServer) respond(to *link, r *reply) {
 	receiver := to.other(s.process)
-	to.sendFrame(s.process, r.header.Type == training.FrameValues || len(r.values) > 0, func() {
+	to.sendFrame(s.process, r.header.Type == training.FrameValues || r.header.Type == training.FramePublished && len(r.bytes) > 0, func() {
 		if w := s.workers[receiver.id]; w != nil {
 			w.handleResponse(to, r)
 		} else if other := s.servers[receiver.id]; other != nil {
@@ -285,8 +285,10 @@ func (s *simServer) writeResponse(p int, resp server.Response) {
 		return
 	}
 	to.queue(s.process, func() {
-		if resp.Values != nil {
-			r.values = slices.Clone(resp.Dense())
+		if resp.Header.Type == training.FramePublished {
+			r.bytes = slices.Clone(resp.Dense)
+		} else if resp.Values != nil {
+			r.values = slices.Clone(resp.Values.Data)
 		}
 		if resp.Lookup != nil {
 			for _, rows := range resp.Lookup.Into {
@@ -359,15 +361,17 @@ func (s *simServer) handleServerFrame(from *link, task string, h wire.Header, pa
 		f := server.Frame{From: training.Peer(from.id), Task: task, Header: h}
 		s.sender = from
 		var err error
-		switch h.Type {
-		case training.FrameSum, training.FrameSlot:
+		switch {
+		case h.Flags&training.FlagRounded != 0:
+			f.Payload.Bytes = payload
+		case h.Type == training.FrameSum, h.Type == training.FrameSlot:
 			values := wire.Floats(payload)
 			f.Payload, err = part.UpdateBuffer(&h, len(values))
 			if err != nil {
 				return err
 			}
 			copy(f.Payload.Dense, values)
-		case training.FrameRowSums:
+		case h.Type == training.FrameRowSums:
 			f.Payload, err = part.UpdateBuffer(&h, 0)
 			if err != nil {
 				return err

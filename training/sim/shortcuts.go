@@ -19,6 +19,9 @@ const (
 
 // shortcuts returns the flags that a request over the network gains.
 func (s *simWorker) shortcuts(h *wire.Header) (flags uint16) {
+	if h.Type == training.FramePull || h.Type == training.FramePush { // The claim may be false, which the checksum must show.
+		flags = training.FlagHasPrevious
+	}
 	if h.Type == training.FramePull && s.readsBackups && s.gang.LocalBackup(s.id, int(h.Partition)) != nil {
 		flags |= training.FlagHasBackup
 	}
@@ -29,9 +32,10 @@ func (s *simWorker) shortcuts(h *wire.Header) (flags uint16) {
 // where they have not arrived.
 func (s *simWorker) sendPush(l *link, h wire.Header, dense []float32, fillRows func([]shard.RowGradients)) {
 	to, p := s.servers[l.other(s.process).id], int(h.Partition)
-	if s.streams && s.shortcuts(&wire.Header{Type: training.FramePull, Partition: h.Partition}) == 0 {
-		h.Flags |= training.FlagPreviews
+	if s.streams && s.shortcuts(&wire.Header{Type: training.FramePull, Partition: h.Partition})&training.FlagHasBackup == 0 {
+		h.Flags |= training.FlagPreviews | training.FlagHasPrevious
 	}
+	s.model.format().Round(dense, 0)
 	f := server.Frame{From: training.Peer(l.id), Task: s.id, Header: h}
 	fill := func(part *server.Partition, arrived int) {
 		if f.Payload.Dense == nil {
@@ -71,21 +75,41 @@ func (s *simWorker) resolve(l *link, r *reply) bool {
 	switch {
 	case r.isUnresolved:
 	case h.Type == training.FramePreview:
-		if l.previews == nil {
-			l.previews = make(map[uint32][]float32)
-		}
-		l.previews[h.Partition] = append(l.previews[h.Partition][:h.Lo], wire.Floats(r.bytes)...)
+		s.receivePart(l, r)
 		return false
 	case h.Type == training.FramePublished && h.Flags&training.FlagHasBackup != 0:
 		s.readBackup(l, r)
 		return false
 	case h.Type == training.FramePublished:
-		h.Type, r.values = training.FrameValues, slices.Concat(l.previews[h.Partition][:h.Lo], r.values)
-		if shard.Checksum(r.values) != h.Digest { // A real worker would pull again, but no correct server makes it.
+		values := s.receivePart(l, r)
+		if r.isUnresolved = shard.Checksum(values) != h.Digest; !r.isUnresolved {
+			h.Type, r.values, r.bytes = training.FrameValues, slices.Clone(values), nil
+		} else if !s.model.format().Rounds() { // A real worker would pull again, but no correct server makes it.
 			s.violate("%s has other previews than version %d of partition %d has", s.id, h.Version, h.Partition)
 		}
 	}
 	return true
+}
+
+// receivePart adds the dense values of a frame to those that came before, and returns them all. A change applies to whatever
+// the client's memory holds. A relay's memory is taken to hold the previous version.
+func (s *simWorker) receivePart(l *link, r *reply) []float32 {
+	h := &r.header
+	values := wire.Floats(r.bytes)
+	if h.Flags&training.FlagRounded != 0 {
+		previous := s.reference.at(h.Version - 1).values
+		if l.client != nil {
+			previous = l.client.memory.values
+		}
+		first, _ := s.model.span(int(h.Partition))
+		values = make([]float32, h.Hi-h.Lo)
+		s.model.format().Advance(values, previous[first+int(h.Lo):], r.bytes, int(h.Lo))
+	}
+	if l.previews == nil {
+		l.previews = make(map[uint32][]float32)
+	}
+	l.previews[h.Partition] = append(l.previews[h.Partition][:h.Lo], values...)
+	return l.previews[h.Partition]
 }
 
 // readBackup completes a training.FramePublished with the values of the backup on the worker's node (B11), or marks it

@@ -239,7 +239,7 @@ func (w *world) config(p int) server.Config {
 	first, end := m.span(p)
 	cfg := shard.Config{
 		Partition: p, Partitions: m.partitions, First: first, End: end, Replicas: m.replicas, Optimizer: m.optimizer,
-		Guard: shard.Guard{ClipNorm: m.clip}, Async: m.async, SmallPreviews: 2,
+		Guard: shard.Guard{ClipNorm: m.clip}, Async: m.async, SmallPreviews: m.previewUnit, Precision: m.precision,
 	}
 	if m.keys != nil {
 		cfg.Tables = []shard.Table{{Name: "t", Dimension: m.dimension, Optimizer: m.rowOptimizer, Seed: m.seed, Initialize: m.initializeRow}}

@@ -363,7 +363,10 @@ func (s *simWorker) handleResponse(l *link, r *reply) {
 	e := worker.Event{Kind: worker.Responded, From: l.server, Header: r.header}
 	switch r.header.Type {
 	case training.FramePublished:
-		e.Kind = worker.Unresolved
+		if e.Kind = worker.Unresolved; c.early == nil {
+			first, end := c.model.span(p)
+			poison(c.memory.values[first:end])
+		}
 	case training.FrameGrant:
 		s.reach(beforeResponse, s.process)
 		l.outbox.Grant(&r.header)

@@ -23,6 +23,7 @@ func main() {
 	philox()
 	halfConversions()
 	int8Conversions()
+	groupConversions()
 	packTransposed()
 	gemmPanel(gemmShape{name: "gemmPanel16AVX2", rows: 6, vectors: 2, lanes: 8})
 	gemmPanel(gemmShape{name: "gemmPanel8AVX2", rows: 6, vectors: 1, lanes: 8})

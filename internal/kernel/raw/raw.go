@@ -24,3 +24,8 @@ func Floats(b []byte) []float32 {
 func AreAligned(b []byte, size uintptr) bool {
 	return uintptr(unsafe.Pointer(unsafe.SliceData(b)))%size == 0
 }
+
+// Halves reinterprets b as 16-bit values.
+func Halves(b []byte) []uint16 {
+	return unsafe.Slice((*uint16)(unsafe.Pointer(unsafe.SliceData(b))), len(b)/2)
+}

@@ -3,6 +3,7 @@
 package trainspec
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -37,10 +38,11 @@ type Spec struct {
 	// Staleness is the number of other replicas' training steps that a pull may lack; 0 unless Mode is Async.
 	Staleness uint64
 
-	Model    *model.Model
-	Division *model.Division
-	Codec    codec.Codec
-	Guard    shard.Guard
+	Model     *model.Model
+	Division  *model.Division
+	Codec     codec.Codec
+	Precision codec.Precision
+	Guard     shard.Guard
 	// Trees is nil unless the job trains gradient-boosted trees.
 	Trees *Trees
 	// Tables describes the model's embedding tables.
@@ -82,6 +84,9 @@ func New(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 	if s.Codec, err = codec.Parse(config.Codec); err != nil {
 		return nil, err
 	}
+	if s.Precision, err = PrecisionOf(&config); err != nil {
+		return nil, err
+	}
 	s.Averages = s.Model.NumAverages()
 	optimizer := config.Optimizer
 	switch config.Mode {
@@ -111,6 +116,16 @@ func New(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 		})
 	}
 	return s, nil
+}
+
+// PrecisionOf returns the transfer precision of a job, or an error if its other settings rule that out.
+func PrecisionOf(c *workflow.TrainConfig) (codec.Precision, error) {
+	precision, err := codec.ParsePrecision(c.TransferPrecision)
+	isPlain := cmp.Or(c.Mode, workflow.ModeSync) == workflow.ModeSync && cmp.Or(c.Codec, "none") == "none" && c.ModelParallel.Shards <= 1
+	if precision != codec.Bits32 && !isPlain {
+		return 0, errors.New("transfer_precision requires 'mode: sync', and cannot be used with 'codec' or 'model_parallel'")
+	}
+	return precision, err
 }
 
 // GuardOf returns how a job clips gradients, and handles those that are not finite.
@@ -150,7 +165,7 @@ func (s *Spec) Shard(a *weirv1.Assignment, p int) shard.Config {
 		Averages:  min(max(end-s.Model.NumParameters()+s.Averages, 0), end-first),
 		Ends:      s.Model.TrainedEnds(),
 		Optimizer: s.Optimizer, Tables: s.Tables, Guard: s.Guard, Async: s.Mode == Async, Nondeterministic: !s.Deterministic(),
-		VerifyVersions: s.Config.VerifyVersions,
+		VerifyVersions: s.Config.VerifyVersions, Precision: s.Precision,
 	}
 	if s.Trees != nil {
 		cfg.Reducer, cfg.Merger, cfg.Averages = s.Trees.search, boost.Merge, 0

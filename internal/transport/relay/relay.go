@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/invariant"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/training/worker"
@@ -47,6 +48,7 @@ type Route struct {
 	gang       *training.Gang
 	owners     map[string]bool // tasks that have replicas
 	partitions []partition
+	formats    []codec.Format
 	adder      shard.Adder
 
 	outbox    worker.Outbox
@@ -107,9 +109,10 @@ type waiter struct {
 	header wire.Header
 }
 
-// NewRoute returns a route for the lineage of an assignment.
-func NewRoute(g *training.Gang) *Route {
-	r := &Route{partitions: make([]partition, len(g.Partitions)), owners: make(map[string]bool), queries: make(map[uint64]waiter)}
+// NewRoute returns a route for the lineage of an assignment. formats has one entry per partition, or is nil if the job
+// does not round.
+func NewRoute(g *training.Gang, formats []codec.Format) *Route {
+	r := &Route{formats: formats, partitions: make([]partition, len(g.Partitions)), owners: make(map[string]bool), queries: make(map[uint64]waiter)}
 	r.Assign(g)
 	return r
 }
@@ -247,6 +250,9 @@ func (r *Route) flush(p *partition, h wire.Header) {
 		})
 		return true
 	})
+	if r.formats != nil {
+		r.adder.Format = r.formats[h.Partition]
+	}
 	covered := func(replica int) bool {
 		return slices.ContainsFunc(pushes, func(c shard.Contribution) bool { return c.Lo <= replica && replica < c.Hi })
 	}
@@ -287,6 +293,12 @@ func (r *Route) Payload(push *worker.Request) *Sum { return r.sums[push.Contribu
 
 // Sent frees the payload of a push that has been written.
 func (r *Route) Sent(push *worker.Request) { r.sums[push.Contribution].inUse = false }
+
+// Holds reports whether the memory from Buffer has a version.
+func (r *Route) Holds(partition uint32, version uint64) bool {
+	latest := &r.partitions[partition].latest
+	return latest.Type != 0 && latest.Version == version
+}
 
 // Buffer returns the memory into which to read training.FrameValues before it is passed to Respond.
 func (r *Route) Buffer(partition uint32, length int) []float32 {

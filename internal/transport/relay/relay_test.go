@@ -44,7 +44,7 @@ var eightWorkers = []string{"a", "a", "a", "a", "b", "b", "b", "b"}
 
 // newNode returns a route through which all four workers have pushed in step 0, and which has version 1.
 func newNode(t *testing.T) node {
-	n := node{t, NewRoute(gangOn(eightWorkers))}
+	n := node{t, NewRoute(gangOn(eightWorkers), nil)}
 	for w := range 4 {
 		n.push(w, 0)
 	}

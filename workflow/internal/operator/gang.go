@@ -28,6 +28,7 @@ var gangSettings = []Setting{
 	{Name: "checkpoint_keep", Default: 3, Type: Type{Kind: Integer, Range: Between(1, 1000)}, Doc: "Number of recent checkpoints to keep. Older ones are deleted."},
 	{Name: "checkpoint_history", Since: edition.Forks, Type: Type{Kind: Boolean}, Doc: "Also keep older checkpoints, at intervals that double with their age, so that a fork or 'weir run records' replays fewer steps. That is about one more checkpoint for each doubling of their number. Default: false."},
 	{Name: "clip_norm", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping."},
+	{Name: "transfer_precision", Since: edition.TransferPrecision, Type: OneOf("fp32", "bf16", "int8"), Doc: "Precision of the gradients and parameter updates that cross the network, in both directions. 'bf16' halves the bytes, and 'int8' reduces them to a quarter. The optimizer keeps 32 bits, and embedding rows are sent in full. It changes the result, which remains deterministic and independent of the number of processes. Default: fp32."},
 	{Name: "non_finite", Default: "fail", Type: OneOf("fail", "skip"), Doc: "Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped."},
 }
 

@@ -32,9 +32,10 @@ type ReplicateConfig struct {
 	ClipNorm        float64 `json:"clip_norm,omitempty"`
 	NonFinite       string  `json:"non_finite,omitempty"`
 
-	CheckpointEveryWritten bool  `json:"checkpoint_every_written,omitempty"`
-	CheckpointHistory      bool  `json:"checkpoint_history,omitempty"`
-	CheckpointIntervalMS   int64 `json:"checkpoint_interval,omitempty"`
+	TransferPrecision      string `json:"transfer_precision,omitempty"`
+	CheckpointEveryWritten bool   `json:"checkpoint_every_written,omitempty"`
+	CheckpointHistory      bool   `json:"checkpoint_history,omitempty"`
+	CheckpointIntervalMS   int64  `json:"checkpoint_interval,omitempty"`
 	// A skipped step of a Fork runs and keeps its number, but its gradient is discarded.
 	Fork *Fork `json:"fork,omitempty"`
 }
@@ -67,7 +68,7 @@ func (c *ReplicateConfig) Training(l Loop, layout *model.Layout, by edition.Edit
 		Optimizer: l.Optimizer, Mode: ModeSync, Batch: 1, Epochs: 1, Order: "file",
 		Replicas: c.Replicas, Partitions: c.Partitions, Workers: c.Workers, Servers: c.Servers, Copies: c.Copies,
 		CheckpointEvery: c.CheckpointEvery, CheckpointKeep: c.CheckpointKeep, ClipNorm: c.ClipNorm, NonFinite: c.NonFinite,
-		CheckpointEveryWritten: c.CheckpointEveryWritten, CheckpointIntervalMS: c.CheckpointIntervalMS,
+		CheckpointEveryWritten: c.CheckpointEveryWritten, CheckpointIntervalMS: c.CheckpointIntervalMS, TransferPrecision: c.TransferPrecision,
 	}
 	config.Optimizer.Schedule = config.Optimizer.Schedule.Over(uint64(l.Steps))
 	if c.Fork == nil {
@@ -95,7 +96,7 @@ var _ = register(Operator{
 		Setting{Name: "code", Type: Type{Kind: Text}, Doc: "Directory to copy into the script's work directory, relative to the workflow file. It works like the 'code' setting of the command operator. Default: the workflow's directory."},
 		gangSetting("replicas"), gangSetting("partitions"), gangSetting("workers"), gangSetting("servers"), gangSetting("copies"), gangSetting("rebalance"),
 		gangSetting("checkpoint_every"), gangSetting("checkpoint_interval"), gangSetting("checkpoint_keep"), gangSetting("checkpoint_history"),
-		gangSetting("clip_norm"), gangSetting("non_finite"), forkSetting,
+		gangSetting("clip_norm"), gangSetting("non_finite"), gangSetting("transfer_precision"), forkSetting,
 	),
 	Outputs: []Output{
 		{Name: "model", Kind: Trained, Doc: "Trained parameters."},

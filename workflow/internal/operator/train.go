@@ -62,7 +62,8 @@ var _ = register(Operator{
 		Setting{Name: "staleness", Type: Type{Kind: Integer, Range: Between(0, 1<<20)}, Doc: "For mode 'ssp': maximum number of training steps by which a replica can be ahead of the slowest one. Default: 4."},
 		Setting{Name: "model_parallel", Type: parallelType, Doc: "Model parallelism: shard a dense model that is too large for one worker."},
 		Setting{Name: "double_after", Alias: "speculate_after", Type: Type{Kind: Number, Range: AtLeast(1)}, Doc: "Speculative execution for stragglers. When a replica's training step takes this many times as long as those of an idle worker, the idle worker computes the same step too, and the first result is used. Use it on machines of different or varying speed. Default: off."},
-		Setting{Name: "codec", Default: "none", Type: OneOf("none", "fp16", "bf16", "int8", "topk"), Doc: "Gradient compression. 'fp16' and 'bf16' halve the bytes sent, and 'int8' reduces them to a quarter. Their rounding changes the result, but training remains deterministic. 'topk' sends the largest 1% of the values and carries the rest over to later steps; it requires mode 'ssp' or 'async'."},
+		gangSetting("transfer_precision"),
+		Setting{Name: "codec", Default: "none", Type: OneOf("none", "fp16", "bf16", "int8", "topk"), Doc: "Compression of each replica's gradient. In mode 'sync', 'transfer_precision' saves more. 'fp16' and 'bf16' halve the bytes sent, and 'int8' reduces them to a quarter. Their rounding changes the result, but training remains deterministic. 'topk' sends the largest 1% of the values and carries the rest over to later steps; it requires mode 'ssp' or 'async'."},
 		Setting{Name: "verify_versions", Type: Type{Kind: Boolean}, Doc: "Update a running digest of the parameters after every training step, and store it in the checkpoints."},
 		forkSetting,
 	),
@@ -115,6 +116,9 @@ func trainRule(config map[string]any, with *syntax.Node) (setting, problem strin
 	if setting, problem := modeRule(config, optimizer); problem != "" {
 		return setting, problem
 	}
+	if problem := precisionRule(config); problem != "" {
+		return "transfer_precision", problem
+	}
 	if setting, problem := scoreRule(config); problem != "" {
 		return setting, problem
 	}
@@ -140,6 +144,23 @@ func moduleRule(config map[string]any) (setting, problem string) {
 		}
 	}
 	return "", ""
+}
+
+// precisionRule rejects the settings that transfer_precision cannot be combined with. The task checks those that come from
+// another step.
+func precisionRule(config map[string]any) (problem string) {
+	if precision := config["transfer_precision"]; precision != "bf16" && precision != "int8" {
+		return ""
+	}
+	switch mode, codec := config["mode"], config["codec"]; {
+	case mode == ModeLocal || mode == ModeSSP || mode == ModeAsync:
+		return fmt.Sprintf("transfer_precision is not supported in mode '%s'; use mode 'sync', or compress the gradients with 'codec' instead", mode)
+	case slices.Contains([]any{"fp16", "bf16", "int8", "topk"}, codec):
+		return "transfer_precision already rounds the gradients; remove 'codec'"
+	case syntax.ToUint64(config["model_parallel"].(map[string]any)["shards"]) > 1:
+		return "transfer_precision is not supported with model_parallel; compress the gradients with 'codec' instead"
+	}
+	return ""
 }
 
 // scoreRule rejects validation settings without a validation set, and a validation set where it is not supported.

@@ -73,6 +73,8 @@ type TrainConfig struct {
 	Rebalance *bool `json:"rebalance,omitempty"`
 	// Codec is the gradient compression: "none" (or empty), "fp16", "bf16", "int8" or "topk".
 	Codec string `json:"codec,omitempty"`
+	// TransferPrecision rounds what crosses the network in both directions: "fp32" (or empty), "bf16" or "int8".
+	TransferPrecision string `json:"transfer_precision,omitempty"`
 	// Validation is the dataset on which versions are scored, and the best version becomes the output. Nil disables
 	// validation.
 	Validation *dataloader.Dataset `json:"validation,omitempty"`

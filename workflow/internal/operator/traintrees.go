@@ -45,6 +45,7 @@ var notForTrees = []struct{ setting, advice string }{
 	{"order", ""},
 	{"table", ""},
 	{"codec", ""},
+	{"transfer_precision", ""},
 	{"model_parallel", ""},
 	{"clip_norm", ""},
 	{"non_finite", ""},

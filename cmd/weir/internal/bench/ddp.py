@@ -1,6 +1,7 @@
 """The PyTorch module of weir bench network, and its reference: one rank of DistributedDataParallel over gloo.
 
 python ddp.py RENDEZVOUS RANK RANKS UNITS BATCH WARM_UP WINDOWS STEPS BUCKET... trains once for each bucket size, in MB or "default".
+"fp16" is the default size with the hook that sends 16 bits.
 It prints a JSON list for each: the mean time of a step in milliseconds, in each of WINDOWS windows of STEPS steps.
 """
 
@@ -9,6 +10,7 @@ import sys
 import time
 
 import torch
+from torch.distributed.algorithms.ddp_comm_hooks.default_hooks import fp16_compress_hook
 
 INPUTS, UNITS, LAYERS, CLASSES = 64, 700, 4, 2  # as in networkjob.go
 
@@ -22,7 +24,9 @@ class Net(torch.nn.Sequential):
 
 
 def step_times(bucket: str, units: int, batch: int, warm_up: int, windows: int, steps: int) -> list[float]:
-    net = torch.nn.parallel.DistributedDataParallel(Net(INPUTS, CLASSES, units), bucket_cap_mb=None if bucket == "default" else int(bucket))
+    net = torch.nn.parallel.DistributedDataParallel(Net(INPUTS, CLASSES, units), bucket_cap_mb=int(bucket) if bucket.isdigit() else None)
+    if bucket == "fp16":
+        net.register_comm_hook(None, fp16_compress_hook)
     optimizer = torch.optim.SGD(net.parameters(), 0.01, momentum=0.9)
     records, labels = torch.randn(batch, INPUTS), torch.randint(CLASSES, (batch,))
 

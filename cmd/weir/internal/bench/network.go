@@ -30,7 +30,8 @@ const (
 type stepCase struct {
 	name string
 	job  networkJob
-	// buckets are the bucket sizes of DDP, in MB or "default". The fastest is the reference.
+	// buckets are the bucket sizes of DDP, in MB or "default", or "fp16" for the default with the hook for 16 bits. The
+	// fastest is the reference.
 	buckets []string
 }
 
@@ -41,7 +42,9 @@ var stepCases = []stepCase{
 	{"network/2-hosts/built-in", networkJob{replicas: 2, workers: 2, servers: 2, copies: 1, batch: 2048}, []string{"default", "1"}},
 	{"network/2-hosts/module", networkJob{replicas: 2, workers: 2, servers: 2, copies: 1, batch: 2048, module: true}, []string{"default", "1"}},
 	distantCase(20, 1), distantCase(20, 2), distantCase(80, 1), distantCase(80, 2),
-	{"network/spare-hosts", networkJob{replicas: 4, workers: 4, servers: 8, copies: 1, batch: 8, partitions: 32}, []string{"default"}},
+	{"network/16-bits", networkJob{replicas: 4, workers: 4, servers: 4, copies: 2, batch: 8, precision: "bf16"}, []string{"fp16"}},
+	{"network/8-bits", networkJob{replicas: 4, workers: 4, servers: 4, copies: 2, batch: 8, precision: "int8"}, []string{"fp16"}},
+	{"network/spare-hosts", networkJob{replicas: 4, workers: 4, servers: 8, copies: 1, batch: 8}, []string{"default"}},
 	{"network/8-hosts", networkJob{replicas: 8, workers: 8, servers: 8, copies: 2, batch: 8}, []string{"default"}},
 	{"network/slow-link", networkJob{replicas: 4, workers: 4, servers: 4, copies: 2, batch: 8, links: oneSlowLink}, []string{"default"}},
 	{"network/unshaped", networkJob{replicas: 4, workers: 4, servers: 4, copies: 2, batch: 8, links: unshapedLinks}, []string{"default"}},
@@ -179,6 +182,7 @@ type ddpKey struct {
 	hosts     int
 	roundTrip time.Duration
 	links     linkKind
+	isRounded bool
 }
 
 func (n *networkBench) isSelected(name string) bool { return slices.Contains(n.request.Rows, name) }
@@ -186,18 +190,20 @@ func (n *networkBench) isSelected(name string) bool { return slices.Contains(n.r
 // windowSteps returns the number of training steps in each of the windows whose median is a result.
 func (n *networkBench) windowSteps(job networkJob) int {
 	steps := int(math.Ceil(min(n.request.Seconds, 1e4)))
-	if job.links == unshapedLinks { // Progress is not reported as often as these steps end.
+	switch { // Progress is not reported as often as short steps end.
+	case job.links == unshapedLinks:
 		return 10 * steps
+	case job.precision != "":
+		return 4 * steps
 	}
 	return steps
 }
 
 // stepLimit returns the least time in milliseconds for one exchange of gradients and parameters, if every host has a
 // worker and a server. A host sends the other servers their parts of its gradient, and the other workers its part of
-// the parameters, which is as much as in a ring all-reduce. It also sends its part to each further copy.
-func stepLimit(hosts, copies, modelBytes int, bitsPerSecond float64) float64 {
-	parts := 2*(hosts-1) + copies - 1
-	return 1e3 * float64(parts) / float64(hosts) * float64(8*modelBytes) / bitsPerSecond
+// the parameters, which is as much as in a ring all-reduce. The host of a backup gets the summed gradient instead (B11).
+func stepLimit(hosts, modelBytes int, bitsPerSecond float64) float64 {
+	return 1e3 * float64(2*(hosts-1)) / float64(hosts) * float64(8*modelBytes) / bitsPerSecond
 }
 
 // measureStep adds the selected rows of a case.
@@ -222,7 +228,7 @@ func (n *networkBench) measureStep(ctx context.Context, c stepCase) (err error) 
 	if c.job.roundTrip > 0 {
 		limit += ", plus one round trip"
 	}
-	add("/limit", limit, stepLimit(hosts, c.job.copies, modelBytes, float64(rate))+milliseconds(c.job.roundTrip))
+	add("/limit", limit, stepLimit(hosts, modelBytes, float64(rate))+milliseconds(c.job.roundTrip))
 	model := capacity.Job{
 		Nodes: hosts, Servers: hosts, Copies: c.job.copies, ModelBytes: float64(modelBytes), LinkRate: float64(rate) / 8,
 		ComputeSeconds: n.computeSeconds, RoundTripSeconds: c.job.roundTrip.Seconds(),
@@ -234,8 +240,8 @@ func (n *networkBench) measureStep(ctx context.Context, c stepCase) (err error) 
 		}
 	}
 	add("/tcp", fmt.Sprintf("the links' limit at their TCP goodput of %.0f Mbit/s", n.goodput/1e6),
-		stepLimit(hosts, c.job.copies, modelBytes, n.goodput))
-	key := ddpKey{hosts, c.job.roundTrip, c.job.links}
+		stepLimit(hosts, modelBytes, n.goodput))
+	key := ddpKey{hosts, c.job.roundTrip, c.job.links, c.job.precision != ""}
 	if n.isSelected(c.name+"/ddp") && n.ddp[key].times == nil {
 		if n.ddp[key], err = n.measureDDP(ctx, c); err != nil {
 			return err

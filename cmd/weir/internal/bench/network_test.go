@@ -16,18 +16,18 @@ import (
 func TestStepLimit(t *testing.T) {
 	// A model of 6 MB crosses a link of 200 Mbit/s in 240 ms.
 	for _, c := range []struct {
-		hosts, copies int
-		want          float64
-	}{{2, 1, 240}, {4, 1, 360}, {4, 2, 420}} {
-		if got := stepLimit(c.hosts, c.copies, 6e6, 200e6); math.Abs(got-c.want) > 1e-9 {
-			t.Errorf("%d hosts, %d copies: %g ms, want %g", c.hosts, c.copies, got, c.want)
+		hosts int
+		want  float64
+	}{{2, 240}, {4, 360}, {8, 420}} {
+		if got := stepLimit(c.hosts, 6e6, 200e6); math.Abs(got-c.want) > 1e-9 {
+			t.Errorf("%d hosts: %g ms, want %g", c.hosts, got, c.want)
 		}
 	}
 }
 
 func TestNetworkRowsAreSelectedByName(t *testing.T) {
 	for only, want := range map[string][2]int{
-		"": {18, 11}, "4-hosts/copies-2": {3, 1}, "80ms": {4, 2}, "module": {0, 4}, "/limit": {7, 1}, "egress": {1, 0}, "other": {0, 0},
+		"": {21, 17}, "4-hosts/copies-2": {3, 1}, "80ms": {4, 2}, "module": {0, 4}, "/limit": {8, 1}, "egress": {1, 0}, "other": {0, 0},
 	} {
 		if plain, torch := networkRows(only); [2]int{len(plain), len(torch)} != want {
 			t.Errorf("%q selects %q, and with PyTorch %q; want %v rows", only, plain, torch, want)
@@ -65,7 +65,6 @@ func TestNetworkWorkflowsAreValid(t *testing.T) {
 	}
 	path := filepath.Join(dir, "network.yaml")
 	for _, c := range stepCases {
-		c.job.pinned = c.job.copies == 2
 		if err := os.WriteFile(path, []byte(c.job.workflow()), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -59,9 +59,9 @@ func writeNetworkInputs(dir string) error {
 // networkJob is a training job in which each process requests one CPU. It runs until its cluster is stopped.
 type networkJob struct {
 	replicas, workers, servers, copies, batch int
-	// partitions is 8 if it is 0.
-	partitions int
-	links      linkKind
+	links                                     linkKind
+	// precision is the job's transfer_precision, or "". With one, DDP uses its hook for 16 bits.
+	precision string
 	// module selects the PyTorch module instead of the built-in model.
 	module bool
 	// pinned requires all workers, and no server, to run on the first host.
@@ -79,8 +79,10 @@ const (
 	unshapedLinks          // Only the CPU limits the rate.
 )
 
-// isUniform reports whether all hosts have the same processes and links, as stepLimit assumes.
-func (j networkJob) isUniform() bool { return j.links == equalLinks && j.servers == j.workers }
+// isUniform reports whether all hosts have the same processes and links, and send 32 bits, as stepLimit assumes.
+func (j networkJob) isUniform() bool {
+	return j.links == equalLinks && j.servers == j.workers && j.precision == ""
+}
 
 // rate returns the rate of the job's links in bits per second.
 func (j networkJob) rate() int {
@@ -128,10 +130,11 @@ steps:
       servers: %d
       copies: %d
       batch: %d
-      partitions: %d
+      partitions: 8
+      transfer_precision: %s
       epochs: 100000
       checkpoint_every: 1000000
-`, workerDevice, model, j.replicas, j.workers, j.servers, j.copies, j.batch, cmp.Or(j.partitions, 8))
+`, workerDevice, model, j.replicas, j.workers, j.servers, j.copies, j.batch, cmp.Or(j.precision, "fp32"))
 }
 
 // sample is the state of a job when a training step was reported.

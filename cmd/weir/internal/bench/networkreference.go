@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 
@@ -64,7 +65,7 @@ func fastestBucket(output []byte, buckets []string) (ddpResult, error) {
 		if best.times == nil || median(times[i]) < median(best.times) {
 			best.times = times[i]
 		}
-		if bucket != "default" {
+		if _, err := strconv.Atoi(bucket); err == nil {
 			bucket += " MB"
 		}
 		medians = append(medians, fmt.Sprintf("%s buckets: %.0f", bucket, median(times[i])))
