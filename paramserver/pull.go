@@ -59,6 +59,7 @@ func (p *peer) readDense(h *wire.Header, format codec.Format, dst, previous []fl
 	})
 	var err error
 	if format.Rounds() {
+		p.cfg.Meter.CountReceived(4*(end-first)-format.Bytes(first, end), true) // The profile derives the model's size from the total.
 		err = readRounded(p.r, format, first, end, func(from, to int, change []byte) error {
 			format.Advance(dst[from:to], previous[from:to], change, from)
 			return nil

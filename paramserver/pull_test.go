@@ -3,6 +3,7 @@ package paramserver_test
 import (
 	"context"
 	"log/slog"
+	"math"
 	"net"
 	"slices"
 	"strings"
@@ -15,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/test/memnet"
 	"github.com/weir-ml/weir/paramserver"
+	"github.com/weir-ml/weir/training/codec"
 )
 
 // The model of these tests has two partitions, each large enough for the shortcuts of a pull.
@@ -195,6 +197,52 @@ func TestNewValuesArriveWhileASlowPushIsSent(t *testing.T) {
 				}
 				if log := n.log.String(); log != "" {
 					t.Errorf("the worker logged %q", log)
+				}
+			})
+		})
+	}
+}
+
+// Both ends of a link send fewer bytes, and the worker has the servers' bits without ever pulling them whole.
+func TestTransferPrecisionShrinksBothDirections(t *testing.T) {
+	const steps = 5
+	for name, bytesPerValue := range map[string]float64{"bf16": 2, "int8": 33.0 / 32} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				sp := withSettings(t, spec(t, wideUnits), map[string]any{"transfer_precision": name})
+				precision, err := codec.ParsePrecision(name)
+				if err != nil {
+					t.Fatal(err)
+				}
+				n := startTwoNodes(t, paramserver.ClientConfig{Precision: precision}, [2]*weirv1.TaskSpec{sp, sp}, false, false)
+				values, want := make([]float32, wideParameters), make([]float32, wideParameters)
+				if _, err := n.Pull(0, values); err != nil {
+					t.Fatal(err)
+				}
+				initial, contributions := slices.Clone(values), gradient(0, 2, 4)
+				contributions[0].Gradient = slices.Repeat([]float32{1, 0x1p-6}, wideParameters/2)
+				n.read.Store(0)
+				n.written.Store(0)
+				for step := range uint64(steps) {
+					n.isSlow = step%2 == 1
+					if _, err := n.Step(step, contributions, false, values); err != nil {
+						t.Fatal(err)
+					}
+				}
+				if limit := int64(1.02 * steps * bytesPerValue * wideParameters); n.read.Load() > limit || n.written.Load() > limit {
+					t.Errorf("the worker read %d bytes and wrote %d, want at most %d", n.read.Load(), n.written.Load(), limit)
+				}
+				for i, g := range contributions[0].Gradient { // Rounding errors do not add up over the steps.
+					if exact := float64(initial[i]) - steps*0.1*float64(g)/2; math.Abs(float64(values[i])-exact) > 0.05/100 {
+						t.Fatalf("parameter %d is %v, and %v without rounding", i, values[i], exact)
+					}
+				}
+				clear(values) // A worker that lacks the previous version must notice.
+				if _, err := n.Step(steps, contributions, false, values); err != nil {
+					t.Fatal(err)
+				}
+				if err := n.Read(steps+1, want, 0); err != nil || !slices.Equal(values, want) {
+					t.Errorf("the worker has other values than the primary: %v", err)
 				}
 			})
 		})

@@ -22,7 +22,7 @@ func (e reservationError) Error() string {
 // server has the default memory and needs more, and refuses a job that cannot fit a fixed amount.
 func checkReservation(task *weirv1.TaskSpec, job *trainspec.Spec, logger *slog.Logger) error {
 	has := task.GetResources().GetMemoryBytes()
-	least, enough := memoryNeeds(job)
+	least, enough := memoryNeeds(job, task.GetMemoryGrows())
 	switch {
 	case task.GetMemoryGrows() && has < enough:
 		return reservationError(enough)
@@ -36,8 +36,8 @@ func checkReservation(task *weirv1.TaskSpec, job *trainspec.Spec, logger *slog.L
 }
 
 // memoryNeeds returns the bytes below which the fullest server cannot train even without backups, and the bytes that
-// suffice whichever nodes the workers run on.
-func memoryNeeds(job *trainspec.Spec) (least, enough uint64) {
+// suffice whichever nodes the workers run on. isAutomatic is set if Weir chooses the memory.
+func memoryNeeds(job *trainspec.Spec, isAutomatic bool) (least, enough uint64) {
 	const (
 		runtimeBytes  = 8 << 20
 		overhead      = 64 << 20
@@ -47,7 +47,10 @@ func memoryNeeds(job *trainspec.Spec) (least, enough uint64) {
 	)
 	c := &job.Config
 	servers, partitions := max(c.Servers, 1), max(c.Partitions, 1)
-	copies := min(cmp.Or(c.Copies, 2), servers) // See training.DesiredCopies.
+	copies := min(cmp.Or(c.Copies, 2), servers)       // See training.DesiredCopies.
+	if isAutomatic && c.Workers >= 3 && servers > 1 { // On a spare node, it may hold twice its share; see training.FavorSpareNodes.
+		copies = max(copies, 2)
+	}
 	share := func(copies int) uint64 {
 		return 4 * uint64(job.Model.NumParameters()) * uint64((copies*partitions+servers-1)/servers) / uint64(partitions)
 	}

@@ -14,6 +14,39 @@ type Server struct {
 	Leaving bool
 	// Full means that the server has no memory for additional copies.
 	Full bool
+	// Share is the number of partitions that the server should hold; see FavorSpareNodes. If all shares are 0, they are equal.
+	Share int
+}
+
+// FavorSpareNodes sets the shares of the servers for a job with one copy, if some are on nodes without workers. The link of
+// such a node carries no gradient of its own, so it has room for more partitions (after BytePS, OSDI 2020). No server gets more
+// than twice an even share. workerNodes has the distinct nodes of the workers.
+func FavorSpareNodes(servers []Server, workerNodes []string, partitions int) {
+	n, staying := len(workerNodes), slices.DeleteFunc(slices.Clone(servers), func(s Server) bool { return s.Leaving })
+	hasWorkers := make(map[string]bool, n)
+	for _, node := range workerNodes {
+		hasWorkers[node] = true
+	}
+	if n < 3 || !slices.ContainsFunc(staying, func(s Server) bool { return !hasWorkers[s.Node] }) { // Two nodes send as much either way.
+		return
+	}
+	onNode, limit := make(map[string]int), 2*((partitions+len(staying)-1)/len(staying))
+	cost := func(s *Server) []int { // with one more partition: how many cross the link in each direction, then the server's share
+		if held := onNode[s.Node] + 1; hasWorkers[s.Node] {
+			return []int{partitions - held + (n-1)*held, s.Share}
+		}
+		return []int{n * (onNode[s.Node] + 1), s.Share}
+	}
+	for range partitions {
+		var best *Server
+		for i := range servers {
+			if s := &servers[i]; !s.Leaving && s.Share < limit && (best == nil || slices.Compare(cost(s), cost(best)) < 0) {
+				best = s
+			}
+		}
+		best.Share++
+		onNode[best.Node]++
+	}
 }
 
 // DesiredCopies returns the replication factor for the given servers. setting is the configured value; 0 selects two
@@ -31,7 +64,7 @@ func DesiredCopies(setting int, servers []Server) int {
 }
 
 // Arrange returns the next copy lists of all partitions: one step from current toward numCopies copies, on
-// distinct zones and nodes, and evenly balanced. Copies on servers that are not in servers are lost. The result equals
+// distinct zones and nodes, and balanced. Copies on servers that are not in servers are lost. The result equals
 // current when placement has converged. Fences are copied from current, even for lists that changed.
 //
 // If any partition has no listed copy left, the state of the others is unusable too. All partitions then start over,
@@ -126,7 +159,7 @@ type arrangement struct {
 	servers    []Server
 	numCopies  int
 	partitions []placement
-	// Per server, load counts the copies it has or will have, and primaries the partitions it leads.
+	// Per server, load counts the copies it has or will have beyond its share, and primaries the partitions it leads.
 	load, primaries []int
 }
 
@@ -144,6 +177,7 @@ func newArrangement(now []Copies, servers []Server, numCopies int) *arrangement 
 	staying := 0
 	for i, server := range servers {
 		index[server.Task] = i
+		a.load[i] = -server.Share
 		if !server.Leaving {
 			staying++
 		}
@@ -175,12 +209,15 @@ func newArrangement(now []Copies, servers []Server, numCopies int) *arrangement 
 // placeInitial places all copies from scratch. Adjacent partitions share a primary, and the backups of each server's
 // partitions are spread over the other servers.
 func (a *arrangement) placeInitial() {
-	var staying []int
+	var staying, shares []int
 	for s, server := range a.servers {
-		a.load[s] = 0
+		a.load[s] = -server.Share
 		if !server.Leaving {
-			staying = append(staying, s)
+			staying, shares = append(staying, s), append(shares, slices.Repeat([]int{s}, server.Share)...)
 		}
+	}
+	if len(shares) > 0 {
+		staying = shares
 	}
 	for i := range a.partitions {
 		s := staying[i*len(staying)/len(a.partitions)]

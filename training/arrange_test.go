@@ -295,3 +295,42 @@ func TestCopiesConvergeToDistinctZones(t *testing.T) {
 		}
 	}
 }
+
+func TestSpareNodesTakeMorePartitions(t *testing.T) {
+	workers := []string{"a", "b", "c", "d"}
+	for _, c := range []struct {
+		nodes      string
+		partitions int
+		want       []int
+	}{
+		{"abcd", 8, []int{2, 2, 2, 2}},
+		{"abcdw", 18, []int{3, 3, 3, 3, 6}},
+		{"abcdwx", 20, []int{2, 2, 2, 2, 6, 6}},
+		{"abcdwxyz", 8, []int{0, 0, 0, 0, 2, 2, 2, 2}},
+		{"aaaaaaaw", 8, []int{1, 1, 1, 1, 1, 1, 0, 2}}, // The spare server has no memory for more.
+	} {
+		var servers []Server
+		for i, node := range c.nodes {
+			servers = append(servers, Server{Task: fmt.Sprint(i), Node: string(node)})
+		}
+		even := Arrange(make([]Copies, c.partitions), servers, 1)
+		FavorSpareNodes(servers, workers, c.partitions)
+		for name, copies := range map[string][]Copies{"from the start": make([]Copies, c.partitions), "after moves": even} {
+			for range 2 * c.partitions {
+				copies = Arrange(copies, servers, 1)
+				for i := range copies {
+					if joining := copies[i].Joining; joining != "" {
+						copies[i].Listed, copies[i].Joining = append(copies[i].Listed, joining), ""
+					}
+				}
+			}
+			got := make([]int, len(servers))
+			for _, list := range copies {
+				got[slices.IndexFunc(servers, func(s Server) bool { return slices.Equal(list.Listed, []string{s.Task}) })]++
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("%s, %s: the servers hold %v partitions, want %v", c.nodes, name, got, c.want)
+			}
+		}
+	}
+}

@@ -161,7 +161,9 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 			requested.MemoryBytes = pythonMemory
 		}
 		group := &weirv1.TaskGroup{Role: place.Role, Count: uint32(processCount(config[place.Count])), Resources: requested}
-		group.MemoryGrows = !hasMemory && memoryDependsOnModel(op, step)
+		// On a spare node, a server may get a larger share; see training.FavorSpareNodes.
+		mayBeFavored := place.Role == weirv1.Role_ROLE_PS && syntax.ToUint64(config["copies"]) == 1 && processCount(config["workers"]) >= 3
+		group.MemoryGrows = !hasMemory && (memoryDependsOnModel(op, step) || mayBeFavored)
 		if place.Role == weirv1.Role_ROLE_WORKER {
 			group.Most = mostWorkers
 		} else if place.Role == weirv1.Role_ROLE_COMMAND && mostProcesses > group.Count {

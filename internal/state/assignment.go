@@ -189,6 +189,9 @@ func (c change) planAssignment(run *weirv1.Run, step *weirv1.Step, current []tra
 		next.Lineage++
 		next.Restore = proto.CloneOf(step.Checkpoint)
 	}
+	if c.Has(rules.SpareNodes) && config.Copies == 1 && topology.UsesSpareNodes(step) {
+		training.FavorSpareNodes(servers, topology.NodesOf(procs.Workers), int(config.Partitions))
+	}
 	copies := training.Arrange(current, servers, desiredCopies)
 	if rollback && c.Has(rules.EvenBackups) {
 		training.BalanceBackups(copies, servers)

@@ -707,6 +707,7 @@ def train(
     model_parallel: TrainModelParallel | None = None,
     speculate_after: float | None = None,
     double_after: float | None = None,
+    transfer_precision: Literal["fp32", "bf16", "int8"] | None = None,
     codec: Literal["none", "fp16", "bf16", "int8", "topk"] | None = None,
     verify_versions: bool | None = None,
     fork: TrainFork | None = None,
@@ -753,7 +754,8 @@ def train(
     model_parallel: Model parallelism: shard a dense model that is too large for one worker.
     speculate_after: Speculative execution for stragglers. When a replica's training step takes this many times as long as those of an idle worker, the idle worker computes the same step too, and the first result is used. Use it on machines of different or varying speed. Default: off.
     double_after: Same as speculate_after, which is the preferred name.
-    codec: Gradient compression. 'fp16' and 'bf16' halve the bytes sent, and 'int8' reduces them to a quarter. Their rounding changes the result, but training remains deterministic. 'topk' sends the largest 1% of the values and carries the rest over to later steps; it requires mode 'ssp' or 'async'. Default: "none".
+    transfer_precision: Precision of the gradients and parameter updates that cross the network, in both directions. 'bf16' halves the bytes, and 'int8' reduces them to a quarter. The optimizer keeps 32 bits, and embedding rows are sent in full. It changes the result, which remains deterministic and independent of the number of processes. Default: fp32.
+    codec: Compression of each replica's gradient. In mode 'sync', 'transfer_precision' saves more. 'fp16' and 'bf16' halve the bytes sent, and 'int8' reduces them to a quarter. Their rounding changes the result, but training remains deterministic. 'topk' sends the largest 1% of the values and carries the rest over to later steps; it requires mode 'ssp' or 'async'. Default: "none".
     verify_versions: Update a running digest of the parameters after every training step, and store it in the checkpoints.
     fork: The history of a forked job. 'weir run fork' writes it, so that the workflow alone reproduces the result.
     """
@@ -1206,6 +1208,7 @@ def replicate(
     checkpoint_history: bool | None = None,
     clip_norm: float | None = None,
     non_finite: Literal["fail", "skip"] | None = None,
+    transfer_precision: Literal["fp32", "bf16", "int8"] | None = None,
     fork: ReplicateFork | None = None,
     **options: Unpack[Options],
 ) -> Replicate:
@@ -1227,6 +1230,7 @@ def replicate(
     checkpoint_history: Also keep older checkpoints, at intervals that double with their age, so that a fork or 'weir run records' replays fewer steps. That is about one more checkpoint for each doubling of their number. Default: false.
     clip_norm: Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping.
     non_finite: Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped. Default: "fail".
+    transfer_precision: Precision of the gradients and parameter updates that cross the network, in both directions. 'bf16' halves the bytes, and 'int8' reduces them to a quarter. The optimizer keeps 32 bits, and embedding rows are sent in full. It changes the result, which remains deterministic and independent of the number of processes. Default: fp32.
     fork: The history of a forked job. 'weir run fork' writes it, so that the workflow alone reproduces the result.
     """
     return _add(Replicate, "replicate", locals())

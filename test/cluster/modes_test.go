@@ -38,7 +38,9 @@ func TestHungWorkerIsDetectedInAsyncMode(t *testing.T) {
 // TestEveryModeSurvivesALostServer kills a parameter server in each training mode and checks the model's accuracy.
 func TestEveryModeSurvivesALostServer(t *testing.T) {
 	t.Parallel()
-	for _, settings := range []string{"mode: local, average_every: 4", "mode: ssp, staleness: 2", "mode: async", "codec: int8, clip_norm: 2"} {
+	for _, settings := range []string{
+		"mode: local, average_every: 4", "mode: ssp, staleness: 2", "mode: async", "codec: int8, clip_norm: 2", "transfer_precision: int8",
+	} {
 		t.Run(settings, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, 1)

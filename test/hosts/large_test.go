@@ -86,12 +86,18 @@ func (c *cluster) trainLarge(settings ...string) *weirv1.Step {
 // Workers 0, 4, 8 and 12 add the gradients of their nodes.
 func TestDrillOfLargeJob(t *testing.T) {
 	soak.Only(t)
+	for _, precision := range []string{"fp32", "int8"} {
+		t.Run(precision, func(t *testing.T) { drillLargeJob(t, "transfer_precision: "+precision) })
+	}
+}
+
+func drillLargeJob(t *testing.T, setting string) {
 	c := setUpCluster(t, 1, 0)
 	for range 4 {
 		c.addNode("--cpus", "6", "--memory", "4GiB")
 	}
 	c.awaitReady()
-	c.writeLargeWorkflow("{cpu: 1, memory: 256MiB}", 500, "epochs: 12", "replicas: 16", "workers: 16", "servers: 8", "copies: 2")
+	c.writeLargeWorkflow("{cpu: 1, memory: 256MiB}", 500, "epochs: 12", "replicas: 16", "workers: 16", "servers: 8", "copies: 2", setting)
 	c.laptop.write("plan.yaml", `apiVersion: weir/v1
 kind: Drill
 workflow: large.yaml

@@ -46,6 +46,9 @@ var protocolMutants = map[string][]protocolMutant{
 		{"a preview uses values that have not arrived (C10)", []patch{
 			{"training/server/preview.go", "min(values, v.arriving[i].arrived)", "max(values, v.arriving[i].arrived)"},
 		}},
+		{"a server adds gradients without rounding them (C11)", []patch{
+			{"training/shard/dense.go", "a.Format.Add(sum, gradient, a.offset)", "kernel.Add(sum, gradient)"},
+		}},
 		{"a primary does not wait for a joining copy that it has reported (B4)", []patch{
 			{
 				"training/server/primary.go",

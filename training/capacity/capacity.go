@@ -7,7 +7,7 @@ import "math"
 // Measured constants, except for overlap.
 const (
 	// LinkEfficiency is the fraction of its nominal rate that the busiest link achieves during an exchange.
-	LinkEfficiency = 0.72
+	LinkEfficiency = 0.86
 	// overlap is the fraction of the computation that transfers can hide behind: the backward pass.
 	overlap = 2.0 / 3
 	// transferRate is the bytes that one core of a server receives, applies and returns per second over TLS, and
@@ -46,7 +46,7 @@ func (j Job) LinkBytes() float64 {
 	if j.Dedicated {
 		return max(j.ModelBytes, n*share+backups)
 	}
-	return (n-1)*share + j.ModelBytes - share + backups // A machine serves its share to the others, and pushes the rest.
+	return (n-1)*share + j.ModelBytes - share // A machine serves its share to the others, and pushes the rest. A backup serves its own (B11).
 }
 
 // NetworkSeconds returns the time of an exchange over the busiest link.

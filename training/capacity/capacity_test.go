@@ -16,7 +16,7 @@ func TestBusiestLink(t *testing.T) {
 		want float64
 	}{
 		{Job{Nodes: 4, Servers: 4, Copies: 1}, 1.5}, // as in a ring all-reduce
-		{Job{Nodes: 4, Servers: 4, Copies: 2}, 1.75},
+		{Job{Nodes: 4, Servers: 4, Copies: 2}, 1.5},
 		{Job{Nodes: 4, Servers: 1, Copies: 2}, 3},
 		{Job{Nodes: 8, Servers: 2, Copies: 1, Dedicated: true}, 4},
 		{Job{Nodes: 2, Servers: 8, Copies: 1, Dedicated: true}, 1},

@@ -1,6 +1,7 @@
 package capacity
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/weir-ml/weir/training"
@@ -20,6 +21,8 @@ type Layout struct {
 	ModelBytes float64
 	// CodecRatio is the size of a compressed gradient relative to the model; 0 without a codec.
 	CodecRatio float64
+	// TransferRatio is the size of what transfer_precision rounds, relative to the model; 0 without that setting.
+	TransferRatio float64
 	// Aggregates is set if a node pushes and pulls once (C9), and Overlaps if pulls overlap with pushes (C8).
 	Aggregates, Overlaps bool
 	// NeedsNorm is set if no partition is updated before the norm of the whole gradient is known (P4).
@@ -73,7 +76,7 @@ func (l Layout) Exchange() (e Exchange) {
 		servers[i].Node = node
 	}
 	numCopies := training.DesiredCopies(l.Copies, servers)
-	shares, partitionBytes := make(map[string]float64), l.ModelBytes/float64(l.Partitions) // by the primary's node
+	shares, partitionBytes := make(map[string]float64), cmp.Or(l.TransferRatio, 1)*l.ModelBytes/float64(l.Partitions) // by the primary's node
 	for p := range l.Partitions {
 		shares[l.Servers[p*len(l.Servers)/l.Partitions]] += partitionBytes
 	}
@@ -91,8 +94,8 @@ func (l Layout) Exchange() (e Exchange) {
 	}
 	for primary, share := range shares {
 		for backup := range shares {
-			if backup != primary {
-				down.add(primary, backup, share*min(float64(numCopies-1)/float64(len(shares)-1), 1))
+			if backup != primary { // The sum replaces the pulls of the backup's node (B11).
+				down.add(primary, backup, float64(1-pulls[backup])*share*min(float64(numCopies-1)/float64(len(shares)-1), 1))
 			}
 		}
 	}

@@ -14,9 +14,10 @@ func TestExchange(t *testing.T) {
 		roundTrips   int
 	}{
 		"as a ring all-reduce":          {func(*Layout) {}, 1.5, 1.5, 1},
-		"two copies by default":         {func(l *Layout) { l.Copies = 0 }, 1.75, 1.75, 2},
-		"copies and clipping":           {func(l *Layout) { l.Copies, l.NeedsNorm = 2, true }, 1.75, 1.75, 3},
+		"two copies by default":         {func(l *Layout) { l.Copies = 0 }, 1.5, 1.5, 2},
+		"copies and clipping":           {func(l *Layout) { l.Copies, l.NeedsNorm = 2, true }, 1.5, 1.5, 3},
 		"a codec leaves pulls":          {func(l *Layout) { l.CodecRatio = 0.5 }, 1.125, 1.125, 1},
+		"16 bits keep the local sums":   {func(l *Layout) { l.Replicas, l.TransferRatio = 16, 0.5 }, 0.75, 0.75, 1},
 		"local sums":                    {func(l *Layout) { l.Replicas, l.Workers = 8, nodes("aabbccdd") }, 1.5, 1.5, 1},
 		"no local aggregation":          {func(l *Layout) { l.Replicas, l.Workers, l.Aggregates = 8, nodes("aabbccdd"), false }, 3, 3, 1},
 		"a codec costs the local sums":  {func(l *Layout) { l.Replicas, l.CodecRatio = 16, 0.5 }, 2.25, 2.25, 1},

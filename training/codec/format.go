@@ -27,11 +27,6 @@ func ParsePrecision(name string) (Precision, error) {
 	return Bits32, fmt.Errorf("unknown transfer precision %q (available: fp32, bf16, int8)", name)
 }
 
-// Ratio returns the size of rounded values, relative to float32.
-func (p Precision) Ratio() float64 {
-	return float64(p.Of(kernel.GroupValues).Bytes(0, kernel.GroupValues)) / (4 * kernel.GroupValues)
-}
-
 // Of returns the format of a partition that starts with this many trained values.
 func (p Precision) Of(trained int) Format {
 	if p == Bits32 || trained <= 0 {

@@ -21,7 +21,7 @@ const (
 	minModeled = 0.7
 )
 
-// codecRatios has the size of a gradient with each codec of a synchronous job.
+// codecRatios has the size of a gradient with each codec or transfer precision of a synchronous job.
 var codecRatios = map[string]float64{"fp16": 0.5, "bf16": 0.5, "int8": 0.25}
 
 // forecast divides the measured time of a step, and predicts it for another layout (TM8).
@@ -56,6 +56,7 @@ func (a *Analysis) newForecast() *forecast {
 		Workers: nodesOf(a.workers), Servers: nodesOf(a.servers), Replicas: job.Replicas, Partitions: job.Partitions, Copies: job.Copies,
 		ModelBytes: median(a.workers, func(s *sample) float64 { return ratio(float64(s.ReceivedBytes), float64(s.Steps)) }),
 		CodecRatio: codecRatios[job.Codec], Overlaps: plan.GetOverlap().GetOn(), NeedsNorm: job.ClipsNorm || job.SkipsNonFinite,
+		TransferRatio: codecRatios[job.TransferPrecision],
 		// What allows overlap also allows local aggregation once the codec is gone, unless the job speculates.
 		Aggregates: plan.GetLocalAggregation().GetOn() || plan.GetOverlap().GetOn() && !job.Speculates,
 	}
@@ -162,13 +163,11 @@ func (a *Analysis) changes(f *forecast) (all []change) {
 	if l.CodecRatio > 0 {
 		return append(all, change{setting: "codec", action: "remove 'codec'", caveat: changesResult, apply: func(l *capacity.Layout) { l.CodecRatio = 0 }})
 	}
-	for _, codec := range []string{"bf16", "int8"} {
-		if !a.job.IsScript { // The operator 'replicate' has no codec.
-			all = append(all, change{
-				setting: "codec", value: codec, action: "set 'codec' to " + codec, caveat: changesResult,
-				apply: func(l *capacity.Layout) { l.CodecRatio = codecRatios[codec] },
-			})
-		}
+	for _, precision := range []string{"bf16", "int8"} {
+		all = append(all, change{
+			setting: "transfer_precision", value: precision, action: "set 'transfer_precision' to " + precision, caveat: changesResult,
+			apply: func(l *capacity.Layout) { l.TransferRatio = codecRatios[precision] },
+		})
 	}
 	return all
 }

@@ -24,23 +24,24 @@ func TestAdviceIsWhatTheModelPredictsToHelp(t *testing.T) {
 		replicas            int
 		plant               func(*gang)
 	}{
-		{CauseLatency, "2 round trips of 80 ms (1 for 'copies')", "copies=1 1.9", 4, func(g *gang) { g.connect(1.75, 0.08, 0.16); g.job.Copies = 0 }},
+		{CauseLatency, "2 round trips of 80 ms (1 for 'copies')", "copies=1 1.9", 4, func(g *gang) { g.connect(1.5, 0.08, 0.16); g.job.Copies = 0 }},
 		{CauseLatency, "(1 for 'copies', 1 for 'clip_norm')", "copies=1 1.5 clip_norm= 1.5", 4, func(g *gang) {
-			g.connect(1.75, 0.08, 0.24)
+			g.connect(1.5, 0.08, 0.24)
 			g.job.Copies, g.job.ClipsNorm = 2, true
 		}},
 		{CauseLatency, "1 for 'clip_norm'", "", 4, func(g *gang) { g.connect(1.5, 0.08, 0.16); g.job.ClipsNorm, g.job.SkipsNonFinite = true, true }},
 		{CauseLatency, "no setting is predicted to help", "", 4, func(g *gang) { g.connect(1.5, 0.08, 0.08) }},
-		{CauseNetwork, "carries 1.4 MiB per step", "codec=bf16 1.3", 4, func(g *gang) { g.connect(1.5, 0, 1) }},
-		{CauseNetwork, "use faster links", "", 16, func(g *gang) { g.connect(1.5, 0, 1) }},
-		{CauseNetwork, "use faster links", "", 4, func(g *gang) { g.connect(1.5, 0, 1); g.job.IsScript = true }},
+		{CauseNetwork, "carries 1.4 MiB per step", "transfer_precision=bf16 2.0", 4, func(g *gang) { g.connect(1.5, 0, 1) }},
+		{CauseNetwork, "changes the result", "transfer_precision=bf16 1.9", 16, func(g *gang) { g.connect(1.5, 0, 1) }},
+		{CauseNetwork, "changes the result", "transfer_precision=bf16 2.0", 4, func(g *gang) { g.connect(1.5, 0, 1); g.job.IsScript = true }},
+		{CauseNetwork, "use faster links", "", 4, func(g *gang) { g.connect(0.375, 0, 1); g.job.TransferPrecision = "int8" }},
 		{CauseNetwork, "use faster links", "", 4, func(g *gang) { g.connect(1.125, 0, 1); g.job.Codec = "bf16" }},
 		{CauseNetwork, "remove 'codec'", "codec= 1.5", 16, func(g *gang) { g.connect(2.25, 0, 1); g.job.Codec = "bf16" }},
-		{CauseNetwork, "and latency takes 40%", "copies=1 1.4 codec=int8 1.2", 4, func(g *gang) { g.connect(1.75, 0.2, 1); g.job.Copies = 2 }},
+		{CauseNetwork, "and latency takes 40%", "transfer_precision=bf16 1.4 copies=1 1.2", 4, func(g *gang) { g.connect(1.5, 0.2, 1); g.job.Copies = 2 }},
 		// The job sends much less than the model predicts.
 		{CauseNetwork, "use faster links", "", 4, func(g *gang) { g.connect(0.5, 0, 1) }},
 		// The links deliver the bytes in a tenth of the time, so fewer bytes would not help.
-		{CauseShortSteps, "raise 'batch'", "", 4, func(g *gang) { g.connect(1.5, 0, 0.01); g.transfer = 0.2 }},
+		{CauseShortSteps, "raise 'batch'", "", 4, func(g *gang) { g.connect(1.5, 0, 0.005); g.transfer = 0.2 }},
 	} {
 		g := newGang(4, c.replicas, 4)
 		c.plant(g)

@@ -47,8 +47,8 @@ type Job struct {
 	IsStream, IsScript, HasTrees, IsAsync, IsLocal, IsModelParallel bool
 	// CheckpointInterval is 0 if the setting is absent.
 	CheckpointInterval time.Duration
-	// Codec is the value of 'codec'. The others are set by 'clip_norm', 'non_finite: skip' and 'speculate_after'.
-	Codec                                 string
+	// Codec and TransferPrecision are the values of those settings. The others are set by 'clip_norm', 'non_finite: skip' and 'speculate_after'.
+	Codec, TransferPrecision              string
 	ClipsNorm, SkipsNonFinite, Speculates bool
 	// KeepsReplicas is set by 'rebalance: false'.
 	KeepsReplicas bool

@@ -147,7 +147,7 @@ func TestVerdicts(t *testing.T) {
 		{CauseValidation, "validate_every", 4, func(g *gang) { g.perReplica[0][timing.Validate] = 0.02 }},
 		{CauseCheckpoints, "'checkpoint_every' from 1", 4, func(g *gang) { g.transfer = 0.03; all(g.perStep, timing.Checkpoint, 0.05) }},
 		{CauseServers, "raise 'servers' to 4.", 2, func(g *gang) { all(g.perStep, timing.Update, 0.05) }},
-		{CauseServers, "raise 'servers' to 4 for about 2.7 times", 1, func(g *gang) { g.isRemote, g.transfer = true, 0.3 }},
+		{CauseServers, "raise 'servers' to 4 for about 2.9 times", 1, func(g *gang) { g.isRemote, g.transfer = true, 0.3 }},
 		{CauseNetwork, "its links are not measured", 4, func(g *gang) { g.isRemote, g.transfer = true, 0.3 }},
 		{CauseShortSteps, "raise 'batch'", 4, func(g *gang) { g.transfer = 0.04 }},
 	} {

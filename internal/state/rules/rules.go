@@ -279,4 +279,7 @@ const (
 	Spikes Rule = 8
 	// BucketWrites: a grant can allow writing to a bucket. It added BucketGrant.write.
 	BucketWrites Rule = 8
+	// SpareNodes: with one copy, servers on nodes without workers get more partitions. Without the rule, all get equally
+	// many. See training.FavorSpareNodes.
+	SpareNodes Rule = 8
 )

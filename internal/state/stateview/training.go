@@ -208,6 +208,7 @@ func ProfileJob(step *weirv1.Step) profile.Job {
 		Command         []string
 		Model           struct{ Trees json.RawMessage }
 		Codec           string
+		Precision       string  `json:"transfer_precision"`
 		ClipNorm        float64 `json:"clip_norm"`
 		NonFinite       string  `json:"non_finite"`
 		SpeculateAfter  any     `json:"double_after"`
@@ -220,6 +221,7 @@ func ProfileJob(step *weirv1.Step) profile.Job {
 		IsStream:           step.Stream != nil, IsScript: config.Command != nil, HasTrees: config.Model.Trees != nil,
 		IsAsync: config.IsAsync(), IsModelParallel: config.Parallel.Shards > 1, IsLocal: config.Mode == workflow.ModeLocal,
 		Codec: config.Codec, ClipsNorm: config.ClipNorm > 0, SkipsNonFinite: config.NonFinite == "skip", Speculates: config.SpeculateAfter != nil,
+		TransferPrecision: config.Precision,
 	}
 }
 

@@ -60,6 +60,16 @@ func ServersOf(step *weirv1.Step, procs Roster) []training.Server {
 	return servers
 }
 
+// NodesOf returns the distinct nodes of some tasks.
+func NodesOf(tasks []*weirv1.Task) []string {
+	nodes := make([]string, len(tasks))
+	for i, task := range tasks {
+		nodes[i] = task.Node
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
+}
+
 // HasLostPartition reports whether some partition has no copy on any of servers.
 func HasLostPartition(current []training.Copies, servers []training.Server) bool {
 	return slices.ContainsFunc(current, func(copies training.Copies) bool {

@@ -37,6 +37,24 @@ func Of(step *weirv1.Step) (Config, error) {
 	return c, nil
 }
 
+// UsesSpareNodes reports whether a training step gains from uneven shares of partitions, and its servers have room for them:
+// Weir must choose their memory, and know the size of the model. If pulls wait for the norm (P4), even shares are faster.
+func UsesSpareNodes(step *weirv1.Step) bool {
+	var c struct {
+		Config
+		ClipNorm  float64 `json:"clip_norm"`
+		NonFinite string  `json:"non_finite"`
+		Model     struct{ Trees json.RawMessage }
+		Data      struct {
+			Schema struct{ Categories []json.RawMessage }
+		}
+	}
+	if json.Unmarshal([]byte(step.Config), &c) != nil || !proc.GroupOf(step, weirv1.Role_ROLE_PS).GetMemoryGrows() {
+		return false
+	}
+	return c.ClipNorm == 0 && c.NonFinite != "skip" && c.Parallel.Shards <= 1 && c.Model.Trees == nil && len(c.Data.Schema.Categories) == 0
+}
+
 // NumUnits returns the number of units that are assigned to workers: replicas, or replica shards under model
 // parallelism. Shard m of replica r has the index m·Replicas + r, so a worker with several units usually holds only one
 // shard of the model.
