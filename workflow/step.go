@@ -162,7 +162,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 		}
 		group := &weirv1.TaskGroup{Role: place.Role, Count: uint32(processCount(config[place.Count])), Resources: requested}
 		// On a spare node, a server may get a larger share; see training.FavorSpareNodes.
-		mayBeFavored := place.Role == weirv1.Role_ROLE_PS && syntax.ToUint64(config["copies"]) == 1 && processCount(config["workers"]) >= 3
+		mayBeFavored := place.Role == weirv1.Role_ROLE_PS && fmt.Sprint(config["copies"]) == "1" && processCount(config["workers"]) >= 3
 		group.MemoryGrows = !hasMemory && (memoryDependsOnModel(op, step) || mayBeFavored)
 		if place.Role == weirv1.Role_ROLE_WORKER {
 			group.Most = mostWorkers
