@@ -153,7 +153,7 @@ func (s *host) loadShard(g *gang, from stateSource, index uint32) (*shard.Partit
 	case from.start != nil:
 		state = shard.Initial(cfg, raw.Clone(from.start.Slots[0][first:end]))
 		state.Missed = maps.Clone(from.start.Missed)
-		for slot := 1; slot < min(len(from.start.Slots), 1+cfg.Optimizer.Slots()); slot++ { // Residuals are not inherited.
+		for slot := 1; slot < min(len(from.start.Slots), len(state.Slots)); slot++ { // Only one of the jobs may have residuals.
 			raw.Copy(state.Slots[slot], from.start.Slots[slot][first:end])
 		}
 		for _, table := range cfg.Tables {

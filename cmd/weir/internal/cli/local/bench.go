@@ -218,6 +218,15 @@ func newBenchNetworkCommand() *cobra.Command {
   network/egress            bytes per step that leave a host with four workers, and with one
   network/20ms/copies-1     4 hosts with a round trip of 20 ms, 0.5 MB and 16 Mbit/s
   network/80ms/copies-1     the same with 80 ms; both also have copies-2, and no /tcp
+  network/8-hosts           8 workers and 8 servers, two copies
+
+These variants of 4-hosts/copies-2 have only the baseline /ddp:
+
+  network/16-bits           transfer_precision bf16; DDP uses its hook for 16 bits
+  network/8-bits            transfer_precision int8, against the same
+  network/spare-hosts       4 more hosts with only a server, and one copy
+  network/slow-link         one link has half the rate
+  network/unshaped          no link is limited
 
 The time of a training step has four baselines, each in its own row: the least time that the
 links allow at their nominal rate (/limit) and at their measured TCP goodput (/tcp), the
