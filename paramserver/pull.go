@@ -54,9 +54,8 @@ func (p *peer) readDense(h *wire.Header, format codec.Format, dst, previous []fl
 		return fmt.Errorf("%w: received %d bytes for the values [%d, %d) of partition %d, which has %d",
 			wire.ErrCorrupt, h.PayloadBytes, first, end, h.Partition, len(dst))
 	}
-	defer p.pacer.record(h.Version, func(s *pacedStep) {
-		s.endedAt, s.isStreamed = time.Now(), s.isStreamed || h.Flags&training.FlagPreviews != 0
-	})
+	isStreamed := h.Flags&training.FlagPreviews != 0
+	defer p.pacer.record(h.Version, func(s *pacedStep) { s.endedAt, s.isStreamed = time.Now(), s.isStreamed || isStreamed })
 	var err error
 	if format.Rounds() {
 		p.cfg.Meter.CountReceived(4*(end-first)-format.Bytes(first, end), true) // The profile derives the model's size from the total.
@@ -77,6 +76,7 @@ func (p *peer) readDense(h *wire.Header, format codec.Format, dst, previous []fl
 	} else if shard.Checksum(dst) != h.Digest {
 		return errUnresolved
 	}
-	h.Type = training.FrameValues
+	h.Type, h.Lo, h.Hi = training.FrameValues, 0, 0 // A relay passes this header on.
+	h.Flags &= training.FlagFreeze
 	return nil
 }

@@ -43,9 +43,10 @@ func (p *Partition) Committed(version uint64) {
 func (p *Partition) respondFrozen(r *request, out *Out) bool {
 	h := &r.header
 	if p.frozen != nil && p.frozen.Version == h.Version {
+		values := p.frozen.Parameters()
 		out.Responses = append(out.Responses, Response{
 			To: r.from, Header: wire.Header{Type: training.FrameValues, Request: h.Request, Version: h.Version, Partition: p.index()},
-			Values: p.frozen.Parameters(), Bytes: p.frozen.digests,
+			Values: values, Dense: wire.Bytes(values.Data), Bytes: p.frozen.digests,
 		})
 		return true
 	}
