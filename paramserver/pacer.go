@@ -71,11 +71,11 @@ func (p *peer) pace(version uint64, bytes int) {
 	if !p.isRemote() {
 		return
 	}
-	hasRivals := len(p.assignment.GetServers()) > 2
-	if limit, isNew := p.pacer.begin(version, p.conn.RoundTrip); isNew && hasRivals {
+	if limit, isNew := p.pacer.begin(version, p.conn.RoundTrip); isNew {
+		if len(p.assignment.GetServers()) <= 2 { // The connection has its link to itself.
+			limit = 0
+		}
 		p.conn.LimitRate(limit)
-	} else if isNew {
-		p.conn.LimitRate(0)
 	}
 	p.pacer.record(version, func(s *pacedStep) {
 		if s.bytes += bytes; s.readyAt.IsZero() {

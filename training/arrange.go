@@ -19,7 +19,7 @@ type Server struct {
 }
 
 // FavorSpareNodes sets the shares of the servers for a job with one copy, if some are on nodes without workers. The link of
-// such a node carries no gradient of its own, so it has room for more partitions (after BytePS, OSDI 2020). No server gets more
+// such a node carries no gradient of its own, so its link has capacity for more partitions (after BytePS, OSDI 2020). No server gets more
 // than twice an even share. workerNodes has the distinct nodes of the workers.
 func FavorSpareNodes(servers []Server, workerNodes []string, partitions int) {
 	n, staying := len(workerNodes), slices.DeleteFunc(slices.Clone(servers), func(s Server) bool { return s.Leaving })

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/paramserver"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
 )
 
@@ -54,7 +55,11 @@ func (t *trainer) configureTimer() {
 	t.timer.fixed = time.Duration(t.config.CheckpointIntervalMS) * time.Millisecond
 	t.timer.stateBytes = 4 * t.model.NumParameters()
 	if optimizer, err := optim.New(t.config.Optimizer); err == nil { // Trees have none.
-		t.timer.stateBytes *= 1 + optimizer.Slots()
+		slots := 1 + optimizer.Slots()
+		if t.precision != codec.Bits32 {
+			slots++ // the residual of the rounding (P10)
+		}
+		t.timer.stateBytes *= slots
 	}
 }
 

@@ -37,7 +37,7 @@ func Of(step *weirv1.Step) (Config, error) {
 	return c, nil
 }
 
-// UsesSpareNodes reports whether a training step gains from uneven shares of partitions, and its servers have room for them:
+// UsesSpareNodes reports whether a training step gains from uneven shares of partitions, and its servers have memory for them:
 // Weir must choose their memory, and know the size of the model. If pulls wait for the norm (P4), even shares are faster.
 func UsesSpareNodes(step *weirv1.Step) bool {
 	var c struct {
