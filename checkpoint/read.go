@@ -1,9 +1,11 @@
 package checkpoint
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
+	"io"
 	"runtime"
 	"slices"
 
@@ -69,6 +71,31 @@ func (m *Manifest) ReadDense(ctx context.Context, store blob.Store, partition ui
 // cannot be computed without the model.
 func (m *Manifest) ReadValues(ctx context.Context, store blob.Store) ([]float32, error) {
 	return m.ReadSlot(ctx, store, 0)
+}
+
+// CopyValues is like ReadValues, but writes the vector to w in little-endian order, and holds only a few chunks of it.
+func (m *Manifest) CopyValues(ctx context.Context, store blob.Store, w io.WriterAt) error {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var reads []chunkRead
+	for i := range m.Parts {
+		part, err := m.loadPart(ctx, store, i)
+		if err != nil {
+			return err
+		}
+		next := int64(part.First) * valueBytes
+		for _, read := range part.appendSlotReads(nil, 0, nil) {
+			offset := next
+			read.consume = func(raw []byte) {
+				if _, err := w.WriteAt(raw, offset); err != nil {
+					fail(err)
+				}
+			}
+			reads, next = append(reads, read), next+int64(read.chunk.Bytes)
+		}
+	}
+	err := m.fetch(ctx, store, reads)
+	return cmp.Or(context.Cause(ctx), err)
 }
 
 // NumSlots returns the number of values stored per parameter: the parameter itself and its optimizer state.

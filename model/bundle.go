@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"io"
 	"slices"
 
 	"github.com/weir-ml/weir/internal/edition"
@@ -38,18 +39,22 @@ const (
 
 // Bundle format versions. Versions 2 and 4 exist so that old readers reject bundles that they would misinterpret,
 // because they ignore the edition, programs, the base, Processing or the lock. Version 7 does the same for trees
-// and for a Decision. Versions 3, 5, 6, 9 and 10 are those of imported models. Versions up to 9 are released and
-// final: anything that their readers would misinterpret needs version 10.
+// and for a Decision, and version 11 for the stages of a module. Versions 3, 5, 6, 9 and 10 are those of imported models.
+// Versions up to 9 are released and final: anything that their readers would misinterpret needs a later one.
 const (
 	formatFirst    = 1
 	formatEditions = 2
 	formatBase     = 4
 	formatTrees    = 7
 	formatRanking  = 8
+	formatStages   = 11
 )
 
 // format returns the lowest format version that is safe for this bundle.
 func (b *Bundle) format() int {
+	if b.Spec.Program.IsPipeline() {
+		return formatStages
+	}
 	if b.Spec.Catalog != nil || b.RowFiles != nil || b.Schema.Tasks != nil || b.Schema.ListGaps {
 		return formatRanking
 	}
@@ -92,6 +97,8 @@ type Bundle struct {
 	Forest *ForestSummary `json:"forest,omitempty"`
 	// Parameters is the flat vector.
 	Parameters []float32 `json:"-"`
+	// Evict is set if Parameters are mapped from a file. It removes the pages that were read from this process.
+	Evict func() `json:"-"`
 	// Rows is the embedding table if it is in memory. It is nil for a model without categories.
 	Rows *Rows `json:"-"`
 	// RowFiles lists the files of a table that is too large for WeightsFile.
@@ -130,12 +137,7 @@ func (b Bundle) Marshal() (description, weights []byte, err error) {
 	if err != nil {
 		return nil, nil, fmt.Errorf("model: weights of %s: %w", b.Name, err)
 	}
-	tensors := make([]safetensors.Tensor, len(m.tensors))
-	for i, t := range m.tensors {
-		tensors[i] = safetensors.Tensor{
-			Name: t.Name, DType: safetensors.Float32, Shape: t.Shape, Data: values[4*t.Offset:][:4*t.Size],
-		}
-	}
+	tensors := m.storedTensors(values)
 	if b.Rows != nil && b.RowFiles == nil {
 		table, err := b.Rows.tensors()
 		if err != nil {
@@ -143,8 +145,42 @@ func (b Bundle) Marshal() (description, weights []byte, err error) {
 		}
 		tensors = append(tensors, table...)
 	}
-	weights, err = safetensors.Encode(tensors, map[string]string{"model_digest": b.Digest})
+	weights, err = safetensors.Encode(tensors, b.metadata())
 	return description, weights, err
+}
+
+func (b *Bundle) metadata() map[string]string { return map[string]string{"model_digest": b.Digest} }
+
+// storedTensors divides the bytes of the flat vector.
+func (m *Model) storedTensors(values []byte) []safetensors.Tensor {
+	tensors := make([]safetensors.Tensor, len(m.tensors))
+	for i, t := range m.tensors {
+		tensors[i] = safetensors.Tensor{Name: t.Name, DType: safetensors.Float32, Shape: t.Shape, Data: values[4*t.Offset:][:4*t.Size]}
+	}
+	return tensors
+}
+
+// WriteMapped writes the WeightsFile of a bundle that has Evict, one tensor at a time.
+func (b *Bundle) WriteMapped(w io.Writer) error {
+	m, err := New(b.Spec, b.Schema)
+	if err != nil {
+		return err
+	}
+	tensors := m.storedTensors(raw.Bytes(b.Parameters))
+	header, err := safetensors.Header(tensors, b.metadata())
+	if err == nil {
+		_, err = w.Write(header)
+	}
+	for i := 0; i < len(tensors) && err == nil; i++ {
+		_, err = w.Write(tensors[i].Data)
+		b.Evict()
+	}
+	return err
+}
+
+// ComputeDigest is Model.Digest for the bundle's parameters.
+func (b *Bundle) ComputeDigest(m *Model, tables ...sparse.Digest) string {
+	return m.digest(b.Parameters, b.Evict, tables)
 }
 
 // Describe returns the content of DescriptionFile.
@@ -173,8 +209,8 @@ func UnmarshalDescription(description []byte) (*Bundle, *Model, error) {
 	if err := json.Unmarshal(description, b); err != nil {
 		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
 	}
-	if !slices.Contains([]int{formatFirst, formatEditions, formatBase, formatTrees, formatRanking}, b.Format) {
-		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatRanking)
+	if !slices.Contains([]int{formatFirst, formatEditions, formatBase, formatTrees, formatRanking, formatStages}, b.Format) {
+		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatStages)
 	}
 	if err := b.checkDecision(); err != nil {
 		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
@@ -204,7 +240,7 @@ func (b *Bundle) TakeWeights(m *Model, weights []byte) error {
 	if b.Parameters, err = m.assemble(tensors); err != nil {
 		return fmt.Errorf("model: %s: %w", WeightsFile, err)
 	}
-	if digest := m.Digest(b.Parameters, table...); digest != b.ParametersDigest() {
+	if digest := b.ComputeDigest(m, table...); digest != b.ParametersDigest() {
 		return fmt.Errorf("model: digest mismatch: %s has digest %s, but %s specifies %s", WeightsFile, digest, DescriptionFile, b.ParametersDigest())
 	}
 	return nil

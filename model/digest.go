@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/internal/model/sparse"
 )
 
-// Digest returns the content hash of a trained model: the hexadecimal SHA-256 of all tensors in name order (G7). Each
-// tensor contributes the following, with little-endian integers:
+// Digest returns the content hash of a trained model: the hexadecimal SHA-256 of all tensors in the order of the flat
+// vector (G7). Each tensor contributes the following, with little-endian integers:
 //
 //	uint32  length of the name, then the name
 //	uint32  length of the type, then the type ("float32")
@@ -23,13 +23,26 @@ import (
 // base's digest, each preceded by its length. Processing.Digest, if there is one, follows in the same form,
 // and so do the name and digest of CatalogFile.
 func (m *Model) Digest(params []float32, tables ...sparse.Digest) string {
+	return m.digest(params, nil, tables)
+}
+
+// digest is Digest. It calls evict, unless that is nil, after each tensor.
+func (m *Model) digest(params []float32, evict func(), tables []sparse.Digest) string {
 	m.checkLength("params", len(params), m.size)
 	h := sha256.New()
 	var buffer [4096]byte
 	for i := range m.tensors {
 		h.Write(m.tensors[i].appendHead(buffer[:0]))
-		hashValues(h, buffer[:], m.slice(params, i))
+		if hashValues(h, buffer[:], m.slice(params, i)); evict != nil {
+			evict()
+		}
 	}
+	return m.finishDigest(h, tables...)
+}
+
+// finishDigest adds what follows the tensors, and returns the digest.
+func (m *Model) finishDigest(h hash.Hash, tables ...sparse.Digest) string {
+	var buffer [256]byte
 	m.checkLength("digests", len(tables), len(m.Tables()))
 	for i, t := range m.Tables() {
 		head := appendString(buffer[:0], t.Name)

@@ -2,7 +2,7 @@ package model
 
 import (
 	"crypto/sha256"
-	"encoding/hex"
+	"errors"
 	"slices"
 )
 
@@ -19,6 +19,7 @@ type Division struct {
 	microBatches int
 	shards       []*Model // the part of the model that each shard computes
 	columns      [][]span // by shard and tensor
+	stages       []span   // by shard, for a module
 	offsets      []int    // offset of each shard's parameters, then the total
 }
 
@@ -34,6 +35,10 @@ func (m *Model) Divide(p Parallel, spec Spec) (*Division, error) {
 	}
 	d := &Division{unsharded: m, microBatches: max(p.MicroBatches, 1), offsets: []int{0}}
 	switch {
+	case spec.Program.IsPipeline():
+		return d, d.splitStages(spec.Layout, max(p.Shards, 1))
+	case spec.Program != nil && p.Active():
+		return nil, errors.New("model: this module was not built as a pipeline; remove model_parallel, or " + useFSDP)
 	case !p.Active():
 		d.add(*m, d.all(0, len(m.tensors)))
 	case m.categories > 0:
@@ -76,7 +81,7 @@ func (d *Division) add(shard Model, columns []span) {
 		t.Offset = shard.size
 		shard.size += t.Size
 	}
-	if d.unsharded.isProgram() { // A program is never sharded.
+	if d.unsharded.isProgram() { // Only an unsharded program reserves any.
 		shard.size += d.unsharded.reserved()
 	}
 	d.shards, d.columns = append(d.shards, &shard), append(d.columns, columns)
@@ -123,7 +128,7 @@ func (d *Division) Initialize(dst []float32, first int, seed uint64) {
 // Join reorders sharded parameters into the unsharded layout. The result may alias params.
 func (d *Division) Join(params []float32) []float32 {
 	d.unsharded.checkLength("params", len(params), d.unsharded.size)
-	if len(d.shards) == 1 {
+	if len(d.shards) == 1 || d.stages != nil {
 		return params
 	}
 	joined := make([]float32, len(params))
@@ -167,7 +172,7 @@ func (d *Division) Digest(read func(dst []float32, first int) error) (string, er
 			hashValues(h, buffer[:], block)
 		}
 	}
-	return hex.EncodeToString(h.Sum(nil)), nil
+	return d.unsharded.finishDigest(h), nil
 }
 
 // insert copies a matrix that has only these columns into a matrix that has all columns.

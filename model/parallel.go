@@ -21,7 +21,8 @@ const (
 )
 
 // Parallel configures model parallelism: how the shards of a model group divide the work of one replica, so that no
-// process holds the whole model. It does not affect the result. The zero value means no sharding.
+// process holds the whole model. It does not affect the result, except that the micro-batches of a module do
+// (G10). The zero value means no sharding.
 type Parallel struct {
 	// Shards is the number of shards. 0 means 1.
 	Shards int `json:"shards,omitempty"`
@@ -29,7 +30,7 @@ type Parallel struct {
 	// has a run of consecutive layers.
 	Split string `json:"split,omitempty"`
 	// MicroBatches is the number of parts into which a pipeline splits a batch, so that its stages work concurrently. 0
-	// means 1.
+	// means 1 for built-in layers, and DefaultMicroBatches for a module.
 	MicroBatches int `json:"micro_batches,omitempty"`
 }
 
@@ -46,7 +47,7 @@ func (p Parallel) Validate(spec Spec) error {
 		return nil
 	}
 	if spec.Program != nil {
-		return errors.New("model: a model defined by custom code cannot be sharded; remove model_parallel")
+		return p.validateProgram(spec.Program)
 	}
 	if spec.Factors > 0 {
 		return errTableSharded

@@ -71,9 +71,7 @@ func balance(sizes []int, parts int) (ends []int) {
 }
 
 // pipeline is Gradient for one pipeline stage. Micro-batches flow forward from the previous stage and backward from the
-// next. Under the 1F1B schedule (Narayanan et al. 2019, "PipeDream"), a stage runs each backward pass as early as
-// possible, so it keeps the activations of at most one micro-batch per later stage, plus one. Gradients are summed in
-// record order (G5).
+// next, in the order of Schedule.
 func (m *Model) pipeline(ws *Workspace, parts int, params []float32, b Batch, grad []float32) (loss float64) {
 	m.checkLength("params", len(params), m.size)
 	m.checkLength("grad", len(grad), m.size)
@@ -83,19 +81,16 @@ func (m *Model) pipeline(ws *Workspace, parts int, params []float32, b Batch, gr
 	}
 	s := m.stage
 	parts = min(parts, b.Rows)
-	warmup := s.last - s.index // forward passes before the first backward pass
-	for len(ws.parts) <= warmup {
+	inFlight := s.last - s.index + 1
+	for len(ws.parts) < inFlight {
 		ws.parts = append(ws.parts, &Workspace{})
 	}
-	for i := range parts + warmup {
-		if i < parts {
-			m.forwardPart(ws, ws.parts[i%(warmup+1)], params, b.part(m, i, parts), i)
-		}
-		if i < warmup {
+	for direction, k := range Schedule(s.index, s.last+1, parts) {
+		if direction == Forward {
+			m.forwardPart(ws, ws.parts[k%inFlight], params, b.part(m, k, parts), k)
 			continue
 		}
-		k := i - warmup
-		loss += m.backwardPart(ws, ws.parts[k%(warmup+1)], grad, b.part(m, k, parts), k, parts)
+		loss += m.backwardPart(ws, ws.parts[k%inFlight], grad, b.part(m, k, parts), k, parts)
 		if s.index == s.last && k == parts-1 {
 			ws.link.send(2*parts, encodeLoss(loss))
 		}

@@ -31,8 +31,10 @@ type Program struct {
 // Layout is a program's description of its model: everything needed to store, partition and execute it.
 type Layout struct {
 	// Tensors are the parts of the flat vector: the parameters sorted by name, then the running averages sorted by
-	// name.
+	// name. Those of a pipeline are sorted by stage first.
 	Tensors []TensorShape `json:"tensors"`
+	// Stages has the number of tensors in each stage of a module that is trained as a pipeline.
+	Stages []int `json:"stages,omitempty"`
 	// Averages is the number of values at the end that are running averages, see Model.NumAverages.
 	Averages int `json:"averages,omitempty"`
 	// Reserved is the number of values after the tensors in which a script stores the state of its loop. Servers and
@@ -135,6 +137,9 @@ func (l *Layout) validate() error {
 	if l.Reserved < 0 || l.Reserved > maxParameters-size {
 		return fmt.Errorf("model: invalid number of reserved values %d: must be between 0 and %d", l.Reserved, maxParameters-size)
 	}
+	if len(l.Stages) > 0 {
+		return l.validateStages()
+	}
 	return l.validateOrder(size - l.Averages)
 }
 
@@ -186,6 +191,10 @@ func (l *Layout) Difference(other *Layout) string {
 		if _, exists := oldShapes[t.Name]; !exists {
 			all = append(all, t.Name+" was added")
 		}
+	}
+	isSame := func(a, b TensorShape) bool { return a.Name == b.Name }
+	if all == nil && len(l.Stages)+len(other.Stages) > 0 && !(slices.Equal(l.Stages, other.Stages) && slices.EqualFunc(l.Tensors, other.Tensors, isSame)) {
+		return "the stages changed"
 	}
 	const maxListed = 4
 	if len(all) > maxListed {

@@ -21,9 +21,10 @@ type exchange struct {
 	request       wire.Type
 	version       uint64 // requested version; the contributions belong to the step before
 	parameters    []float32
-	offset        int     // offset of parameters in the flat vector, for training.FrameRead
-	part          partKey // activation part to post or fetch
-	digest        uint64  // checksum of a posted part
+	offset        int        // offset of parameters in the flat vector, for training.FrameRead
+	part          partKey    // activation part to post or fetch
+	digest        uint64     // checksum of a posted part
+	fetched       *[]float32 // replaces parameters for a part of any length
 	tables        []Rows
 	prepare       func(version uint64) []Rows // returns tables once the version is known
 	contributions []Contribution

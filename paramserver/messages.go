@@ -147,6 +147,11 @@ func (p *peer) readResponse(x *exchange, h *wire.Header) error {
 		if err := p.readDigests(x, s, int(h.PayloadBytes)); err != nil {
 			return err
 		}
+	case h.Type == training.FrameFetched && x.fetched != nil && h.PayloadBytes%4 == 0:
+		*x.fetched = sparse.Resize(*x.fetched, int(h.PayloadBytes/4))
+		if err := p.r.Payload(wire.Bytes(*x.fetched)); err != nil {
+			return err
+		}
 	case h.Type == training.FrameFetched && x.request == training.FrameFetch && int(h.PayloadBytes) == 4*len(x.parameters):
 		if err := p.r.Payload(wire.Bytes(x.parameters)); err != nil {
 			return err

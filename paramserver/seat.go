@@ -17,6 +17,9 @@ type partKey struct{ replica, shard, phase, round uint32 }
 // model.Exchange. It is not safe for concurrent use. Its methods return early when the context passed to NewSeat is
 // canceled.
 type Seat struct {
+	// MayDiffer allows a part that is posted again to have other values, as those of a nondeterministic program do.
+	MayDiffer bool
+
 	peer  *peer
 	shard int
 	step  uint64
@@ -51,7 +54,11 @@ func (s *Seat) Begin(t uint64, replica, round int) {
 
 // Post publishes values to the other shards of the group.
 func (s *Seat) Post(phase int, values []float32) error {
-	return s.exchange(exchange{request: training.FramePost, parameters: values, digest: digestOf(wire.Bytes(values))}, s.shard, phase)
+	x := exchange{request: training.FramePost, parameters: values}
+	if !s.MayDiffer {
+		x.digest = digestOf(wire.Bytes(values))
+	}
+	return s.exchange(x, s.shard, phase)
 }
 
 // Settle agrees on a boolean within the group, and returns the first value that shard 0 proposed. A worker that repeats
@@ -74,6 +81,12 @@ func (s *Seat) Settle(value bool) (settled bool, err error) {
 // advanced to a later step.
 func (s *Seat) Take(shard, phase int, dst []float32) error {
 	return s.exchange(exchange{request: training.FrameFetch, parameters: dst}, shard, phase)
+}
+
+// TakeAll is Take for values of any length. It returns them in buffer if they fit.
+func (s *Seat) TakeAll(shard, phase int, buffer []float32) ([]float32, error) {
+	err := s.exchange(exchange{request: training.FrameFetch, fetched: &buffer}, shard, phase)
+	return buffer, err
 }
 
 func (s *Seat) exchange(x exchange, shard, phase int) error {

@@ -55,7 +55,8 @@ func (t *trainer) reportStartup(took time.Duration) {
 	f := &weirv1.Footprint{ModelBytes: vector, StartupMs: milliseconds(took)}
 	switch {
 	case t.pool != nil && t.config.Model.Class != "":
-		f.BaseBytes, f.ReplicaBytes = t.pool.memory(t.config.Replicas, t.config.Workers)
+		f.BaseBytes, f.ReplicaBytes = t.pool.memory(t.config.Workers)
+		f.ModelBytes /= uint64(t.division.NumShards())
 	case t.pool == nil && vector < minReportedBytes && took < minReportedStartup:
 		return
 	case t.isSharded():
@@ -69,9 +70,9 @@ func (t *trainer) reportStartup(took time.Duration) {
 
 // memory estimates the memory of a worker as a base and an amount per replica. It is exact for one replica more than
 // the worker's usual share, and errs on the high side beyond that.
-func (pool *processPool) memory(replicas, workers int) (base, perReplica uint64) {
+func (pool *processPool) memory(workers int) (base, perReplica uint64) {
 	needed := func(n int) int64 { return program.TrainingBytes(pool.load(program.SizeOf(pool.layout), n)) }
-	share := shareOf(replicas, workers)
+	share := pool.share(workers)
 	each := needed(share+1) - needed(share)
 	return uint64(needed(share) - int64(share)*each), uint64(each)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"runtime"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/kernel/raw"
+	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
@@ -66,6 +68,7 @@ type objective struct {
 	// microBatch is program.Batch.MicroBatch. If countsTokens is set, a replica's count is its tokens instead of its records.
 	microBatch   int
 	countsTokens bool
+	microBatches int // of a module with stages; 0 for any other model
 	consistency
 	partitions int
 	// end is the version at which stop_after or this round of successive halving stops; 0 means the end of the data.
@@ -164,6 +167,7 @@ type replica struct {
 	index     int
 	shard     int               // shard whose gradient this is; 0 unless the model is sharded
 	seat      *paramserver.Seat // endpoint for exchanging activations; nil unless the model is sharded
+	position  int               // in the worker's replicaSet
 	memory    *shm.Memory       // that holds the gradient and the worker's parameters; nil if they are private
 	workspace *model.Workspace
 	records   []int
@@ -183,6 +187,8 @@ type replica struct {
 	// onFinal is nil unless the gradient is pushed while it is computed; see model.Workspace.OnFinal.
 	onFinal func(first, end int, loss float64)
 
+	pipeline   program.Shard       // used only by a module with stages, as is busy
+	busy       time.Duration       // how long its stages have computed in the last step
 	embeddings embeddingBuffers    // used only by a program
 	towers     retrieval.Workspace // used only by built-in towers
 	towerRows  [2]embeddingBuffers // used only by the towers of a program
@@ -253,7 +259,7 @@ type subtree struct {
 func newReplicaSet(o *objective, assigned []uint32, gradients ...[]float32) *replicaSet {
 	s := &replicaSet{objective: o}
 	for i, leaf := range assigned {
-		r := &replica{workspace: model.NewWorkspace()}
+		r := &replica{position: i, workspace: model.NewWorkspace()}
 		r.index, r.shard = o.leaf(int(leaf))
 		if len(gradients) > 0 {
 			r.gradient = gradients[i]

@@ -14,7 +14,11 @@ var errNoTokens = errors.New("forward returned 0 tokens for every training batch
 // configureModule applies and validates the settings that only a PyTorch module has, once its tensors are known.
 func (o *objective) configureModule(config *workflow.TrainConfig) error {
 	o.countsTokens = config.Data.Schema.Unlabeled
-	if config.Accumulate > 1 {
+	if config.Model.Program.IsPipeline() {
+		if err := o.configurePipeline(config); err != nil {
+			return err
+		}
+	} else if config.Accumulate > 1 {
 		if o.microBatch = config.Batch; config.Model.Layout.Groups {
 			return errors.New("accumulate: micro-batches would separate the records of a group, which the loss compares; remove it, and raise 'batch'")
 		}

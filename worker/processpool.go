@@ -41,6 +41,7 @@ type processPool struct {
 	findings  json.RawMessage // of the job's check; see program.Join
 	gpus      int             // if not 0, process i computes on GPU i
 	maxProcs  int
+	replicas  int // of the job
 	objective *objective
 	updates   uint64 // optimizer updates before the warm start
 
@@ -77,6 +78,7 @@ func openProcessPool(
 	}
 	// A warm start keeps the layout of the earlier model, which may hold its frozen tensors in the flat vector.
 	pool.config.SeparateBase = config.Model.Class != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) && !from.Exists() && config.Catalog == nil
+	pool.config.PipelineShards, pool.replicas = pipelineShards(config, edition.Edition(step.Spec.GetEdition())), config.Replicas
 	defer func() {
 		if err != nil {
 			pool.close()
@@ -95,6 +97,9 @@ func openProcessPool(
 	if edition.Edition(step.Spec.GetEdition()).Has(edition.SmallChecks) {
 		pool.config.MaxRecords = config.Batch
 	}
+	if p := config.ModelParallel; p.Active() { // The check holds the activations of all stages.
+		pool.config.MaxRecords = shareOf(config.Batch, cmp.Or(p.MicroBatches, model.DefaultMicroBatches))
+	}
 	d, desc, err := pool.startFirst(ctx, step, o, config, key)
 	if err != nil {
 		return pool, pool.locate(nil, err)
@@ -108,7 +113,7 @@ func openProcessPool(
 	for _, note := range desc.Notes {
 		step.Notes.Notef("%s", note)
 	}
-	if reason := d.Layout.WhyNoNetwork(); reason != "" && !d.Layout.Prepares() && !config.Data.Schema.Unlabeled {
+	if reason := d.Layout.WhyNoNetwork(); reason != "" && !d.Layout.Prepares() && d.Layout.Stages == nil && !config.Data.Schema.Unlabeled {
 		step.Notes.Notef("%s has no ONNX graph, so predictions must run its program: %s", config.Model.Title(), reason)
 	}
 	d.ApplyTo(config)
@@ -236,15 +241,11 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 	if step := pool.updates + t; hasControl {
 		b.Step = &step
 	}
-	p := <-pool.idle
-	defer func() { pool.idle <- p }()
 	var absent []int
-	if m.Towers() != nil {
-		r.count = input.Rows
-		r.loss, absent, err = pairGradient(p, m, r, b.Draws, parameters)
+	if r.reason = ""; pool.objective.microBatches > 0 {
+		r.loss, absent, err = pool.shardGradient(r, b, parameters)
 	} else {
-		m.BeginEmbedGradient(r.workspace, input)
-		r.loss, absent, err = p.GradientWithAbsent(parameters, b, r.gradient)
+		r.loss, absent, err = pool.wholeGradient(r, b, parameters)
 	}
 	if err != nil {
 		return operator.ProgramError(pool.locate(r.records, err))
@@ -257,13 +258,27 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 	if r.control = nil; hasControl && len(absent) > 0 {
 		r.control = &optim.Control{Absent: absent}
 	}
-	if r.reason = ""; r.loss*0 != 0 {
-		r.reason = p.Reason()
-	}
 	for i, gradient := range b.EmbeddedGradients {
 		m.EmbedGradient(r.workspace, i, input, gradient)
 	}
 	return nil
+}
+
+// wholeGradient computes a replica in the next idle process. It returns the loss and the tensors without a gradient.
+func (pool *processPool) wholeGradient(r *replica, b program.Batch, parameters []float32) (loss float64, absent []int, err error) {
+	p := <-pool.idle
+	defer func() { pool.idle <- p }()
+	if m := pool.objective.model; m.Towers() != nil {
+		r.count = b.Rows
+		loss, absent, err = pairGradient(p, m, r, b.Draws, parameters)
+	} else {
+		m.BeginEmbedGradient(r.workspace, r.current.batch)
+		loss, absent, err = p.GradientWithAbsent(parameters, b, r.gradient)
+	}
+	if loss*0 != 0 {
+		r.reason = p.Reason()
+	}
+	return loss, absent, err
 }
 
 // embeddingBuffers holds the embedded inputs of a batch and their gradients.

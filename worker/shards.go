@@ -3,9 +3,11 @@ package worker
 import (
 	"context"
 	"sync"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/kernel/raw"
+	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/shard"
@@ -89,6 +91,15 @@ type shardedJob struct {
 	gradientLoop
 }
 
+// compute counts the time in which a module's processes wait for other shards as a wait.
+func (j *shardedJob) compute(ctx context.Context, step *trainingStep) error {
+	err := j.job.compute(ctx, step)
+	if err == nil && j.pool != nil {
+		j.meter.Shift(timing.Compute, timing.WaitWorkers, time.Since(step.start)-j.pool.busiest(j.set.replicas))
+	}
+	return err
+}
+
 // wantsCheckpoint follows the decision of shard 0, at the versions where all workers with shards of replica 0 ask for it.
 func (j *shardedJob) wantsCheckpoint(version uint64) (bool, error) {
 	wanted, err := j.job.wantsCheckpoint(version)
@@ -125,6 +136,7 @@ func (g gradientLoop) joinExchange(ctx context.Context) (cleanup func()) {
 	ctx, g.set.interrupt = context.WithCancelCause(ctx)
 	for _, r := range g.set.replicas {
 		r.seat = paramserver.NewSeat(ctx, g.clientConfig(g.assignment), g.assignment, r.index, r.shard)
+		r.seat.MayDiffer = g.pool != nil && !g.pool.layout.Repeatable
 	}
 	return func() {
 		g.set.interrupt(nil)
@@ -165,6 +177,9 @@ func (s *replicaSet) computeShards(t uint64, parameters []float32) error {
 // computeShard is loadBatch and compute for one shard of a replica.
 func (o *objective) computeShard(d *model.Division, r *replica, t uint64, parameters []float32) (err error) {
 	o.loadBatch(r, t)
+	if o.external != nil {
+		return o.external.gradient(r, t, parameters)
+	}
 	r.current.batch.Draws = o.randomKey(r, t)
 	r.loss, err = d.Gradient(r.workspace, r.shard, r.seat, parameters, r.current.batch, r.gradient)
 	r.count = r.current.batch.Rows
@@ -200,7 +215,7 @@ func (s *replicaSet) shardedLoss(version, t uint64, parameters []float32) (float
 	o := s.objective
 	division := o.division.InOnePiece()
 	shards := s.leadShards()
-	sums := make([]float64, o.division.NumShards())
+	sums, counts := make([]float64, o.division.NumShards()), make([]int, o.division.NumShards())
 	err := s.runConcurrently(shards, func(r *replica) (err error) {
 		defer func() { r.index = 0 }()
 		sums[r.shard] = shard.Fold(shard.Subtree{Lo: 0, Hi: o.plan.Replicas}, func(node shard.Subtree) (float64, bool) {
@@ -210,11 +225,18 @@ func (s *replicaSet) shardedLoss(version, t uint64, parameters []float32) (float
 			r.index = node.Lo
 			r.seat.Begin(version, r.index, int(version-t))
 			err = o.computeShard(division, r, t, s.shardParameters(r, parameters))
+			counts[r.shard] += r.count
 			return r.loss, true
 		}, func(left, right float64) float64 { return left + right })
 		return err
 	})
-	return sums[shards[0].shard] / float64(o.plan.Count(t)), err
+	switch sum, count := sums[shards[0].shard], counts[shards[0].shard]; {
+	case count > 0 || err != nil:
+		return sum / float64(count), err
+	case t > 0: // The step has no tokens.
+		return s.shardedLoss(version, t-1, parameters)
+	}
+	return 0, Permanent(errNoTokens)
 }
 
 // digestSharded returns the digest of the whole model at a version, which it streams from the servers (G6).

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/wait"
@@ -48,7 +50,12 @@ func (pool *processPool) startFirst(
 		if config.Model.Class == "" {
 			return nil
 		}
-		return requireMemory(step.Spec, pool.load(size, shareOf(config.Replicas, config.Workers)))
+		if size.Stage > 0 && len(config.From) > 0 && string(config.From) != "null" {
+			return Permanent(errors.New("a warm start ('from') is not supported for a module that is trained as a pipeline; " +
+				"load the earlier weights in the constructor"))
+		}
+		load := pool.load(size, pool.share(config.Workers))
+		return cmp.Or(requireFit(step.Spec, load), requireMemory(step.Spec, load))
 	}
 	var limit int64
 	switch d, err = modelspec.Read(ctx, pool.store, key); {
@@ -60,6 +67,8 @@ func (pool *processPool) startFirst(
 		return d, nil, err
 	case step.Spec.GetMemoryGrows():
 		limit = program.BuildLimit(int64(step.Spec.GetResources().GetMemoryBytes()))
+	case config.Data.Schema.Edition.Has(edition.ModulePipelines): // for requireFit
+		limit = int64(step.Spec.GetResources().GetMemoryBytes()) / 2
 	}
 	readErr := err
 	first, err := pool.build(ctx, limit, require)
@@ -194,8 +203,14 @@ func (pool *processPool) describe(
 
 // storeContents stores a program's initial parameters, base and ONNX graph, and records them in layout.
 func storeContents(ctx context.Context, store blob.Store, key string, p *program.Program, desc *program.Description, layout *model.Layout) error {
-	if err := modelspec.WriteStart(ctx, store, key, layout, desc.Start); err != nil {
-		return err
+	var err error
+	if layout.Stages == nil {
+		err = modelspec.WriteStart(ctx, store, key, layout, desc.Start)
+	} else {
+		err = modelspec.WriteStages(ctx, store, key, layout, p.StageStart)
+	}
+	if err != nil {
+		return operator.ProgramError(err)
 	}
 	desc.IsStored = true
 	if base := p.Base(); len(base) > 0 {
@@ -221,9 +236,32 @@ func storeContents(ctx context.Context, store blob.Store, key string, p *program
 // shareOf returns the most replicas that a worker of a complete job has.
 func shareOf(replicas, workers int) int { return (replicas + workers - 1) / max(workers, 1) }
 
-// load returns the work of this worker with the given number of replicas.
+// share is shareOf for the pool's job. It counts each shard of a replica.
+func (pool *processPool) share(workers int) int {
+	return shareOf(pool.replicas*max(pool.config.PipelineShards, 1), workers)
+}
+
+// load returns the work of this worker with the given number of replicas, or shards of replicas.
 func (pool *processPool) load(size program.Size, replicas int) program.Load {
-	return program.Load{Size: size, Replicas: replicas, Processes: min(replicas, pool.maxProcs), IsIsolated: uid.FromEnv() != nil}
+	return program.Load{
+		Size: size, Replicas: replicas, Shards: pool.config.PipelineShards, OwnShards: shareOf(replicas, pool.replicas),
+		Processes: min(replicas, pool.maxProcs), IsIsolated: uid.FromEnv() != nil,
+	}
+}
+
+// requireFit refuses a module with stages if its parameters and gradients alone exceed the memory that the user has set.
+// Other modules are not refused, because a node without cgroups may allow them more than they have asked for.
+func requireFit(spec *weirv1.TaskSpec, load program.Load) error {
+	memory, shards := int64(spec.GetResources().GetMemoryBytes()), int64(1)
+	if load.Stage > 0 {
+		shards = int64(load.Shards)
+	}
+	needed := int64(load.OwnShards+load.Replicas) * load.Trained / shards
+	if !load.HasStages || spec.GetMemoryGrows() || memory == 0 || needed <= memory {
+		return nil
+	}
+	return Permanent(fmt.Errorf("the parameters and gradients of a worker alone take %d MiB, but resources.memory is %d MiB; raise it, "+
+		"or divide the module among more workers with model_parallel: {split: pipeline, shards: N}", needed>>20, memory>>20))
 }
 
 // requireMemory asks for a larger reservation if the default is too small for a load. It asks for an eighth more than
@@ -231,7 +269,7 @@ func (pool *processPool) load(size program.Size, replicas int) program.Load {
 func requireMemory(spec *weirv1.TaskSpec, load program.Load) error {
 	bytes := program.TrainingBytes(load)
 	var transfer int64
-	if load.Processes > 0 { // A module can overlap its transfers, if its servers turn out to be on other nodes.
+	if load.Processes > 0 && load.Stage == 0 { // A module can overlap its transfers, if its servers turn out to be on other nodes.
 		transfer = training.TransferBytes(load.Trained, load.Replicas)
 	}
 	if operator.RequireMemory(spec, max(bytes, transfer)) == nil {

@@ -28,6 +28,8 @@ const (
 	Forks Edition = 5
 	// TransferPrecision is the setting transfer_precision of train and replicate.
 	TransferPrecision Edition = 5
+	// ModulePipelines is model_parallel for a PyTorch module that names its stages.
+	ModulePipelines Edition = 5
 	// BucketOutputs is a bucket URL in the setting to.
 	BucketOutputs Edition = 5
 )

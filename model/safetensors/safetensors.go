@@ -56,6 +56,19 @@ type entry struct {
 
 // Encode returns a safetensors file with the tensors in the given order. metadata may be nil.
 func Encode(tensors []Tensor, metadata map[string]string) ([]byte, error) {
+	header, err := Header(tensors, metadata)
+	if err != nil {
+		return nil, err
+	}
+	parts := [][]byte{header}
+	for _, t := range tensors {
+		parts = append(parts, t.Data)
+	}
+	return slices.Concat(parts...), nil
+}
+
+// Header returns what precedes the data of the tensors in the result of Encode.
+func Header(tensors []Tensor, metadata map[string]string) ([]byte, error) {
 	header := make(map[string]any, len(tensors)+1)
 	if len(metadata) > 0 {
 		header[metadataKey] = metadata
@@ -83,12 +96,7 @@ func Encode(tensors []Tensor, metadata map[string]string) ([]byte, error) {
 	if len(headerJSON) > maxHeaderBytes {
 		return nil, fmt.Errorf("safetensors: the header is too large: got %d bytes, the limit is %d", len(headerJSON), maxHeaderBytes)
 	}
-	file := binary.LittleEndian.AppendUint64(make([]byte, 0, 8+len(headerJSON)+offset), uint64(len(headerJSON)))
-	file = append(file, headerJSON...)
-	for _, t := range tensors {
-		file = append(file, t.Data...)
-	}
-	return file, nil
+	return append(binary.LittleEndian.AppendUint64(nil, uint64(len(headerJSON))), headerJSON...), nil
 }
 
 // Decode returns a file's tensors, sorted by offset and then by name, and its metadata. Each tensor's Data aliases

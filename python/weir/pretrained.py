@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import json
+import mmap
 import os
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import torch
 
@@ -49,7 +52,10 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
         schema["categories"] += catalog.get("categories") or []
     elif not schema.get("unlabeled"):
         derived["outputs"] = len(schema.get("tasks") or schema.get("classes") or [0])
-    module: ModuleT = build(kind, spec.get("arguments") or {}, derived, 0)
+    construct = functools.partial(build, kind, spec.get("arguments") or {}, derived, 0)
+    if spec.get("layout", {}).get("stages"):
+        return cast("ModuleT", _load_pipeline(construct, Path(folder) / "weights.safetensors"))
+    module = cast("ModuleT", construct())
     tensors = base.views(bytearray((Path(folder) / "weights.safetensors").read_bytes()))
     if stored := spec.get("layout", {}).get("base"):
         content = bytearray((Path(folder) / "base.safetensors").read_bytes())
@@ -71,6 +77,21 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
     module.load_state_dict(tensors, strict=False)
     module.eval()
     return module
+
+
+def _load_pipeline(construct: Callable[[], torch.nn.Module], path: Path) -> torch.nn.Module:
+    """Build a module whose parameters are a private mapping of a file, so that it need not fit in memory."""
+    from weir.training import base, stages
+
+    module, parts = stages.build(construct)
+    with path.open("rb") as file:
+        stored = base.views(mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_COPY))
+    tensors = {name: tensor for stage in parts for name, tensor in stage.tensors.items()}
+    for name in sorted(stored.keys() | tensors.keys()):
+        if name not in stored or name not in tensors or stored[name].shape != tensors[name].shape:
+            raise ValueError(f"{type(module).__name__}: does not match the trained model; tensor {name} is missing or has a different shape")
+        tensors[name].data = stored[name].to(tensors[name].dtype)
+    return module.eval()
 
 
 def features(folder: str | os.PathLike[str], table: Any) -> torch.Tensor:

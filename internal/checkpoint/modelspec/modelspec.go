@@ -62,6 +62,9 @@ func KeyOf(spec *weirv1.TaskSpec, config *workflow.TrainConfig) (string, error) 
 	if config.Catalog != nil {
 		purpose = append(purpose, config.Catalog.CatalogSpec)
 	}
+	if config.ModelParallel.Split == model.SplitPipeline && config.Data.Schema.Edition.Has(edition.ModulePipelines) {
+		purpose = append(purpose, model.SplitPipeline)
+	}
 	var from model.Exported // A warm start inherits the frozen tensors, and a retry may start from another model.
 	if json.Unmarshal(config.From, &from) == nil && from.Digest != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) {
 		purpose = append(purpose, from.Digest)

@@ -2,6 +2,7 @@ package modelspec
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"io"
 
@@ -12,44 +13,101 @@ import (
 
 // Start reads ranges of a model's initial parameters in one pass, so that a server holds only its own.
 type Start struct {
-	content    io.ReadCloser
-	next, size int // in values
+	open    func(key string) (io.ReadCloser, int64, error)
+	objects []startObject // that are not yet read to their end
+	content io.ReadCloser // of the first object, or nil
+	next    int           // the offset that content has reached
+}
+
+// startObject has a range of the initial parameters: all of them, or those of a stage.
+type startObject struct {
+	model.Stage
+	key string
+}
+
+func startObjects(l *model.Layout) (objects []startObject) {
+	for i, stage := range l.StageRanges() {
+		objects = append(objects, startObject{stage, fmt.Sprint(l.Start, "-", i)})
+	}
+	if objects == nil {
+		objects = []startObject{{key: l.Start}}
+		for _, t := range l.Tensors {
+			objects[0].End += t.Size()
+		}
+	}
+	return objects
+}
+
+// WriteStages is WriteStart for a pipeline. It stores the values that a function returns for each stage.
+func WriteStages(ctx context.Context, store blob.Store, key string, l *model.Layout, values func(stage int) ([]float32, error)) error {
+	l.Start = key + "/" + rand.Text() // The name only tells apart the values of workers that race.
+	for i, object := range startObjects(l) {
+		start, err := values(i)
+		if err != nil {
+			return err
+		}
+		if _, err := store.Create(ctx, object.key, raw.Bytes(start)); err != nil {
+			return fmt.Errorf("store the model's initial parameters: %w", err)
+		}
+	}
+	return nil
 }
 
 // OpenStart opens the initial parameters. The caller must close them.
 func OpenStart(ctx context.Context, store blob.Store, l *model.Layout) (*Start, error) {
-	content, bytes, err := blob.Stream(ctx, store, l.Start, maxStartBytes)
-	if err != nil {
-		return nil, fmt.Errorf("read the model's initial parameters: %w", err)
-	}
-	s := &Start{content: content}
-	for _, t := range l.Tensors {
-		s.size += t.Size()
-	}
-	if bytes != 4*int64(s.size) {
-		s.Close()
-		return nil, fmt.Errorf("initial parameter size mismatch: the model definition requires %d bytes, got %d", 4*s.size, bytes)
+	s := &Start{objects: startObjects(l), open: func(key string) (io.ReadCloser, int64, error) { return blob.Stream(ctx, store, key, maxStartBytes) }}
+	if err := s.openFirst(); err != nil {
+		return nil, err
 	}
 	return s, nil
+}
+
+func (s *Start) openFirst() error {
+	object := s.objects[0]
+	content, bytes, err := s.open(object.key)
+	if err != nil {
+		return fmt.Errorf("read the model's initial parameters: %w", err)
+	}
+	s.content, s.next = content, object.First
+	if want := 4 * int64(object.End-object.First); bytes != want {
+		s.Close()
+		return fmt.Errorf("initial parameter size mismatch: the model definition requires %d bytes, got %d", want, bytes)
+	}
+	return nil
 }
 
 // Read fills dst from offset first of the flat vector, which must not precede the end of the last range. It leaves out the
 // reserved values that follow the tensors.
 func (s *Start) Read(dst []float32, first int) error {
-	if first >= s.size {
-		return nil
+	for len(dst) > 0 && len(s.objects) > 0 {
+		end := s.objects[0].End
+		if first >= end {
+			s.Close()
+			s.objects = s.objects[1:]
+			continue
+		}
+		if s.content == nil {
+			if err := s.openFirst(); err != nil {
+				return err
+			}
+		}
+		n := min(len(dst), end-first)
+		_, err := io.CopyN(io.Discard, s.content, 4*int64(first-s.next))
+		if err == nil {
+			_, err = io.ReadFull(s.content, raw.Bytes(dst[:n]))
+		}
+		if err != nil {
+			return fmt.Errorf("read the model's initial parameters: %w", err)
+		}
+		dst, first, s.next = dst[n:], first+n, first+n
 	}
-	dst = dst[:min(len(dst), s.size-first)]
-	_, err := io.CopyN(io.Discard, s.content, 4*int64(first-s.next))
-	if err == nil {
-		_, err = io.ReadFull(s.content, raw.Bytes(dst))
-	}
-	if err != nil {
-		return fmt.Errorf("read the model's initial parameters: %w", err)
-	}
-	s.next = first + len(dst)
 	return nil
 }
 
 // Close releases the object.
-func (s *Start) Close() { _ = s.content.Close() } // It was only read.
+func (s *Start) Close() {
+	if s.content != nil {
+		_ = s.content.Close() // It was only read.
+		s.content = nil
+	}
+}

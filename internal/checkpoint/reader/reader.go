@@ -101,8 +101,8 @@ func ReadAfter(
 	if b.Spec.Trees != nil {
 		return nil, readTrees(ctx, store, manifest, b, m)
 	}
-	if n := manifest.NumParameters(); n != m.NumParameters() {
-		return nil, fmt.Errorf("checkpoint %s has %d parameters, but the model has %d: %w", manifest.Key(), n, m.NumParameters(), checkpoint.ErrDamaged)
+	if err := checkSize(manifest, m); err != nil {
+		return nil, err
 	}
 	values, err := manifest.ReadValues(ctx, store)
 	if err != nil {
@@ -119,11 +119,25 @@ func ReadAfter(
 		}
 		b.Rows = table.rows
 	}
-	if digest := m.Digest(b.Parameters, b.Rows.Digest()...); digest != b.ParametersDigest() {
-		return nil, fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w",
-			manifest.Key(), b.ParametersDigest(), digest, checkpoint.ErrDamaged)
+	if err := checkDigest(manifest, b, m); err != nil {
+		return nil, err
 	}
 	return table, nil
+}
+
+func checkSize(manifest *checkpoint.Manifest, m *model.Model) error {
+	if n := manifest.NumParameters(); n != m.NumParameters() {
+		return fmt.Errorf("checkpoint %s has %d parameters, but the model has %d: %w", manifest.Key(), n, m.NumParameters(), checkpoint.ErrDamaged)
+	}
+	return nil
+}
+
+func checkDigest(manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) error {
+	if digest := b.ComputeDigest(m, b.Rows.Digest()...); digest != b.ParametersDigest() {
+		return fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w",
+			manifest.Key(), b.ParametersDigest(), digest, checkpoint.ErrDamaged)
+	}
+	return nil
 }
 
 // MemoryBytes returns the memory needed by a checkpoint's model, including its Table.

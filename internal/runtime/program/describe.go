@@ -18,6 +18,7 @@ type Description struct {
 	// Layout is complete except for Start, Network and NoNetwork, which the caller sets.
 	Layout model.Layout
 	// Start holds the initial parameters. It may be part of the program's memory, and is valid until Release or Close.
+	// A pipeline has StageStart instead.
 	Start []float32
 	// IsStored is set by a caller that no longer needs Start, so that Graph can free it.
 	IsStored bool
@@ -53,7 +54,8 @@ type describeRequest struct {
 	Labels  []label `json:"labels,omitempty"`
 	Groups  bool    `json:"groups,omitempty"`
 	// Unlabeled makes forward return the loss (PG21).
-	Unlabeled bool `json:"unlabeled,omitempty"`
+	Unlabeled      bool `json:"unlabeled,omitempty"`
+	PipelineShards int  `json:"pipeline_shards,omitempty"`
 	// Limit is the argument of Build. Start is the offset for the initial parameters, or 0 to omit them.
 	Limit    int64           `json:"limit,omitempty"`
 	Start    int64           `json:"start,omitempty"`
@@ -120,6 +122,7 @@ func (p *Program) newDescribeRequest() (*describeRequest, error) {
 	}
 	if r.Class != "" {
 		r.Base, r.Device, r.Towers = p.baseRequest(), p.cfg.Device, p.towersRequest()
+		r.PipelineShards = p.cfg.PipelineShards
 		r.LazyFromData = schema.Edition.Has(edition.LazyLayersFromData)
 		r.Scaled = slices.ContainsFunc(schema.Features, func(f model.Feature) bool { return f.Offset != 0 || f.Scale != 1 })
 		if s := p.cfg.Sample; s.Rows > 0 {
@@ -219,7 +222,7 @@ func (p *Program) describe(ctx context.Context, withStart bool, findings json.Ra
 	if desc.Findings != nil && p.isPlainModule() {
 		d.Findings = *desc.Findings
 	}
-	if withStart {
+	if p.stages = desc.StageRanges(); withStart && p.stages == nil {
 		if d.Start = raw.Floats(p.memory.Bytes()[r.Start:][:4*p.size]); r.Start == 0 { // The next request overwrites them.
 			d.Start = raw.Clone(d.Start)
 		}

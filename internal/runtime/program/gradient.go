@@ -48,6 +48,7 @@ type request struct {
 	// InputGradients locates the gradient of each input except the first. Entries for masks are nil.
 	InputGradients []*plugin.Region `json:"input_gradients,omitempty"`
 	MicroBatch     int              `json:"micro_batch,omitempty"`
+	Stage          int              `json:"stage,omitempty"`
 	Early          bool             `json:"early,omitempty"` // requests interim responses, see gradientReply.Final
 	Step           *uint64          `json:"step,omitempty"`
 	Seed           uint64           `json:"seed"` // Step and Seed come last: see python/weir/training/protocol.py
@@ -91,15 +92,7 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 	p.checkLength("parameters", len(parameters), p.size)
 	p.checkLength("gradient", len(gradient), p.size)
 	var a gradientReply
-	setCount := func() {
-		if b.Count == nil {
-			return
-		}
-		if *b.Count = b.Rows; a.Tokens != nil && p.cfg.Schema.Unlabeled {
-			*b.Count = int(*a.Tokens)
-		}
-	}
-	defer setCount()
+	defer p.setCount(b, &a)
 	if b.Rows == 0 {
 		raw.Clear(gradient)
 		for _, g := range b.EmbeddedGradients {
@@ -107,7 +100,29 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 		}
 		return 0, nil, nil
 	}
-	r, copyBack := p.newRequest("gradient", parameters, gradient)
+	r, copyBack := p.newGradientRequest("gradient", parameters, b, gradient)
+	if r.Early = b.OnFinal != nil && p.cfg.Program.Class != "" && r.Result.Shared; r.Early {
+		a.onFinal = func(tensor int, loss float64) {
+			p.setCount(b, &a)
+			b.OnFinal(tensor, loss)
+		}
+	}
+	if err := p.call(r, &a); err != nil {
+		return 0, nil, a.blame(err, b.Rows)
+	}
+	if err := (&optim.Control{Absent: a.Absent}).Validate(0); err != nil {
+		return 0, nil, &Fault{p.cfg.Program.Title(), err.Error()}
+	}
+	copyBack()
+	if a.Reason != "" {
+		p.reason = a.Reason
+	}
+	return float64(a.Loss), a.Absent, nil
+}
+
+// newGradientRequest places the inputs and results of a gradient.
+func (p *Program) newGradientRequest(verb string, parameters []float32, b Batch, gradient []float32) (r *request, copyBack func()) {
+	r, copyBack = p.newRequest(verb, parameters, gradient)
 	p.addInputs(r, b.Arrays)
 	target := plugin.Tensor{Datatype: "INT32", Shape: []int64{int64(b.Rows)}}
 	if len(b.Targets) > 0 {
@@ -135,25 +150,20 @@ func (p *Program) GradientWithAbsent(parameters []float32, b Batch, gradient []f
 		}
 	}
 	r.Raw = p.rawRegion(b.Raw) // last, since its size varies
-	if r.Early = b.OnFinal != nil && p.cfg.Program.Class != "" && r.Result.Shared; r.Early {
-		a.onFinal = func(tensor int, loss float64) {
-			setCount()
-			b.OnFinal(tensor, loss)
+	return r, func() {
+		for _, copyBack := range copies {
+			copyBack()
 		}
 	}
-	if err := p.call(r, &a); err != nil {
-		return 0, nil, a.blame(err, b.Rows)
+}
+
+func (p *Program) setCount(b Batch, a *gradientReply) {
+	if b.Count == nil {
+		return
 	}
-	if err := (&optim.Control{Absent: a.Absent}).Validate(0); err != nil {
-		return 0, nil, &Fault{p.cfg.Program.Title(), err.Error()}
+	if *b.Count = b.Rows; a.Tokens != nil && p.cfg.Schema.Unlabeled {
+		*b.Count = int(*a.Tokens)
 	}
-	for _, copyBack := range copies {
-		copyBack()
-	}
-	if a.Reason != "" {
-		p.reason = a.Reason
-	}
-	return float64(a.Loss), a.Absent, nil
 }
 
 // Reason returns the program's explanation of the first non-finite loss, if any.
@@ -165,6 +175,9 @@ func (p *Program) Outputs(parameters []float32, b model.Arrays, out []float32) e
 	p.checkLength("out", len(out), b.Rows*p.outputs)
 	if b.Rows == 0 {
 		return nil
+	}
+	if p.stages != nil {
+		return p.stageOutputs(parameters, b, out)
 	}
 	r, copyBack := p.newRequest("outputs", parameters, out)
 	p.addInputs(r, b)
@@ -192,7 +205,9 @@ func (n network) Outputs(in model.Arrays, out []float32) error {
 // newRequest starts a request and places its parameters and result first, so that their offsets are the same in every
 // request.
 func (p *Program) newRequest(verb string, parameters, result []float32) (r *request, copyBack func()) {
-	p.usedBytes = 0
+	if p.openPasses == 0 {
+		p.usedBytes = 0
+	}
 	r = &request{Verb: verb, Parameters: p.inputRegion(raw.Bytes(parameters))}
 	r.Result, copyBack = p.outputRegion(result)
 	return r, copyBack

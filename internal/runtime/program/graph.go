@@ -23,6 +23,9 @@ func (p *Program) Graph(ctx context.Context, d *Description) (content []byte, re
 	if p.cfg.Sample.Rows == 0 {
 		return nil, "", errors.New("cannot verify the exported graph: no sample records")
 	}
+	if p.stages != nil {
+		return nil, "it runs stage by stage", nil
+	}
 	if d.Layout.Prepares() {
 		return nil, preparedReason, nil
 	}

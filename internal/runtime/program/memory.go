@@ -16,6 +16,9 @@ func InferenceBytes(p *model.Program) int64 {
 	if p == nil {
 		return 0
 	}
+	if p.IsPipeline() { // It has one stage in the shared memory, and perhaps an aligned copy.
+		return FrameworkBytes + 2*SizeOf(p.Layout).Stage
+	}
 	// A graph transposes and repacks the base. A process has the values of its constructor until it has loaded its copy.
 	bytes := 3 * p.Base().Bytes
 	if p.Layout.Network == "" {
@@ -29,6 +32,9 @@ type Size struct {
 	Trained int64 `json:"trained"` // the flat vector
 	Largest int64 `json:"largest"` // its largest tensor
 	Frozen  int64 `json:"frozen"`
+	// Stage is the largest stage of a pipeline, or 0. HasStages is set for any module that could be one.
+	Stage     int64 `json:"stage"`
+	HasStages bool  `json:"has_stages"`
 }
 
 // SizeOf returns the size of a described model.
@@ -38,13 +44,18 @@ func SizeOf(l *model.Layout) Size {
 		bytes := 4 * int64(t.Size())
 		size.Trained, size.Largest = size.Trained+bytes, max(size.Largest, bytes)
 	}
+	for _, stage := range l.StageRanges() {
+		size.Stage, size.HasStages = max(size.Stage, 4*int64(stage.End-stage.First)), true
+	}
 	return size
 }
 
 // Load is the work of a training worker.
 type Load struct {
 	Size
-	Replicas int
+	// Replicas counts each shard of a replica. The model has Shards shards, and the worker runs OwnShards of them.
+	Replicas          int
+	Shards, OwnShards int
 	// Processes is the number of a module's processes, or 0 if each replica is a script.
 	Processes int
 	// ScriptBytes is the private memory that a script was seen to use, if known. It includes the frozen weights.
@@ -55,6 +66,9 @@ type Load struct {
 
 // TrainingBytes estimates the memory of a worker and its processes. Every reservation and footprint derives from it.
 func TrainingBytes(l Load) int64 {
+	if l.Stage > 0 {
+		return pipelineBytes(l)
+	}
 	m, replicas := l.Trained, int64(l.Replicas)
 	// A large model comes with large libraries, which no fork server has imported.
 	interpreter := min(forkedBytes+m+l.Frozen, FrameworkBytes)
@@ -69,6 +83,18 @@ func TrainingBytes(l Load) int64 {
 		process += 2 * m
 	}
 	return workerBytes + 2*l.Frozen + (1+replicas)*m + int64(l.Processes)*process
+}
+
+// pipelineBytes is TrainingBytes for a pipeline, whose processes hold the gradient of only one stage.
+func pipelineBytes(l Load) int64 {
+	shard := min(l.Trained/int64(max(l.Shards, 1))+l.Stage, l.Trained) // No balanced shard is larger.
+	parameters, gradients := min(int64(l.OwnShards)*shard, l.Trained), int64(l.Replicas)*shard
+	activations := gradients / 2 // a guess, as above
+	bytes := workerBytes + parameters + gradients + activations + int64(l.Processes)*(min(forkedBytes+shard, FrameworkBytes)+l.Stage)
+	if l.IsIsolated {
+		bytes += 2 * gradients
+	}
+	return bytes
 }
 
 // BuildLimit returns the bytes of parameters that a module can safely create in a worker with the given memory. It

@@ -2,7 +2,8 @@
 // the methods of model.Model that training needs. Parameters and gradients are exchanged in shared memory; if the
 // parameter server client uses the same memory, the path from PyTorch to the servers is zero-copy.
 //
-// A Program is not safe for concurrent use, except for Close. Call Start, optionally Build, and then Describe or Join.
+// A Program is not safe for concurrent use, except for Close and ShardGradient. Call Start, optionally Build, and then
+// Describe or Join.
 package program
 
 import (
@@ -13,6 +14,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/weir-ml/weir/internal/host/pyenv"
@@ -43,6 +45,10 @@ type Config struct {
 	Seed uint64
 	// SeparateBase makes a module keep its frozen tensors out of the flat vector; see Program.Base.
 	SeparateBase bool
+	// PipelineShards, if not 0, makes a module that names its stages run as a pipeline. With several shards it must name them.
+	PipelineShards int
+	// Evict is model.Bundle.Evict for the parameters of Outputs.
+	Evict func()
 	// Device is the PyTorch device on which a module computes, such as cuda:0. If it is empty, the module computes on
 	// the CPU, directly in the shared memory.
 	Device string
@@ -80,6 +86,10 @@ type Program struct {
 	outputs    int
 	embeddings []model.Embedding
 	towers     *model.Towers
+	stages     []model.Stage
+
+	mu                   sync.Mutex // serializes the requests of ShardGradient, and guards the fields below
+	openPasses, nextPass int
 }
 
 // memoryBytes bounds the data exchanged with the program. Pages are allocated only when written.

@@ -38,6 +38,9 @@ func NewRunner(ctx context.Context, b *model.Bundle, output io.Writer) (*Runner,
 	r := &Runner{
 		bundle: b, lock: lock, cfg: Config{Program: *b.Spec.Program, Schema: b.Schema, Dir: dir, Numerics: b.Spec.Program.Layout.Numerics, Output: output},
 	}
+	if b.Spec.Program.IsPipeline() {
+		r.cfg.PipelineShards, r.cfg.Evict = 1, b.Evict
+	}
 	if b.Code != nil {
 		err = cas.Unpack(bytes.NewReader(b.Code), dir)
 	}

@@ -141,6 +141,9 @@ func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
 	if w.base.Spec.Trees != nil {
 		return errors.New("the earlier model consists of trees, from which training cannot continue; remove 'from'")
 	}
+	if w.base.Spec.Program.IsPipeline() {
+		return errors.New("the earlier model was trained as a pipeline; remove 'from', and load its weights in the constructor")
+	}
 	if w.model, err = model.New(w.base.Spec, w.base.Schema); err != nil {
 		return err
 	}

@@ -31,11 +31,11 @@ def raw_forward(module: torch.nn.Module, features: torch.Tensor | Records, embed
     """
     features, embedded = device.put(features), device.put(embedded)
     if not embedded:
-        return _logits(call(module, features))
+        return logits_of(call(module, features))
     parts = iter(embedded)
     rows = {name: (next(parts), next(parts) if embedding.length else None) for name, embedding in embeddings(module).items()}
     with supply_rows(rows):
-        return _logits(call(module, features))
+        return logits_of(call(module, features))
 
 
 def expand_logits(outputs: torch.Tensor, count: int) -> torch.Tensor:
@@ -45,7 +45,8 @@ def expand_logits(outputs: torch.Tensor, count: int) -> torch.Tensor:
     return outputs
 
 
-def _logits(outputs: Any) -> Any:
+def logits_of(outputs: Any) -> Any:
+    """Unwrap what a module has returned."""
     return outputs if labels.unlabeled else getattr(outputs, "logits", outputs)  # Hugging Face Transformers models return an object.
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import abc
 import math
 from collections.abc import Callable, Iterator, Mapping
-from pathlib import Path
 from typing import Any
 
 import torch
@@ -16,7 +16,7 @@ from weir.training.base import Base, frozen_tensors
 from weir.training.early import EarlyGradients
 from weir.training.errors import UserError, brief
 from weir.training.forward import expand_logits, raw_forward, run_forward
-from weir.training.load import build, load
+from weir.training.load import build
 from weir.training.loss import Loss
 from weir.training.memory import Regions
 from weir.training.provenance import Provenance
@@ -29,64 +29,36 @@ from weir.training.unregistered import unregistered_layers
 from weir.training.values import Values
 
 Request = Mapping[str, Any]
+Respond = Callable[[dict[str, Any]], None]
 
 
-class TrainedModule:
-    """A module that a worker trains. The constructor builds it, and `describe` completes it."""
+class UserModule(abc.ABC):
+    """What a process needs to run a user's module. The constructor builds it, and `describe` completes it."""
 
-    def __init__(self, request: Request, descriptor: int, respond: Callable[[dict[str, Any]], None]) -> None:
+    def __init__(self, kind: type[torch.nn.Module], provenance: Provenance, request: Request, descriptor: int, respond: Respond) -> None:
+        self.kind, self.provenance, self.request, self.respond = kind, provenance, request, respond
         self.regions = Regions(descriptor)
-        self.request = request
-        numerics.configure(request["threads"])
-        labels.select(request)
-        self.provenance = Provenance(Path.cwd())
-        kind = load(request["class"])
-        device.select(request.get("device", ""))
-        derived = {"inputs": request["features"], "outputs": request["outputs"]}
-        if labels.unlabeled:
-            del derived["outputs"]
-        self.kind, arguments = kind, request.get("arguments") or {}
-        self.module = sizing.build_within(request.get("limit", 0), lambda: build(kind, arguments, derived, request["seed"]))
-        self.respond = respond
-        if device.current is not None:
-            self.module.to(device.current)
+        self.module = self._build()
         self.embeddings = embeddings(self.module)
         self.processing = self._find_processing()
         self.sample = Sample(request, prepares=self.prepares) if "sample" in request else None  # Prediction-only processes get no sample.
-        if any(isinstance(parameter, torch.nn.UninitializedParameter) for parameter in self.module.parameters()):
-            if self.prepares:
-                raise UserError("a module with a prepare method cannot have lazy layers; give each layer its input size")
-            with torch.no_grad():  # Lazy layers infer their sizes from the first batch.
-                if request.get("lazy_from_data"):
-                    self.module.eval()  # This batch must not update running averages.
-                features, *embedded = lazy_inputs(request, self.sample, self.embeddings)
-                try:
-                    run_forward(self.module, features, embedded)
-                except Exception as error:
-                    if request.get("lazy_from_data") and (note := integer_note(self.module, request, [features, *embedded])):
-                        raise UserError(f"{brief(error)}; {note}") from error
-                    raise
 
-    def _complete(self, request: Request) -> None:
-        """Load the frozen tensors, which another worker may have stored since the module was built, and prepare for training."""
-        kind, descriptor, respond = self.kind, self.regions.local.descriptor, self.respond
-        self.base = Base(frozen_tensors(self.module) if "base" in request else {}, descriptor, request.get("base", {}))
-        self.values = Values(self.module, self.base.tensors)
-        if not self.values.trainable:
+    def construct(self) -> torch.nn.Module:
+        """Call the constructor with the arguments and the seed of the job."""
+        derived = {"inputs": self.request["features"]} | ({} if labels.unlabeled else {"outputs": self.request["outputs"]})
+        return build(self.kind, self.request.get("arguments") or {}, derived, self.request["seed"])
+
+    @abc.abstractmethod
+    def _build(self) -> torch.nn.Module: ...
+
+    def _prepare_loss(self, trainable: Mapping[str, torch.Tensor]) -> None:
+        kind, request = self.kind, self.request
+        if not trainable:
             raise UserError("; ".join([f"{kind.__name__} has no trainable parameters", *unregistered_layers(self.module)]))
         if labels.unlabeled and declaration(kind).loss:
             raise UserError("the data has no label to pass to the loss function; return (loss, tokens) from forward instead")
         custom_loss = None if labels.unlabeled else declaration(kind).loss or getattr(self.module, "loss", None)
         self.loss = Loss(custom_loss, request["classes"], batches=request.get("batches", False))
-        self.explained_nonfinite = False
-        self.has_batch_norm = any(isinstance(part, torch.nn.modules.batchnorm._BatchNorm) for part in self.module.modules())
-        # Batch norm with momentum=None weights a batch by the number of earlier batches, which is the step count times
-        # the layer's calls per step.
-        norms = [part for part in self.module.modules() if isinstance(part, torch.nn.modules.batchnorm._NormBase)]
-        self.counters = [norm.num_batches_tracked for norm in norms if norm.momentum is None and norm.num_batches_tracked is not None]
-        self.calls = [1] * len(self.counters)
-        self.totals: dict[str, float] = {}  # the loss and the tokens of the current step, which its interim responses report too
-        self.early = EarlyGradients(self.values.trainable, lambda interim: respond(interim | self.totals))
 
     def _find_processing(self) -> dict[str, Any] | None:
         """Enable the module's methods `prepare` and `finish`, and describe them if it has one."""
@@ -113,15 +85,79 @@ class TrainedModule:
         values = processing.split_values(self.regions.content(raw)) if raw else []
         return [processing.Records.of(tensors[0], self.request.get("raw", []), values), *tensors[1:]]
 
-    def _check(self, request: Request) -> tuple[Findings, list[str]]:
+    def _check(self, request: Request, trainable: Mapping[str, torch.Tensor], backward: Callable[..., Any]) -> tuple[Findings, list[str]]:
         """Check the module, unless the request has the findings of another process. Return the findings and the warnings."""
         if "findings" in request:
             return Findings(**request["findings"]), []
         if self.sample is None:
             return Findings(), []
-        check = SanityCheck(self.module, self.values, self.loss, self.backward, self.request, self.sample)
-        check.findings.changes_module |= self.base.is_modified()
+        check = SanityCheck(self.module, trainable, self.loss, backward, self.request, self.sample)
         return check.findings, check.notes
+
+    def _description(self, findings: Findings, notes: list[str], tensors: Mapping[str, torch.Tensor]) -> dict[str, Any]:
+        """Apply the findings of the check, and return what every description has."""
+        self.module.eval()  # The first gradient then switches all layers to training, including those that a library left in this mode.
+        if not findings.deterministic:
+            allow_nondeterminism()
+        self.loss.returns_sum, self.loss.reads_groups = findings.returns_sum, findings.reads_groups
+        if self.processing:
+            self.provenance.check_sealed()
+        self.provenance.stop()
+        return {
+            "tensors": [{"name": name, "shape": list(tensor.shape)} for name, tensor in tensors.items()],
+            "embeddings": [
+                {"name": name, "category": e.category, "dimension": e.dimension, "length": e.length} for name, e in self.embeddings.items()
+            ],
+            "processing": self.processing,
+            "groups": self.loss.reads_groups,
+            "numerics": numerics.name(),
+            "repeatable": findings.reproducible,
+            "notes": notes,
+            "findings": None if findings.changes_module else vars(findings),
+        }
+
+
+class TrainedModule(UserModule):
+    """A module that each process holds as a whole."""
+
+    def __init__(self, kind: type[torch.nn.Module], provenance: Provenance, request: Request, descriptor: int, respond: Respond) -> None:
+        super().__init__(kind, provenance, request, descriptor, respond)
+        if any(isinstance(parameter, torch.nn.UninitializedParameter) for parameter in self.module.parameters()):
+            if self.prepares:
+                raise UserError("a module with a prepare method cannot have lazy layers; give each layer its input size")
+            with torch.no_grad():  # Lazy layers infer their sizes from the first batch.
+                if request.get("lazy_from_data"):
+                    self.module.eval()  # This batch must not update running averages.
+                features, *embedded = lazy_inputs(request, self.sample, self.embeddings)
+                try:
+                    run_forward(self.module, features, embedded)
+                except Exception as error:
+                    if request.get("lazy_from_data") and (note := integer_note(self.module, request, [features, *embedded])):
+                        raise UserError(f"{brief(error)}; {note}") from error
+                    raise
+
+    def _build(self) -> torch.nn.Module:
+        module = sizing.build_within(self.request.get("limit", 0), self.construct)
+        return module if device.current is None else module.to(device.current)
+
+    def size(self) -> dict[str, int]:
+        """Return the size of the parameters."""
+        return sizing.size_of(self.module.parameters())
+
+    def _complete(self, request: Request) -> None:
+        """Load the frozen tensors, which another worker may have stored since the module was built, and prepare for training."""
+        self.base = Base(frozen_tensors(self.module) if "base" in request else {}, self.regions.local.descriptor, request.get("base", {}))
+        self.values = Values(self.module, self.base.tensors)
+        self._prepare_loss(self.values.trainable)
+        self.explained_nonfinite = False
+        self.has_batch_norm = any(isinstance(part, torch.nn.modules.batchnorm._BatchNorm) for part in self.module.modules())
+        # Batch norm with momentum=None weights a batch by the number of earlier batches, which is the step count times
+        # the layer's calls per step.
+        norms = [part for part in self.module.modules() if isinstance(part, torch.nn.modules.batchnorm._NormBase)]
+        self.counters = [norm.num_batches_tracked for norm in norms if norm.momentum is None and norm.num_batches_tracked is not None]
+        self.calls = [1] * len(self.counters)
+        self.totals: dict[str, float] = {}  # the loss and the tokens of the current step, which its interim responses report too
+        self.early = EarlyGradients(self.values.trainable, lambda interim: self.respond(interim | self.totals))
 
     def describe(self, request: Request) -> dict[str, Any]:
         """Describe the module to the worker, and write its initial values to the shared memory if the request has a place for them."""
@@ -131,29 +167,12 @@ class TrainedModule:
             for tensor in tensors.values():
                 self.regions.values({"offset": offset, "bytes": 4 * tensor.numel()}).view(tensor.shape).copy_(tensor.detach())
                 offset += 4 * tensor.numel()
-        findings, notes = self._check(request)
-        self.module.eval()  # The first gradient then switches all layers to training, including those that a library left in this mode.
-        if not findings.deterministic:
-            allow_nondeterminism()
-        self.loss.returns_sum, self.loss.reads_groups = findings.returns_sum, findings.reads_groups
+        findings, notes = self._check(request, self.values.trainable, self.backward)
+        if "findings" not in request and self.sample is not None:
+            findings.changes_module |= self.base.is_modified()
         self.seed_generators = seed_all if findings.uses_other_generators else seed_torch
-        if self.processing:
-            self.provenance.check_sealed()
-        self.provenance.stop()
-        return {
-            "tensors": [{"name": name, "shape": list(tensor.shape)} for name, tensor in tensors.items()],
-            "averages": sum(tensor.numel() for tensor in self.values.averages.values()),
-            "embeddings": [
-                {"name": name, "category": e.category, "dimension": e.dimension, "length": e.length} for name, e in self.embeddings.items()
-            ],
-            "base": {"bytes": self.base.size},
-            "processing": self.processing,
-            "groups": self.loss.reads_groups,
-            "numerics": numerics.name(),
-            "repeatable": findings.reproducible,
-            "notes": notes,
-            "findings": None if findings.changes_module else vars(findings),
-        }
+        averages = sum(tensor.numel() for tensor in self.values.averages.values())
+        return self._description(findings, notes, tensors) | {"averages": averages, "base": {"bytes": self.base.size}}
 
     def backward(
         self, inputs: list[Any], target: torch.Tensor, weights: torch.Tensor | None = None, groups: torch.Tensor | None = None

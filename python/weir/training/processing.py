@@ -43,7 +43,11 @@ def enable_finish(module: torch.nn.Module) -> None:
 
 def call(module: Any, inputs: torch.Tensor | Records) -> Any:
     """Run `prepare` if the inputs are records, then `forward`, then `finish` if it is enabled."""
-    outputs = forward(module, device.put(inputs.prepare(module))) if isinstance(inputs, Records) else module(inputs)
+    return finish(module, forward(module, device.put(inputs.prepare(module))) if isinstance(inputs, Records) else module(inputs))
+
+
+def finish(module: Any, outputs: Any) -> Any:
+    """Apply the module's `finish` if it is enabled."""
     if module in _finishing and not isinstance(outputs := module.finish(outputs), (torch.Tensor, dict)) and not labels.unlabeled:
         raise UserError(
             f"finish returned {type(outputs).__name__}; return a tensor of logits, from which Weir derives the loss and the label"

@@ -16,6 +16,7 @@ from weir.training import errors
 
 if TYPE_CHECKING:
     from weir.training.module import TrainedModule
+    from weir.training.pipeline import PipelineModule
     from weir.training.towers import TowerModule
 
 # The inherited file descriptors. The protocol avoids standard output, because the model may print to it.
@@ -37,17 +38,43 @@ class Handlers:
     def __init__(self, respond: Callable[[Request], None]) -> None:
         self.respond = respond
         self.module: TrainedModule | TowerModule | None = None
+        self.pipeline: PipelineModule | None = None  # in place of the module, with its own handlers
         self.steps: dict[bytes, Any] = {}  # cached by the request's text without the step and seed
+        self.verbs: dict[str, Callable[[Request], Request]] = {
+            "outputs": self.outputs, "describe": self.describe, "network": self.network, "share": self.share,
+            "tower": self.tower, "build": self.build, "release": self.release,
+        }  # fmt: skip
 
     def build(self, request: Request) -> Request:
         """Build the module ahead of `describe`, and return its size."""
-        from weir.training import module, sizing
+        from weir.training import load, sizing, stages
 
         try:
-            self.module = module.TrainedModule(request, MEMORY, self.respond)
+            size, too_large = self._open(request).size(), False
         except sizing.TooLargeError as error:
-            return {"size": error.size, "too_large": True}
-        return {"size": sizing.size_of(self.module.module.parameters())}
+            size, too_large = error.size, True
+        return {"size": size | {"has_stages": stages.are_named_by(load.load(request["class"]))}, "too_large": too_large}
+
+    def _open(self, request: Request) -> TrainedModule | PipelineModule:
+        """Configure this process, and build the module."""
+        from weir.training import device, labels, load, module, numerics, pipeline, provenance, stages
+
+        numerics.configure(request["threads"])
+        labels.select(request)
+        files = provenance.Provenance(Path.cwd())
+        kind = load.load(request["class"])
+        device.select(request.get("device", ""))
+        if request.get("pipeline_shards") and stages.are_named_by(kind):
+            self.pipeline = pipeline.PipelineModule(kind, files, request, MEMORY, self.respond)
+            self.verbs |= self.pipeline.verbs()
+            return self.pipeline
+        if request.get("pipeline_shards", 0) > 1:
+            raise errors.UserError(
+                f"model_parallel needs to know the module's stages; add a method {stages.METHOD}(self) that returns its submodules in "
+                "the order in which they run (see docs/guides/pipelines.md), or shard it with FSDP in a distributed script"
+            )
+        self.module = module.TrainedModule(kind, files, request, MEMORY, self.respond)
+        return self.module
 
     def describe(self, request: Request) -> Request:
         from weir.training import module, towers
@@ -55,9 +82,8 @@ class Handlers:
         if "towers" in request:
             self.module = towers.TowerModule(request, MEMORY)
             return self.module.describe()
-        if not isinstance(self.module, module.TrainedModule):
-            self.module = module.TrainedModule(request, MEMORY, self.respond)
-        return self.module.describe(request)
+        built = self.module if isinstance(self.module, module.TrainedModule) else self.pipeline
+        return (built or self._open(request)).describe(request)
 
     def release(self, request: Request) -> Request:
         from weir.training import sizing
@@ -131,19 +157,15 @@ def serve(requests: IO[bytes], responses: IO[bytes]) -> None:
         responses.write(json.dumps(response).encode() + b"\n")
 
     handlers = Handlers(respond)
-    verbs: dict[str, Callable[[Request], Request]] = {
-        "outputs": handlers.outputs, "describe": handlers.describe, "network": handlers.network, "share": handlers.share,
-        "tower": handlers.tower, "build": handlers.build, "release": handlers.release,
-    }  # fmt: skip
     for line in requests:
         try:
             if line.startswith(_GRADIENT):
                 response = handlers.gradient(line)
             else:
                 request = json.loads(line)
-                if request["verb"] not in verbs:
+                if request["verb"] not in handlers.verbs:
                     raise errors.UserError(f"protocol error: unknown verb {request['verb']}")
-                response = verbs[request["verb"]](request)
+                response = handlers.verbs[request["verb"]](request)
         except BaseException as error:  # Includes SystemExit, so that the worker can report the reason.
             response = errors.to_response(error)
         respond(response)

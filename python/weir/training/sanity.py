@@ -22,7 +22,6 @@ from weir.training.scaling import integer_note
 from weir.training.seeds import other_generator_states, seed_all
 from weir.training.sizing import trim_heap
 from weir.training.unregistered import unregistered_layers
-from weir.training.values import Values
 
 
 def allow_nondeterminism() -> None:
@@ -90,7 +89,13 @@ class SanityCheck:
     """Runs one forward and backward pass on as much of the sample as a training step has, and collects warnings."""
 
     def __init__(
-        self, module: torch.nn.Module, values: Values, loss: Loss, backward: Callable[..., Any], request: Mapping[str, Any], sample: Sample
+        self,
+        module: torch.nn.Module,
+        trainable: Mapping[str, torch.Tensor],
+        loss: Loss,
+        backward: Callable[..., Any],
+        request: Mapping[str, Any],
+        sample: Sample,
     ) -> None:
         self.module, self.loss, self.backward, self.request = module, loss, backward, request
         self.notes = unregistered_layers(self.module)
@@ -100,10 +105,10 @@ class SanityCheck:
         self.limit = max(sample.limit, self.min_records)
         self.all_inputs, self.all_target = sample.inputs(embeddings(module), len(sample.target)), sample.target
         self.inputs, self.target = [part[: self.limit] for part in self.all_inputs], sample.target[: self.limit]
-        self.trainable = values.trainable
+        self.trainable = trainable
         self.with_gradient: set[int] = set()
         state = _state_of(module)
-        versions = {name: parameter._version for name, parameter in values.trainable.items()}
+        versions = {name: parameter._version for name, parameter in trainable.items()}
         with self._evaluating():
             scaling = integer_note(self.module, self.request, self.inputs)
         if scaling:
@@ -121,7 +126,7 @@ class SanityCheck:
         self.findings.uses_other_generators = is_partial or other_generator_states() != before
         if isinstance(self.inputs[0], Records):
             self._check_prepare(self.inputs[0])
-        for name, parameter in values.trainable.items():
+        for name, parameter in trainable.items():
             if parameter._version != versions[name]:
                 raise errors.UserError(
                     f"the model modifies parameter {name} in place, but only the parameter servers may update it; modify a copy"
@@ -130,7 +135,6 @@ class SanityCheck:
                 self.notes.append(
                     f"parameter {name} receives no gradient from a test batch; if no batch uses it, it keeps its initial values"
                 )
-        values.clear_gradients()
         self.findings.returns_sum, self.findings.reads_groups = loss.returns_sum, loss.reads_groups
         self.findings.changes_module |= _state_of(module) != state
 

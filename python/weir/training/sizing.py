@@ -29,45 +29,55 @@ def size_of(parameters: Iterable[torch.nn.Parameter]) -> dict[str, int]:
     return {"trained": sum(trained), "largest": max(trained, default=0), "frozen": sum(frozen)}
 
 
-def build_within(limit: int, build: Callable[[], torch.nn.Module]) -> torch.nn.Module:
-    """Build a module, or raise TooLargeError with its size if its parameters take more than `limit` bytes. 0 means no limit.
+class Budget(contextlib.ExitStack):
+    """A context in which parameters lose their values as they are registered, once they have taken `limit` bytes.
 
-    Beyond the limit, parameters lose their values as they are registered, so the constructor goes on without memory.
-    Building under `torch.device("meta")` would not do: `from_pretrained` rejects it, and small modules would be built twice.
+    Building under `torch.device("meta")` would not do: `from_pretrained` rejects it, and buffers would have no values either.
     """
-    if not limit:
-        return build()
-    shapes: dict[tuple[int, str], torch.nn.Parameter] = {}  # all parameters, on the meta device
-    allocated: set[int] = set()  # addresses, so that tied parameters count once
-    total = 0
 
-    def register(owner: torch.nn.Module, name: str, parameter: torch.nn.Parameter) -> torch.nn.Parameter | None:
-        nonlocal total
+    def __init__(self, limit: int) -> None:
+        super().__init__()
+        self.limit, self.total = limit, 0
+        self.shapes: dict[tuple[int, str], torch.nn.Parameter] = {}  # all parameters, on the meta device
+        self._allocated: set[int] = set()  # addresses, so that tied parameters count once
+        self.enter_context(torch.nn.modules.module.register_module_parameter_registration_hook(self._register))
+
+    def is_exceeded(self) -> bool:
+        """Report whether some parameters have no values."""
+        return self.total > self.limit
+
+    def _register(self, owner: torch.nn.Module, name: str, parameter: torch.nn.Parameter) -> torch.nn.Parameter | None:
         if type(parameter) is not torch.nn.Parameter or parameter.layout is not torch.strided:
             return None
-        is_loaded = (id(owner), name) in shapes
-        shapes[id(owner), name] = torch.nn.Parameter(parameter.detach().to("meta"), parameter.requires_grad)
-        if parameter.is_meta or 0 in parameter.stride() or (total <= limit and parameter.data_ptr() in allocated):
+        is_loaded = (id(owner), name) in self.shapes
+        self.shapes[id(owner), name] = torch.nn.Parameter(parameter.detach().to("meta"), parameter.requires_grad)
+        if parameter.is_meta or 0 in parameter.stride() or (not self.is_exceeded() and parameter.data_ptr() in self._allocated):
             return None
-        allocated.add(parameter.data_ptr())
-        total += parameter.nbytes
-        if total <= limit:
+        self._allocated.add(parameter.data_ptr())
+        self.total += parameter.nbytes
+        if not self.is_exceeded():
             return None
         trim_heap()  # The values of earlier parameters may have left holes that are too small to reuse.
-        empty = shapes[id(owner), name]
+        empty = self.shapes[id(owner), name]
         if is_loaded:  # A library that loads values rejects the meta device, but does not initialize them in place.
             empty = torch.nn.Parameter(parameter.new_zeros(()).expand(parameter.shape), parameter.requires_grad)
         vars(empty).update(vars(parameter))
         return empty
 
+
+def build_within(limit: int, build: Callable[[], torch.nn.Module]) -> torch.nn.Module:
+    """Build a module, or raise TooLargeError with its size if its parameters take more than `limit` bytes. 0 means no limit."""
+    if not limit:
+        return build()
+    budget = Budget(limit)
     try:
-        with torch.nn.modules.module.register_module_parameter_registration_hook(register):
+        with budget:
             module = build()
     except Exception:
-        if total <= limit:
+        if not budget.is_exceeded():
             raise
-        raise TooLargeError(size_of(shapes.values())) from None  # The constructor needs the values, or will fail again.
-    if total > limit:
+        raise TooLargeError(size_of(budget.shapes.values())) from None  # The constructor needs the values, or will fail again.
+    if budget.is_exceeded():
         raise TooLargeError(size_of(module.parameters()))
     return module
 

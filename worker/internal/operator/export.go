@@ -9,12 +9,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -84,7 +88,7 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 		Name: config.Name, Digest: trained.Digest, Decision: trained.Decision, Checkpoint: trained.Checkpoint, TrainingVersion: trained.Version,
 		Spec: trained.Spec, Schema: trained.Schema, Parallel: trained.Parallel, History: trained.History, Parameters: b.Parameters,
 		Rows: b.Rows, RowFiles: b.RowFiles, Catalog: b.Catalog, Network: b.Network, Graph: b.Graph, Code: b.Code, Lock: b.Lock,
-		OutputBaseline: baseline, Refit: trained.Refit,
+		OutputBaseline: baseline, Refit: trained.Refit, Evict: b.Evict,
 	})
 	if err != nil {
 		return nil, err
@@ -128,7 +132,7 @@ func checkModelName(name string) error {
 // different column or class names, it uses a sibling directory. The description is written last, so its presence marks
 // a complete bundle. Existing files are replaced only if damaged, because a registered version may be served from them.
 func writeBundle(ctx context.Context, store blob.Store, dir string, b model.Bundle) (string, error) {
-	description, weights, err := b.Marshal()
+	description, weights, err := marshal(&b)
 	if err != nil {
 		return "", err
 	}
@@ -170,6 +174,35 @@ func writeBundle(ctx context.Context, store blob.Store, dir string, b model.Bund
 	}
 }
 
+// marshal is Bundle.Marshal. If the parameters are mapped from a file, so are the weights.
+func marshal(b *model.Bundle) (description, weights []byte, err error) {
+	if b.Evict == nil {
+		return b.Marshal()
+	}
+	if weights, _, err = reader.Spool(func(file *os.File) error { return b.WriteMapped(file) }); err != nil {
+		return nil, nil, err
+	}
+	description, err = b.Describe()
+	return description, weights, err
+}
+
+// isStored reports whether an object has exactly this content. It does not hold the object.
+func isStored(ctx context.Context, store blob.Store, key string, content []byte) bool {
+	stored, size, err := blob.Stream(ctx, store, key, int64(len(content)))
+	if err != nil {
+		return false
+	}
+	defer func() { _ = stored.Close() }() // It was only read.
+	const chunkBytes = 1 << 20
+	buffer := make([]byte, chunkBytes)
+	for chunk := range slices.Chunk(content, chunkBytes) {
+		if _, err := io.ReadFull(stored, buffer[:len(chunk)]); err != nil || !bytes.Equal(buffer[:len(chunk)], chunk) {
+			return false
+		}
+	}
+	return size == int64(len(content))
+}
+
 // writeWeights writes a model's parameters unless they already exist. It replaces a damaged file, which is safe because
 // the directory is named after the digest of the original content.
 func writeWeights(ctx context.Context, store blob.Store, key string, description, weights []byte) error {
@@ -177,12 +210,12 @@ func writeWeights(ctx context.Context, store blob.Store, key string, description
 	if err != nil || created {
 		return err
 	}
-	existing, err := store.Get(ctx, key, model.MaxWeightsBytes)
-	if err != nil && !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, blob.ErrTooLarge) {
+	if isStored(ctx, store, key, weights) {
+		_, err = store.Touch(ctx, key)
 		return err
 	}
-	if bytes.Equal(existing, weights) {
-		_, err = store.Touch(ctx, key)
+	existing, err := store.Get(ctx, key, model.MaxWeightsBytes)
+	if err != nil && !errors.Is(err, blob.ErrNotFound) && !errors.Is(err, blob.ErrTooLarge) {
 		return err
 	}
 	if _, _, err := model.UnmarshalBundle(description, existing); err == nil {
@@ -204,9 +237,9 @@ func matchesDescription(ctx context.Context, store blob.Store, key string, b mod
 	}
 	existing.Checkpoint, existing.TrainingVersion, existing.Parameters, existing.Rows = b.Checkpoint, b.TrainingVersion, b.Parameters, b.Rows
 	existing.Parallel, existing.Network = b.Parallel, b.Network
-	encoded, _, err := existing.Marshal()
-	if err != nil {
+	if _, err := model.New(existing.Spec, existing.Schema); err != nil {
 		return false, nil // The file is from a later edition, or is not a model description.
 	}
-	return bytes.Equal(encoded, description), nil
+	encoded, err := existing.Describe()
+	return bytes.Equal(encoded, description), err
 }

@@ -33,7 +33,9 @@ func readTrained(ctx context.Context, step Step, t model.Trained) (*model.Bundle
 	}
 	bundle := &model.Bundle{Digest: t.Digest, Decision: t.Decision, Spec: t.Spec, Schema: t.Schema, Parallel: t.Parallel}
 	read := reader.Read
-	if streamsTables(step) && reader.HasLargeTable(manifest, bundle, m) {
+	if t.Spec.Program.IsPipeline() {
+		read = reader.ReadMapped
+	} else if streamsTables(step) && reader.HasLargeTable(manifest, bundle, m) {
 		read = reader.ReadLarge
 	}
 	if err := read(ctx, step.Store, manifest, bundle, m); err != nil {
@@ -55,7 +57,12 @@ func readExported(ctx context.Context, step Step, t model.Trained) (*model.Bundl
 	if err := requireModelMemory(step, bundle.Spec, m); err != nil {
 		return nil, nil, err
 	}
-	weights, err := step.Store.Get(ctx, path.Join(t.Prefix, model.WeightsFile), model.MaxWeightsBytes)
+	var weights []byte
+	if bundle.Spec.Program.IsPipeline() {
+		weights, err = reader.MapWeights(ctx, step.Store, t.Prefix, bundle)
+	} else {
+		weights, err = step.Store.Get(ctx, path.Join(t.Prefix, model.WeightsFile), model.MaxWeightsBytes)
+	}
 	if err != nil {
 		return nil, nil, CheckpointError(err)
 	}

@@ -35,6 +35,9 @@ func NeededMemory(err error) uint64 {
 func requireModelMemory(step Step, spec model.Spec, m *model.Model) error {
 	const overhead = 128 << 20
 	vector := 4 * int64(m.NumParameters())
+	if spec.Program.IsPipeline() {
+		vector = 0 // It is mapped from a file.
+	}
 	if workflow.TraitsOf(step.Spec.GetOperator()).Exports { // It encodes the parameters, and starts no program.
 		return RequireMemory(step.Spec, overhead+6*vector+3*spec.Program.Base().Bytes)
 	}

@@ -60,7 +60,7 @@ var _ = register(Operator{
 		},
 		Setting{Name: "average_every", Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "For mode 'local': training steps between parameter averages. Each average counts as one update. Default: 8."},
 		Setting{Name: "staleness", Type: Type{Kind: Integer, Range: Between(0, 1<<20)}, Doc: "For mode 'ssp': maximum number of training steps by which a replica can be ahead of the slowest one. Default: 4."},
-		Setting{Name: "model_parallel", Type: parallelType, Doc: "Model parallelism: shard a dense model that is too large for one worker."},
+		Setting{Name: "model_parallel", Type: parallelType, Doc: "Model parallelism: shard a dense model or a PyTorch module that is too large for one worker."},
 		Setting{Name: "double_after", Alias: "speculate_after", Type: Type{Kind: Number, Range: AtLeast(1)}, Doc: "Speculative execution for stragglers. When a replica's training step takes this many times as long as those of an idle worker, the idle worker computes the same step too, and the first result is used. Use it on machines of different or varying speed. Default: off."},
 		gangSetting("transfer_precision"),
 		Setting{Name: "codec", Default: "none", Type: OneOf("none", "fp16", "bf16", "int8", "topk"), Doc: "Compression of each replica's gradient. In mode 'sync', 'transfer_precision' saves more. 'fp16' and 'bf16' halve the bytes sent, and 'int8' reduces them to a quarter. Their rounding changes the result, but training remains deterministic. 'topk' sends the largest 1% of the values and carries the rest over to later steps; it requires mode 'ssp' or 'async'."},

@@ -86,7 +86,7 @@ func (c *TrainConfig) WhyNoFork() string {
 func (c *TrainConfig) CheckInspection() error {
 	if c.ModelParallel.Active() {
 		return errors.New("with model_parallel, no worker holds the whole model, so the records of a step cannot be ranked; " +
-			"submit the job without it, which has the same steps")
+			"submit the job with 'shards: 1', which has the same steps")
 	}
 	return nil
 }

@@ -79,14 +79,11 @@ func moduleOf(class string) string {
 	return strings.ReplaceAll(strings.TrimSuffix(file, ".py"), "/", ".") + ":" + name
 }
 
-// defaultMicroBatches keeps the two shards of a pipeline busy 80% of the time.
-const defaultMicroBatches = 4
-
 // parallelType is the type of the setting "model_parallel".
 var parallelType = ObjectOf(
 	Setting{Name: "shards", Default: 1, Early: true, Type: Type{Kind: Integer, Range: Between(1, model.MaxShards)}, Doc: "Number of model shards. Each shard can run on a different worker, so no worker has to hold the whole model. It affects throughput and memory, not the result, except for rounding differences with 'clip_norm' or 'codec: int8'."},
-	Setting{Name: "split", Type: OneOf(model.SplitLayers, model.SplitPipeline), Doc: "Sharding strategy. 'layers' (tensor parallelism) gives each shard an equal part of the units of every dense layer. 'pipeline' (pipeline parallelism) gives each shard consecutive layers of any type. Default: layers."},
-	Setting{Name: "micro_batches", Type: Type{Kind: Integer, Range: Between(1, model.MaxMicroBatches)}, Doc: "For 'split: pipeline': number of micro-batches per batch, which lets the shards work concurrently. Default: 4."},
+	Setting{Name: "split", Type: OneOf(model.SplitLayers, model.SplitPipeline), Doc: "Sharding strategy. 'layers' (tensor parallelism) gives each shard an equal part of the units of every dense layer. 'pipeline' (pipeline parallelism) gives each shard consecutive layers of any type, or consecutive stages of a PyTorch module; see docs/guides/pipelines.md. Default: layers."},
+	Setting{Name: "micro_batches", Type: Type{Kind: Integer, Range: Between(1, model.MaxMicroBatches)}, Doc: "For 'split: pipeline': number of micro-batches per batch, which lets the shards work concurrently. For a PyTorch module it affects rounding and random numbers, also with one shard. Default: 4."},
 )
 
 // parallelRule fills in the defaults of model parallelism, and rejects settings that conflict with it.
@@ -103,7 +100,7 @@ func parallelRule(config map[string]any, with *syntax.Node) (setting, problem st
 		parallel["split"] = model.SplitLayers
 	}
 	if parallel["split"] == model.SplitPipeline && parallel["micro_batches"] == nil {
-		parallel["micro_batches"] = defaultMicroBatches
+		parallel["micro_batches"] = model.DefaultMicroBatches
 	}
 	_, hasDoubleAfter := config["double_after"]
 	switch mode, replicas, partitions := config["mode"], syntax.ToUint64(config["replicas"]), syntax.ToUint64(config["partitions"]); {

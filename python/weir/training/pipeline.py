@@ -1,0 +1,287 @@
+"""Train and run a module stage by stage, in processes that hold only some of its stages."""
+
+from __future__ import annotations
+
+import gc
+import itertools
+import math
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+import torch
+
+from weir.training import device, labels, processing, sizing, stages, tokens
+from weir.training.boundary import Boundary, canonical
+from weir.training.errors import UserError
+from weir.training.forward import as_matrix, expand_logits, logits_of
+from weir.training.module import Request, UserModule
+from weir.training.seeds import seed_all
+from weir.training.spill import Spill
+from weir.training.stages import Stage
+from weir.training.step import Step
+
+_NO_GRADIENT = Boundary(None, [])
+
+
+@dataclass
+class _Segment:
+    """The graph of one micro-batch in one stage."""
+
+    inputs: Boundary | None  # None in the first stage
+    outputs: Boundary  # In the last stage, its tensor is the loss, and its structure has the value and the terms of that loss.
+
+
+@dataclass
+class _Pass:
+    """The gradient of a replica's step in consecutive stages."""
+
+    stages: list[Stage]
+    step: Step
+    seed: int
+    gradients: dict[str, torch.Tensor]  # the place of each tensor in the result
+    written: set[str] = field(default_factory=set)
+    segments: dict[int, list[_Segment]] = field(default_factory=dict)  # of the micro-batches that await their backward pass
+    seconds: dict[int, float] = field(default_factory=dict)
+    loss: float = 0
+    terms: int = 0
+
+
+class PipelineModule(UserModule):
+    """A module that runs through its stages instead of its `forward`. The worker orders the passes and carries the boundaries."""
+
+    def _build(self) -> torch.nn.Module:
+        module, self.stages = stages.build(self.construct)
+        registered = set(module.modules())
+        self._wrappers = [part for stage in self.stages for part in stage.module.modules() if part not in registered]
+        self.tensors = {name: tensor for stage in self.stages for name, tensor in stage.tensors.items()}
+        self._passes: dict[int, _Pass] = {}
+        self._spill, self._initial = Spill(), dict[str, torch.Tensor]()
+        self._evaluated: list[Any] = []
+        return module
+
+    def size(self) -> dict[str, int]:
+        """Return the bytes of the flat vector and of its largest stage."""
+        return {"trained": 4 * sum(stage.size for stage in self.stages), "stage": 4 * max(stage.size for stage in self.stages)}
+
+    def describe(self, request: Request) -> dict[str, Any]:
+        """Describe the module. If the request asks for initial values, compute them for `write_initial`, and check the module."""
+        trainable = {name: tensor for name, tensor in self.tensors.items() if tensor.requires_grad}
+        self._prepare_loss(trainable)
+        if request.get("start"):
+            self._initial = self._spill.build(self.construct)
+            for name, tensor in self.tensors.items():
+                if not tensor.is_floating_point() and not torch.equal(self._initial[name].float().to(tensor.dtype), self._initial[name]):
+                    raise UserError(f"{name} has integers that float32 cannot store; register it with persistent=False")
+            vars(self.module)["forward"] = self._forward_for_check
+        findings, notes = self._check(request, trainable, self._backward_for_check)
+        if findings.changes_module and self._initial:
+            notes.append(
+                "this training job may not be bit-for-bit reproducible: the first call of a stage changes an attribute, or draws "
+                "random numbers in evaluation mode; create lasting state in the constructor"
+            )
+        findings.changes_module = False  # No other process has the values to repeat the check.
+        return self._description(findings, notes, self.tensors) | {"stages": [len(stage.tensors) for stage in self.stages]}
+
+    def write_initial(self, request: Request) -> dict[str, Any]:
+        """Write the initial values of a stage."""
+        stage = self.stages[request["stage"]]
+        for name, place in zip(stage.tensors, stage.split(self.regions.values(request["result"])), strict=True):
+            place.copy_(self._initial[name])
+            self._spill.evict(self._initial[name])
+        return {}
+
+    def release(self, _request: Request) -> dict[str, Any]:
+        """Free the initial values."""
+        self._spill, self._initial = Spill(), {}
+        gc.collect()
+        sizing.trim_heap()
+        return {}
+
+    def share(self, request: Request) -> dict[str, Any]:
+        """Map the worker's memory."""
+        self._reset()
+        self.regions.share(request["path"])
+        return {}
+
+    def _reset(self) -> None:
+        """Let go of the worker's memory, and of passes that it has abandoned."""
+        self._passes.clear()
+        for stage in self.stages:
+            stage.unbind()
+
+    def _call(self, stage: Stage, inputs: Any) -> Any:
+        """Run a stage on a boundary, or the first one on a batch. Return a boundary, or the module's outputs after the last stage."""
+        for part in self._wrappers:
+            part.training = self.module.training
+        if isinstance(inputs, Boundary):
+            value = inputs.value()
+        else:
+            value = device.put(inputs.prepare(self.module) if isinstance(inputs, processing.Records) else inputs)
+        result = stage.call(value)
+        return result if stage is self.stages[-1] else Boundary.of(result, stage.name)
+
+    def _finish(self, outputs: Any) -> Any:
+        return logits_of(processing.finish(self.module, outputs))
+
+    def _forward(self, stage: Stage, inputs: Any, roles: Sequence[Any]) -> _Segment:
+        """Run a stage in a graph of its own, so that it computes the same whether or not its neighbors share the process."""
+        leaves = inputs.detached() if stage.index else None
+        outputs = self._call(stage, leaves or inputs)
+        if stage is self.stages[-1]:
+            loss = self.loss.sum(self._finish(outputs), *roles)
+            outputs = Boundary([loss.item(), self.loss.count], [loss])
+        return _Segment(leaves, outputs)
+
+    def _backward(self, stage: Stage, segment: _Segment, gradients: Boundary) -> Boundary:
+        """Turn the gradients of a stage's outputs into those of its inputs. Their structure carries the loss to all stages."""
+        if stage is self.stages[-1]:
+            (loss,), (_, terms) = segment.outputs.tensors, segment.outputs.structure
+            gradients = Boundary(segment.outputs.structure, [torch.ones_like(loss) if terms and loss is not None else None])
+        pairs = [
+            (output, gradient)
+            for output, gradient in zip(segment.outputs.tensors, map(canonical, gradients.tensors), strict=True)
+            if output is not None and gradient is not None and output.requires_grad
+        ]
+        if pairs:
+            torch.autograd.backward([output for output, _ in pairs], [gradient for _, gradient in pairs])
+        leaves = segment.inputs.tensors if segment.inputs else []
+        return Boundary(gradients.structure, [leaf if leaf is None else leaf.grad for leaf in leaves])
+
+    @contextmanager
+    def _initially(self, stage: Stage) -> Iterator[None]:
+        """Give a stage its initial values for the duration of a block."""
+        with stage.bound(self._initial[name] for name in stage.tensors):
+            yield
+        for name in stage.tensors:
+            self._spill.evict(self._initial[name])
+
+    def _forward_for_check(self, *arguments: Any, **keywords: Any) -> Any:
+        value: Any = keywords or arguments
+        for stage in self.stages:
+            with self._initially(stage):
+                value = self._call(stage, value)
+        return value
+
+    def _backward_for_check(self, inputs: list[Any], *roles: Any) -> None:
+        """Run both passes with one stage bound at a time, which also reveals a stage that reads the parameters of another."""
+        self.module.train()
+        segments: list[_Segment] = []
+        for stage in self.stages:
+            with self._initially(stage):
+                segments.append(self._forward(stage, segments[-1].outputs if segments else inputs[0], roles))
+        if math.isnan(segments[-1].outputs.structure[0]):
+            spoiled = (s for s, g in zip(self.stages, segments, strict=True) if any(t is not None and t.isnan().any() for t in g.outputs.tensors))
+            raise UserError(f"{next(spoiled).name} returns NaN for a test batch; check that it uses only the parameters of its own submodules")
+        gradients = _NO_GRADIENT
+        for stage in reversed(self.stages):
+            with self._initially(stage):
+                gradients = self._backward(stage, segments.pop(), gradients)
+
+    def begin(self, request: Request) -> dict[str, Any]:
+        """Start a pass. The first of a step has the number 0."""
+        if request["pass"] == 0:
+            self._reset()
+        if not self.module.training:
+            self.module.train()
+        step, own = Step(request, self.regions), self.stages[request["first_stage"] : request["end_stage"]]
+        sizes = [stage.size for stage in own]
+        gradients: dict[str, torch.Tensor] = {}
+        for stage, parameters, result in zip(own, step.parameters.split(sizes), step.result.split(sizes), strict=True):
+            stage.bind(stage.split(parameters))
+            gradients.update(zip(stage.tensors, stage.split(result), strict=True))
+        ends = request["micro_batch_ends"]
+        step.micro_batches = list(itertools.starmap(slice, itertools.pairwise([0, *ends])))
+        self._passes[request["pass"]] = _Pass(own, step, request["seed"], gradients)
+        return {}
+
+    @contextmanager
+    def _running(self, current: _Pass, stage: Stage, number: int) -> Iterator[None]:
+        """Seed and time a stage. `number` is even for the forward pass of a micro-batch, and odd for its backward pass."""
+        began = time.perf_counter()
+        seed_all(current.seed + number * len(self.stages) + stage.index)
+        yield
+        current.seconds[stage.index] = current.seconds.get(stage.index, 0) + time.perf_counter() - began
+
+    def forward(self, request: Request) -> dict[str, Any]:
+        """Run a micro-batch through the stages of a pass."""
+        current, number = self._passes[request["pass"]], request["micro_batch"]
+        step, rows = current.step, current.step.micro_batches[number]
+        roles = [None if role is None else role[rows] for role in (step.target, step.weights, step.groups)]
+        value = self._receive(request) or self._inputs(step.inputs, step.raw)[0][rows]
+        current.segments[number] = []
+        for stage in current.stages:
+            with self._running(current, stage, 2 * number):
+                current.segments[number].append(self._forward(stage, value, roles))
+            value = current.segments[number][-1].outputs
+        return self._send(request, value)
+
+    def backward(self, request: Request) -> dict[str, Any]:
+        """Add the gradient of a micro-batch to the result of a pass."""
+        current, number = self._passes[request["pass"]], request["micro_batch"]
+        segments, gradients = current.segments.pop(number), self._receive(request) or _NO_GRADIENT
+        for stage in reversed(current.stages):
+            with self._running(current, stage, 2 * number + 1):
+                gradients = self._backward(stage, segments.pop(), gradients)
+                _collect(stage, current)
+        loss, terms = gradients.structure
+        current.loss, current.terms = current.loss + loss, current.terms + terms
+        return self._send(request, gradients)
+
+    def end(self, request: Request) -> dict[str, Any]:
+        """Complete the result of a pass. Frozen parameters and buffers count as tensors without a gradient."""
+        current = self._passes.pop(request["pass"])
+        absent = [position for position, name in enumerate(self.tensors) if name in current.gradients and name not in current.written]
+        for name in current.gradients.keys() - current.written:
+            current.gradients[name].zero_()
+        loss = current.loss if math.isfinite(current.loss) else str(current.loss)
+        return {"loss": loss, "tokens": current.terms, "absent": absent, "seconds": [current.seconds[s.index] for s in current.stages]}
+
+    def _receive(self, request: Request) -> Boundary | None:
+        return Boundary.read(self.regions.local, request["received"]) if "received" in request else None
+
+    def _send(self, request: Request, boundary: Boundary) -> dict[str, Any]:
+        return {"bytes": boundary.write(self.regions.local, request["send_at"])} if "send_at" in request else {}
+
+    def write_outputs(self, request: Request) -> dict[str, Any]:
+        """Run one stage on a batch in evaluation mode. The first takes the inputs, and the last writes the module's outputs."""
+        stage = self.stages[request.get("stage", 0)]
+        self.module.eval()
+        with stage.bound(stage.split(self.regions.values(request["parameters"]))), torch.no_grad():
+            if stage.index == 0:
+                seed_all(0)  # A prepare method that ignores `training` must not make predictions depend on earlier requests.
+                batch = self._inputs([self.regions.tensor(request["inputs"][0])], request.get("raw"))[0]
+                self._evaluated = [batch[i : i + 1] for i in range(len(batch))] if labels.unlabeled else [batch]
+            for index, value in enumerate(self._evaluated):
+                self._evaluated[index] = self._call(stage, value)
+                if stage is self.stages[-1]:  # The outputs may be much larger than what remains of them.
+                    self._evaluated[index] = self._rows_of(self._evaluated[index], request["inputs"][0]["shape"][0])
+        if stage is self.stages[-1]:
+            self.regions.values(request["result"]).copy_(torch.cat(self._evaluated).reshape(-1))
+            self._evaluated = []
+        return {}
+
+    def _rows_of(self, outputs: Any, records: int) -> torch.Tensor:
+        if labels.unlabeled:
+            loss, count = tokens.summed(self._finish(outputs))
+            return torch.tensor([[loss.item(), count]], dtype=torch.float32)
+        return expand_logits(as_matrix(self._finish(outputs), records), self.request["outputs"])
+
+    def verbs(self) -> dict[str, Callable[[Request], dict[str, Any]]]:
+        """Return the handlers of the requests that follow `describe`."""
+        return {
+            "initial": self.write_initial, "release": self.release, "share": self.share, "outputs": self.write_outputs,
+            "begin": self.begin, "forward": self.forward, "backward": self.backward, "end": self.end,
+        }  # fmt: skip
+
+
+def _collect(stage: Stage, current: _Pass) -> None:
+    """Move the gradients of a stage into the result, so that a process never has a second copy of all of them."""
+    for name, tensor in stage.tensors.items():
+        if tensor.grad is not None:
+            place, gradient = current.gradients[name], tensor.grad.cpu()
+            place.add_(gradient) if name in current.written else place.copy_(gradient.to_dense())
+            current.written.add(name)
+            tensor.grad = None
