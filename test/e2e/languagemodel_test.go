@@ -17,5 +17,6 @@ func TestPythonLanguageModelExampleEndsInAHuggingFaceDirectory(t *testing.T) {
 	t.Parallel()
 	interpreter := python.With(t, "torch", "transformers", "peft", "pandas")
 	spec := withNodePackages(t, absPath(t, "..", "..", "examples", "finetune-lm"))
-	newPythonCluster(t, interpreter).runPython(t, interpreter, t.TempDir(), absPath(t, "testdata", "huggingface.py"), spec)
+	newPythonCluster(t, interpreter).runPython(t, interpreter, t.TempDir(), absPath(t, "testdata", "huggingface.py"), spec, "orders",
+		`{"train.optimizer.learning_rate": 0.02}`)
 }

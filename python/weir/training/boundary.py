@@ -39,7 +39,7 @@ class Boundary:
             if part is None or type(part) in (bool, int, float, str):
                 return ["constant", part]
             raise UserError(
-                f"{origin} returned a {type(part).__name__}, which cannot be sent to the next stage; "
+                f"{origin} returned a value of type {type(part).__name__}, which cannot be sent to the next stage; "
                 "return only dense tensors, numbers, strings and None, in tuples, lists or dictionaries"
             )
 

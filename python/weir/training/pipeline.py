@@ -87,7 +87,7 @@ class PipelineModule(UserModule):
 
     def write_initial(self, request: Request) -> dict[str, Any]:
         """Write the initial values of a stage."""
-        stage = self.stages[request["stage"]]
+        stage = self.stages[request.get("stage", 0)]
         for name, place in zip(stage.tensors, stage.split(self.regions.values(request["result"])), strict=True):
             place.copy_(self._initial[name])
             self._spill.evict(self._initial[name])

@@ -1,6 +1,7 @@
-"""Run examples/finetune-lm on a tiny GPT-2, and load its result without Weir: huggingface.py WORKFLOW."""
+"""Run an example on a tiny GPT-2, and load its result without Weir: huggingface.py WORKFLOW MODEL_NAME SETTINGS."""
 
 import csv
+import json
 import math
 import runpy
 import subprocess
@@ -12,8 +13,9 @@ import torch
 import transformers
 import weir
 
-example = Path(sys.argv[1]).parent
-with (example / "orders.csv").open() as file:
+workflow, name, settings = sys.argv[1:]
+example, data = Path(workflow).parent, Path(__file__).parents[3] / "examples/finetune-lm/orders.csv"
+with data.open() as file:
     orders = list(csv.DictReader(file))
 words = tokenizers.Tokenizer(tokenizers.models.WordLevel())
 words.pre_tokenizer = tokenizers.pre_tokenizers.Whitespace()
@@ -24,9 +26,9 @@ transformers.PreTrainedTokenizerFast(tokenizer_object=words, eos_token="<end>").
 config = transformers.GPT2Config(vocab_size=words.get_vocab_size(), n_embd=16, n_layer=1, n_head=2, bos_token_id=0, eos_token_id=0)
 transformers.GPT2LMHeadModel(config).save_pretrained("tiny")
 
-inputs = {"pretrained": str(Path("tiny").absolute()), "epochs": 2, "learning_rate": 0.02}
-run = weir.submit(sys.argv[1], inputs).wait(quiet=True)
-subprocess.run(["weir", "model", "pull", "orders", "pulled"], check=True)
+inputs = {"pretrained": str(Path("tiny").absolute()), "epochs": 2, "data": str(data)}
+run = weir.submit(workflow, inputs, settings=json.loads(settings)).wait(quiet=True)
+subprocess.run(["weir", "model", "pull", name, "pulled"], check=True)
 sys.path.insert(0, str(example))
 sys.argv[1:] = ["pulled", "converted"]
 runpy.run_path(str(example / "to_hugging_face.py"))

@@ -1,0 +1,52 @@
+"""Modules that name their stages."""
+
+import torch
+from torch import nn
+
+
+class Fork(nn.Module):
+    def __init__(self, inputs):
+        super().__init__()
+        self.linear = nn.Linear(inputs, 37)
+
+    def forward(self, x):
+        hidden = self.linear(x)
+        return {"hidden": hidden.t(), "rest": [hidden, hidden > 0, None, 0.5, hidden.sum(1), torch.empty(0)]}
+
+
+class Middle(nn.Module):
+    def __init__(self):
+        super().__init__()
+        self.layers = nn.Sequential(nn.ReLU(inplace=True), nn.Linear(37, 37), nn.Dropout(0.3))
+        self.register_buffer("order", torch.randperm(37))
+
+    def forward(self, hidden, rest):
+        skipped, mask, _, factor, _unused, _empty = rest
+        return self.layers(hidden.t())[:, self.order] + skipped * mask * factor
+
+
+class Net(nn.Module):
+    def __init__(self, inputs, outputs, flaw=""):
+        super().__init__()
+        self.flaw = flaw
+        self.second, self.first, self.frozen = Middle(), Fork(inputs), nn.Linear(37, 37).requires_grad_(False)
+        self.last = nn.Linear(37, outputs)
+        if flaw == "tied":
+            self.frozen.weight = self.second.layers[1].weight
+        elif flaw == "batch norm":
+            self.frozen = nn.BatchNorm1d(37)
+        elif flaw == "lazy":
+            self.last = nn.LazyLinear(outputs)
+        elif flaw == "reads values":
+            self.scale = self.last.weight.abs().max().item()
+        elif flaw == "borrows":
+            self.frozen.forward = lambda x: x @ self.second.layers[1].weight
+        elif flaw == "object":
+            self.frozen.forward = lambda x: (x, object())
+
+    def pipeline_stages(self):
+        stages = [self.first, self.second, nn.Tanh(), self.frozen, self.last]
+        return {"omits": stages[:-1], "creates": [*stages, nn.PReLU()], "itself": [self]}.get(self.flaw, stages)
+
+    def forward(self, x):
+        return self.last(self.frozen(self.second(**self.first(x)).tanh()))

@@ -1,0 +1,65 @@
+package model_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weir-ml/weir/model"
+)
+
+// stagedSpec returns a module with one tensor of the given size in each stage, or none for 0. The names descend.
+func stagedSpec(sizes ...int) model.Spec {
+	layout := new(model.Layout)
+	for i, size := range sizes {
+		if layout.Stages = append(layout.Stages, min(size, 1)); size > 0 {
+			layout.Tensors = append(layout.Tensors, model.TensorShape{Name: fmt.Sprint("t", 9-i), Shape: []int{size}})
+		}
+	}
+	return model.Spec{Program: &model.Program{Class: "net:Net", Layout: layout}}
+}
+
+var stagedSchema = model.Schema{Label: "y", Classes: []string{"a", "b"}, Features: []model.Feature{{Name: "x", Scale: 1}}}
+
+func TestStagesAreBalancedByParameters(t *testing.T) {
+	spec := stagedSpec(0, 10, 0, 3, 4, 3, 9, 0)
+	m, err := model.New(spec, stagedSchema)
+	if err != nil {
+		t.Fatal(err)
+	}
+	parameters := make([]float32, m.NumParameters())
+	for i := range parameters {
+		parameters[i] = float32(i)
+	}
+	for shards, want := range map[int]string{1: "0-8:29 ", 3: "0-3:10 3-6:20 6-8:29 ", 5: "0-3:10 3-4:13 4-5:17 5-6:20 6-8:29 "} {
+		d, err := m.Divide(model.Parallel{Shards: shards, Split: model.SplitPipeline}, spec)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := ""
+		for shard, end := range d.Ends() {
+			first, last := d.StagesOf(shard)
+			got += fmt.Sprintf("%d-%d:%d ", first, last, end)
+		}
+		digest, err := d.Digest(func(dst []float32, first int) error { copy(dst, parameters[first:]); return nil })
+		if got != want || err != nil || digest != m.Digest(parameters) || !slices.Equal(d.Join(parameters), parameters) {
+			t.Errorf("%d shards: got %s, want %s; digest %s, %v", shards, got, want, digest, err)
+		}
+	}
+	for p, want := range map[model.Parallel]string{{Shards: 6, Split: model.SplitPipeline}: "the module has 5", {Shards: 2, Split: model.SplitLayers}: "FSDP"} {
+		if _, err := m.Divide(p, spec); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: got %v, want an error with %q", p, err, want)
+		}
+	}
+}
+
+func TestStagesMustCoverTheTensors(t *testing.T) {
+	for _, stages := range [][]int{{1}, {1, 2}, {2}, {-1, 2}} {
+		spec := stagedSpec(3, 4)
+		spec.Layout.Stages = stages
+		if _, err := model.New(spec, stagedSchema); err == nil {
+			t.Errorf("the stages %v were accepted", stages)
+		}
+	}
+}
