@@ -61,7 +61,7 @@ func (l *loop) newJob(ctx context.Context) (j job, leave func()) {
 		j = &asyncJob{j, g}
 	}
 	if l.pool != nil {
-		j = &programJob{job: j, gradientLoop: g}
+		j = &programJob{j, g}
 	}
 	if l.feed != nil {
 		j = &streamJob{j, g}
@@ -163,24 +163,11 @@ func (j *gradientJob) assist(context.Context) error { return nil }
 type programJob struct {
 	job
 	gradientLoop
-	moves int // of the shared memory, when the processes last mapped it
 }
 
 func (j *programJob) join(ctx context.Context) (uint64, error) {
 	if err := j.pool.attach(ctx, j.client, len(j.assigned)); err != nil {
 		return 0, err
 	}
-	version, err := j.job.join(ctx)
-	j.moves = j.client.Moves()
-	return version, err
-}
-
-func (j *programJob) beforeStep(ctx context.Context, version uint64) (bool, error) {
-	if moves := j.client.Moves(); moves != j.moves {
-		j.moves = moves
-		if err := j.pool.attach(ctx, j.client, len(j.assigned)); err != nil {
-			return false, err
-		}
-	}
-	return j.job.beforeStep(ctx, version)
+	return j.job.join(ctx)
 }

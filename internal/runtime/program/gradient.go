@@ -253,8 +253,12 @@ func (p *Program) outputRegion(values []float32) (place plugin.Region, copyBack 
 	return place, func() { raw.Copy(bytes, buf) }
 }
 
+// findShared locates values in the shared memory. If that was renewed (W3), the program first maps it again.
 func (p *Program) findShared(values []byte) (place plugin.Region, ok bool) {
 	offset, ok := p.shared.Offset(values)
+	if ok && p.shared.FileID() != p.sharedFile {
+		ok = p.Share(p.shared) == nil && p.shared != nil // After an error, the request itself reports that the program is gone.
+	}
 	return plugin.Region{Offset: int64(offset), Bytes: int64(len(values)), Shared: true}, ok
 }
 

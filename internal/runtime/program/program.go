@@ -77,6 +77,7 @@ type Program struct {
 	memory     *shm.Memory // scratch memory, passed to the process at startup
 	usedBytes  int         // bytes of memory allocated to the current request
 	shared     *shm.Memory // see Share
+	sharedFile uint64      // its FileID when the program mapped it
 	base       model.Base  // see Base
 	reason     string      // see Reason
 	exitLogged bool        // the exit has been written to cfg.Output
@@ -158,7 +159,7 @@ func (p *Program) Share(memory *shm.Memory) error {
 		Path string `json:"path"`
 	}{"share", memory.Path()}, new(plugin.Reply))
 	if err == nil {
-		p.shared = memory
+		p.shared, p.sharedFile = memory, memory.FileID()
 	} else if errors.As(err, new(*Fault)) {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package program_test
 
 import (
+	"errors"
 	"math"
 	"testing"
 
@@ -116,12 +117,13 @@ func TestPythonGradientMatchesBuiltInLayers(t *testing.T) {
 	inPlace := wire.Floats(shared.Bytes())
 	for name, memory := range map[string][]float32{"copied": make([]float32, 2048), "in place": inPlace} {
 		parameters, gradient := memory[:len(d.Start)], memory[1024:][:len(d.Start)]
-		copy(parameters, d.Start)
-		if name == "in place" {
-			if err := p.Share(shared); err != nil {
+		if name == "in place" { // A server that fails while the worker joins leaves the program with an empty, abandoned mapping.
+			clear(memory)
+			if err := errors.Join(p.Share(shared), shared.Renew()); err != nil {
 				t.Fatal(err)
 			}
 		}
+		copy(parameters, d.Start)
 		for range 2 { // Gradients must not accumulate across calls.
 			loss, err := p.Gradient(parameters, b, gradient)
 			if err != nil {
