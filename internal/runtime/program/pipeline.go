@@ -65,7 +65,7 @@ type passRequest struct {
 // must call it with the same batch, which must have records.
 //
 // Unlike other methods, it may be called concurrently. The program then interleaves the shards, and never waits for one
-// (PG23).
+// (PG22).
 func (p *Program) ShardGradient(s *Shard, parameters []float32, b Batch, gradient []float32) (ShardResult, error) {
 	microBatches := min(s.MicroBatches, b.Rows)
 	pass, copyBack, err := p.beginPass(s, microBatches, parameters, b, gradient)
