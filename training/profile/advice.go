@@ -85,7 +85,7 @@ func (a *Analysis) newForecast() *forecast {
 	if f.busiest == nil {
 		return f
 	}
-	waiting := f.step * max(1-busy-a.updateShare(), 0)
+	waiting := f.step * max(1-busy-a.schedule.leastIdle-a.updateShare(), 0)
 	f.latency = min(float64(f.exchange.RoundTrips())*f.roundTrip, waiting)
 	f.transfer = waiting - f.latency
 	bytes := f.exchange.SerialBytes

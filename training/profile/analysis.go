@@ -77,6 +77,9 @@ type Analysis struct {
 	// workers and servers are those of all that took part in a training step.
 	all, workers, servers []*sample
 	links                 []*link
+	// stages sums the stage times of all workers. schedule is zero unless they cover a pipeline of several shards.
+	stages   []*weirv1.StageTiming
+	schedule schedule
 }
 
 func newAnalysis(job Job, record *weirv1.ProfileRecord, all []*sample) *Analysis {
@@ -90,6 +93,8 @@ func newAnalysis(job Job, record *weirv1.ProfileRecord, all []*sample) *Analysis
 			a.workers = append(a.workers, s)
 		}
 	}
+	a.stages = sumStages(a.workers)
+	a.schedule = a.newSchedule()
 	a.divideWaits()
 	a.links = a.measureLinks()
 	return a
@@ -103,7 +108,7 @@ func (a *Analysis) divideWaits() {
 		lead, leastWait float64
 		isShared        bool
 	}
-	groups := make(map[string]*group)
+	groups, leastWait := make(map[string]*group), 1.0
 	keyOf := func(w *sample) string {
 		if a.job.IsAsync {
 			return ""
@@ -116,11 +121,15 @@ func (a *Analysis) divideWaits() {
 		}
 		g := groups[keyOf(w)]
 		g.lead, g.leastWait, g.isShared = max(g.lead, w.lead), min(g.leastWait, w.share(timing.WaitServers)), g.isShared || w.ObservedSeconds == 0
+		leastWait = min(leastWait, g.leastWait)
 	}
 	for _, w := range a.workers {
 		forWorkers := w.lead
 		if g := groups[keyOf(w)]; g.isShared {
 			forWorkers = g.lead + w.share(timing.WaitServers) - g.leastWait
+		}
+		if a.schedule.span > 0 { // The later shards of a pipeline finish first, and spend a part of the bubble waiting for the servers.
+			forWorkers = max(forWorkers, min(a.schedule.span-w.share(timing.Compute, timing.WaitWorkers), w.share(timing.WaitServers)-leastWait))
 		}
 		moved := min(forWorkers*w.seconds, w.phases[timing.WaitServers])
 		w.phases[timing.WaitServers], w.phases[timing.WaitWorkers] = w.phases[timing.WaitServers]-moved, w.phases[timing.WaitWorkers]+moved
@@ -169,6 +178,9 @@ func (a *Analysis) Response() *weirv1.GetProfileResponse {
 	r.Transfer = a.record.Transfer
 	for _, l := range a.links {
 		r.Links = append(r.Links, l.response())
+	}
+	for _, s := range a.stages {
+		r.Stages = append(r.Stages, &weirv1.StageProfile{Stage: s.Stage, Shard: s.Shard, SecondsPerStep: meanSeconds(s)})
 	}
 	fastest, periods := make(map[bool]float64), 0 // by ProcessRecord.Server
 	for _, s := range a.all {

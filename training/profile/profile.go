@@ -50,6 +50,8 @@ type Job struct {
 	// Codec and TransferPrecision are the values of those settings. The others are set by 'clip_norm', 'non_finite: skip' and 'speculate_after'.
 	Codec, TransferPrecision              string
 	ClipsNorm, SkipsNonFinite, Speculates bool
+	// Shards and MicroBatches describe a pipeline. MicroBatches is the number in a training step, so it includes 'accumulate'.
+	Shards, MicroBatches int
 	// KeepsReplicas is set by 'rebalance: false'.
 	KeepsReplicas bool
 }
@@ -157,6 +159,7 @@ func add(sum, t *weirv1.Timing) {
 	sum.SentBytes, sum.ReceivedBytes, sum.NetworkBytes = sum.SentBytes+t.SentBytes, sum.ReceivedBytes+t.ReceivedBytes, sum.NetworkBytes+t.NetworkBytes
 	sum.ObservedSeconds, sum.LagSeconds, sum.LeadSeconds = sum.ObservedSeconds+t.ObservedSeconds, sum.LagSeconds+t.LagSeconds, sum.LeadSeconds+t.LeadSeconds
 	addTraffic(sum, t.Traffic)
+	addStages(sum, t.Stages)
 }
 
 // periodAt returns the index of a time in the timeline, and makes the periods longer if necessary.

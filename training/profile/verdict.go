@@ -19,6 +19,8 @@ const (
 	CauseSlowServer     = "slow_server"
 	CauseSlowLink       = "slow_link"
 	CauseUnevenReplicas = "uneven_replicas"
+	CauseUnevenStages   = "uneven_stages"
+	CausePipelineBubble = "pipeline_bubble"
 	CauseOverload       = "overload"
 	CauseData           = "data"
 	CauseCheckpoints    = "checkpoints"
@@ -63,13 +65,14 @@ func worst(findings ...finding) finding {
 
 // diagnose returns the main cause of lost time, and the fraction that is lost in all (TM4).
 func (a *Analysis) diagnose() (f finding, lost float64) {
-	lost = 1 - mean(a.workers, timing.Compute)
+	pipeline := a.pipeline()
+	lost = max(1-mean(a.workers, timing.Compute), pipeline.cost) // A worker with several shards computes while some are idle.
 	// These causes also make the workers wait for each other and for the servers, so they come first.
 	f = worst(slices.Concat(a.stragglers(), []finding{a.unevenReplicas(), a.overload(), a.data(), a.checkpoints(), a.validation()})...)
 	switch {
 	case f.cost >= Notable:
 	case lost > Notable:
-		f = worst(f, a.busyServers(), a.exchange(a.newForecast()), a.jitter())
+		f = worst(f, pipeline, a.busyServers(), a.exchange(a.newForecast()), a.jitter())
 	default:
 		f = finding{
 			cause: CauseNone, problem: "Workers compute " + percent(1-lost) + " of the time", remedy: "to go faster, raise 'workers' or 'resources.cpu'",
@@ -111,7 +114,7 @@ func (a *Analysis) Waiting() (waiting float64, reason string) {
 	}
 	waiting = max(waiting-a.validation().cost, 0)
 	switch f, _ := a.diagnose(); {
-	case f.culprit != nil, f.cause == CauseOverload, f.cause == CauseData && !a.job.IsStream:
+	case f.culprit != nil, f.cause == CauseOverload, f.cause == CauseData && !a.job.IsStream, f.cause == CauseUnevenStages, f.cause == CausePipelineBubble:
 		waiting, reason = max(waiting, f.cost), f.problem
 	}
 	return waiting, reason
@@ -120,8 +123,9 @@ func (a *Analysis) Waiting() (waiting float64, reason string) {
 // stragglers returns a finding for each slow process and each slow link.
 func (a *Analysis) stragglers() (found []finding) {
 	for _, role := range [][]*sample{a.workers, a.servers} {
-		own, pace := median(role, ownOf), median(role, paceOf)
+		usual := a.usualWork(role)
 		for _, s := range role {
+			own, pace := usual(s)
 			f := finding{cause: CauseSlowWorker, culprit: s, cost: (s.own - own) * s.seconds / max(a.Seconds(), s.seconds), remedy: s.drainAdvice()}
 			if s.pace < slowFactor*pace || f.cost < Notable {
 				continue
@@ -140,15 +144,25 @@ func (a *Analysis) stragglers() (found []finding) {
 	return a.slowLink()
 }
 
+// usualWork returns a function that gives the values of own and pace that a process of a role would have on a healthy node.
+func (a *Analysis) usualWork(role []*sample) func(*sample) (own, pace float64) {
+	if a.isPipeline() && len(role) > 0 && !role[0].process.Server {
+		return a.usualShardWork()
+	}
+	own, pace := median(role, ownOf), median(role, paceOf)
+	return func(*sample) (float64, float64) { return own, pace }
+}
+
 func (s *sample) drainAdvice() string {
 	return fmt.Sprintf("check the node and run 'weir node drain %s' if it is faulty", s.process.Node)
 }
 
 // slowLink finds the node whose pushes and responses are late for no reason of its processes. Some lag is normal, because
 // connections share a link, and the backward pass finishes one partition after another. With two nodes, there is only one
-// path to measure. Lag that the job's placement explains is no fault of a node (TM9).
+// path to measure. Lag that the job's placement explains is no fault of a node (TM9), and the shards of a pipeline push at
+// different times by design (TM10).
 func (a *Analysis) slowLink() []finding {
-	if a.isCrowded() || median(a.workers, func(s *sample) float64 { return float64(s.Steps) }) < minLagSteps {
+	if a.isCrowded() || a.isPipeline() || median(a.workers, func(s *sample) float64 { return float64(s.Steps) }) < minLagSteps {
 		return nil
 	}
 	lags, culprits, usual := make(map[string]float64), make(map[string]*sample), 0.0 // by node
@@ -197,16 +211,25 @@ func (a *Analysis) unevenReplicas() finding {
 	for _, w := range a.workers {
 		least, most, slots[w.process.Index] = min(least, w.unitsPerStep()), max(most, w.unitsPerStep()), true
 	}
-	if a.job.Replicas%len(slots) == 0 || most != least+1 {
+	units := a.job.Replicas
+	if a.isPipeline() {
+		units *= a.job.Shards
+	}
+	if units%len(slots) == 0 || most != least+1 {
 		return finding{}
 	}
 	// A worker with fewer replicas waits for at most the time of one.
-	idle := median(a.workers, paceOf) / a.stepSeconds() * (most - float64(a.job.Replicas)/float64(len(slots)))
-	return finding{
-		cause: CauseUnevenReplicas, cost: min(mean(a.workers, timing.WaitWorkers), idle),
+	idle := median(a.workers, paceOf) / a.stepSeconds() * (most - float64(units)/float64(len(slots)))
+	f := finding{
+		cause: CauseUnevenReplicas, cost: min(a.unscheduledWait(), idle),
 		problem: fmt.Sprintf("some workers compute %.0f replicas and the others %.0f", most, least),
 		remedy:  "no other number of 'workers' is predicted to be faster", isForecast: true,
 	}
+	if a.isPipeline() {
+		f.problem = fmt.Sprintf("some workers compute %.0f shards and the others %.0f", most, least)
+		f.remedy = fmt.Sprintf("make 'workers' a divisor of %d", units)
+	}
+	return f
 }
 
 func (a *Analysis) overload() finding {
@@ -359,10 +382,13 @@ func (a *Analysis) describeLoad(l *link) string {
 }
 
 func (a *Analysis) jitter() finding {
-	cost := mean(a.workers, timing.WaitWorkers)
+	cost := a.unscheduledWait()
 	f := finding{
 		cause: CauseJitter, cost: cost, problem: "workers wait for each other " + percent(cost) + " of the time, although none is steadily slow",
 		remedy: "if they share CPUs, lower 'workers' or raise 'resources.cpu'",
+	}
+	if a.schedule.span > 0 {
+		f.problem = "workers wait for each other or for activations " + percent(cost) + " of the time, in addition to the pipeline bubble"
 	}
 	// On a network, speculation costs local aggregation and sends gradients twice.
 	if !a.job.Speculates && len(a.links) == 0 && !a.job.IsScript && !a.job.HasTrees && !a.job.IsAsync && !a.job.IsModelParallel {

@@ -42,7 +42,9 @@ type Timing struct {
 	LagSeconds      float64 `protobuf:"fixed64,8,opt,name=lag_seconds,json=lagSeconds,proto3" json:"lag_seconds,omitempty"`
 	LeadSeconds     float64 `protobuf:"fixed64,9,opt,name=lead_seconds,json=leadSeconds,proto3" json:"lead_seconds,omitempty"`
 	// Unset if the process cannot measure its connections to other machines.
-	Traffic       *Traffic `protobuf:"bytes,10,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	Traffic *Traffic `protobuf:"bytes,10,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	// The stages that a worker of a module with stages has computed, in ascending order.
+	Stages        []*StageTiming `protobuf:"bytes,11,rep,name=stages,proto3" json:"stages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -147,6 +149,83 @@ func (x *Timing) GetTraffic() *Traffic {
 	return nil
 }
 
+func (x *Timing) GetStages() []*StageTiming {
+	if x != nil {
+		return x.Stages
+	}
+	return nil
+}
+
+// StageTiming is the time for which a worker has computed one stage of a pipeline, outside phase "start".
+type StageTiming struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stage uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
+	Shard uint32                 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
+	// The sum over count gradients, each of which covers all micro-batches of one replica in one training step.
+	Seconds       float64 `protobuf:"fixed64,3,opt,name=seconds,proto3" json:"seconds,omitempty"`
+	Count         uint64  `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StageTiming) Reset() {
+	*x = StageTiming{}
+	mi := &file_weir_v1_timing_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StageTiming) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StageTiming) ProtoMessage() {}
+
+func (x *StageTiming) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_timing_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StageTiming.ProtoReflect.Descriptor instead.
+func (*StageTiming) Descriptor() ([]byte, []int) {
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *StageTiming) GetStage() uint32 {
+	if x != nil {
+		return x.Stage
+	}
+	return 0
+}
+
+func (x *StageTiming) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *StageTiming) GetSeconds() float64 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+func (x *StageTiming) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
 // Traffic is what the kernel has counted on a process's TCP connections to other machines, outside phase "start". Every
 // field is a sum.
 type Traffic struct {
@@ -168,7 +247,7 @@ type Traffic struct {
 
 func (x *Traffic) Reset() {
 	*x = Traffic{}
-	mi := &file_weir_v1_timing_proto_msgTypes[1]
+	mi := &file_weir_v1_timing_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -180,7 +259,7 @@ func (x *Traffic) String() string {
 func (*Traffic) ProtoMessage() {}
 
 func (x *Traffic) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[1]
+	mi := &file_weir_v1_timing_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -193,7 +272,7 @@ func (x *Traffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Traffic.ProtoReflect.Descriptor instead.
 func (*Traffic) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Traffic) GetSentBytes() uint64 {
@@ -263,7 +342,7 @@ type TimingReport struct {
 
 func (x *TimingReport) Reset() {
 	*x = TimingReport{}
-	mi := &file_weir_v1_timing_proto_msgTypes[2]
+	mi := &file_weir_v1_timing_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -275,7 +354,7 @@ func (x *TimingReport) String() string {
 func (*TimingReport) ProtoMessage() {}
 
 func (x *TimingReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[2]
+	mi := &file_weir_v1_timing_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -288,7 +367,7 @@ func (x *TimingReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimingReport.ProtoReflect.Descriptor instead.
 func (*TimingReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TimingReport) GetTiming() *Timing {
@@ -346,7 +425,7 @@ type CheckpointRequests struct {
 
 func (x *CheckpointRequests) Reset() {
 	*x = CheckpointRequests{}
-	mi := &file_weir_v1_timing_proto_msgTypes[3]
+	mi := &file_weir_v1_timing_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -358,7 +437,7 @@ func (x *CheckpointRequests) String() string {
 func (*CheckpointRequests) ProtoMessage() {}
 
 func (x *CheckpointRequests) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[3]
+	mi := &file_weir_v1_timing_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -371,7 +450,7 @@ func (x *CheckpointRequests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRequests.ProtoReflect.Descriptor instead.
 func (*CheckpointRequests) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CheckpointRequests) GetBySteps() uint64 {
@@ -403,7 +482,7 @@ type TransferPlan struct {
 
 func (x *TransferPlan) Reset() {
 	*x = TransferPlan{}
-	mi := &file_weir_v1_timing_proto_msgTypes[4]
+	mi := &file_weir_v1_timing_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -415,7 +494,7 @@ func (x *TransferPlan) String() string {
 func (*TransferPlan) ProtoMessage() {}
 
 func (x *TransferPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[4]
+	mi := &file_weir_v1_timing_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -428,7 +507,7 @@ func (x *TransferPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferPlan.ProtoReflect.Descriptor instead.
 func (*TransferPlan) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TransferPlan) GetOverlap() *TransferChoice {
@@ -464,7 +543,7 @@ type TransferChoice struct {
 
 func (x *TransferChoice) Reset() {
 	*x = TransferChoice{}
-	mi := &file_weir_v1_timing_proto_msgTypes[5]
+	mi := &file_weir_v1_timing_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -476,7 +555,7 @@ func (x *TransferChoice) String() string {
 func (*TransferChoice) ProtoMessage() {}
 
 func (x *TransferChoice) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[5]
+	mi := &file_weir_v1_timing_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -489,7 +568,7 @@ func (x *TransferChoice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferChoice.ProtoReflect.Descriptor instead.
 func (*TransferChoice) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TransferChoice) GetOn() bool {
@@ -519,7 +598,7 @@ type TracedStep struct {
 
 func (x *TracedStep) Reset() {
 	*x = TracedStep{}
-	mi := &file_weir_v1_timing_proto_msgTypes[6]
+	mi := &file_weir_v1_timing_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -531,7 +610,7 @@ func (x *TracedStep) String() string {
 func (*TracedStep) ProtoMessage() {}
 
 func (x *TracedStep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[6]
+	mi := &file_weir_v1_timing_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -544,7 +623,7 @@ func (x *TracedStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TracedStep.ProtoReflect.Descriptor instead.
 func (*TracedStep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TracedStep) GetVersion() uint64 {
@@ -584,7 +663,7 @@ type ProfileRecord struct {
 
 func (x *ProfileRecord) Reset() {
 	*x = ProfileRecord{}
-	mi := &file_weir_v1_timing_proto_msgTypes[7]
+	mi := &file_weir_v1_timing_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -596,7 +675,7 @@ func (x *ProfileRecord) String() string {
 func (*ProfileRecord) ProtoMessage() {}
 
 func (x *ProfileRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[7]
+	mi := &file_weir_v1_timing_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -609,7 +688,7 @@ func (x *ProfileRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileRecord.ProtoReflect.Descriptor instead.
 func (*ProfileRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ProfileRecord) GetFormat() uint32 {
@@ -671,7 +750,7 @@ type ProcessRecord struct {
 
 func (x *ProcessRecord) Reset() {
 	*x = ProcessRecord{}
-	mi := &file_weir_v1_timing_proto_msgTypes[8]
+	mi := &file_weir_v1_timing_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -683,7 +762,7 @@ func (x *ProcessRecord) String() string {
 func (*ProcessRecord) ProtoMessage() {}
 
 func (x *ProcessRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[8]
+	mi := &file_weir_v1_timing_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -696,7 +775,7 @@ func (x *ProcessRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessRecord.ProtoReflect.Descriptor instead.
 func (*ProcessRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ProcessRecord) GetServer() bool {
@@ -761,7 +840,7 @@ type Straggler struct {
 
 func (x *Straggler) Reset() {
 	*x = Straggler{}
-	mi := &file_weir_v1_timing_proto_msgTypes[9]
+	mi := &file_weir_v1_timing_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -773,7 +852,7 @@ func (x *Straggler) String() string {
 func (*Straggler) ProtoMessage() {}
 
 func (x *Straggler) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[9]
+	mi := &file_weir_v1_timing_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -786,7 +865,7 @@ func (x *Straggler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Straggler.ProtoReflect.Descriptor instead.
 func (*Straggler) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Straggler) GetReplicaLimit() uint32 {
@@ -816,7 +895,7 @@ type StragglerChange struct {
 
 func (x *StragglerChange) Reset() {
 	*x = StragglerChange{}
-	mi := &file_weir_v1_timing_proto_msgTypes[10]
+	mi := &file_weir_v1_timing_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -828,7 +907,7 @@ func (x *StragglerChange) String() string {
 func (*StragglerChange) ProtoMessage() {}
 
 func (x *StragglerChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[10]
+	mi := &file_weir_v1_timing_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -841,7 +920,7 @@ func (x *StragglerChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StragglerChange.ProtoReflect.Descriptor instead.
 func (*StragglerChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *StragglerChange) GetTaskId() string {
@@ -878,7 +957,7 @@ type GetProfileRequest struct {
 
 func (x *GetProfileRequest) Reset() {
 	*x = GetProfileRequest{}
-	mi := &file_weir_v1_timing_proto_msgTypes[11]
+	mi := &file_weir_v1_timing_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -890,7 +969,7 @@ func (x *GetProfileRequest) String() string {
 func (*GetProfileRequest) ProtoMessage() {}
 
 func (x *GetProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[11]
+	mi := &file_weir_v1_timing_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -903,7 +982,7 @@ func (x *GetProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfileRequest.ProtoReflect.Descriptor instead.
 func (*GetProfileRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetProfileRequest) GetRun() string {
@@ -944,14 +1023,16 @@ type GetProfileResponse struct {
 	// Unset if the workers ran an earlier release.
 	Transfer *TransferPlan `protobuf:"bytes,8,opt,name=transfer,proto3" json:"transfer,omitempty"`
 	// The nodes that exchange data over the network, by name.
-	Links         []*LinkProfile `protobuf:"bytes,9,rep,name=links,proto3" json:"links,omitempty"`
+	Links []*LinkProfile `protobuf:"bytes,9,rep,name=links,proto3" json:"links,omitempty"`
+	// The stages of a module that is trained as a pipeline, in order.
+	Stages        []*StageProfile `protobuf:"bytes,10,rep,name=stages,proto3" json:"stages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetProfileResponse) Reset() {
 	*x = GetProfileResponse{}
-	mi := &file_weir_v1_timing_proto_msgTypes[12]
+	mi := &file_weir_v1_timing_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -963,7 +1044,7 @@ func (x *GetProfileResponse) String() string {
 func (*GetProfileResponse) ProtoMessage() {}
 
 func (x *GetProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[12]
+	mi := &file_weir_v1_timing_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -976,7 +1057,7 @@ func (x *GetProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfileResponse.ProtoReflect.Descriptor instead.
 func (*GetProfileResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetProfileResponse) GetStep() string {
@@ -1042,6 +1123,76 @@ func (x *GetProfileResponse) GetLinks() []*LinkProfile {
 	return nil
 }
 
+func (x *GetProfileResponse) GetStages() []*StageProfile {
+	if x != nil {
+		return x.Stages
+	}
+	return nil
+}
+
+// StageProfile is the time of one stage of a pipeline.
+type StageProfile struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The index in the result of pipeline_stages, and the shard that computes the stage. Both start at 0.
+	Stage uint32 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
+	Shard uint32 `protobuf:"varint,2,opt,name=shard,proto3" json:"shard,omitempty"`
+	// The mean time of its forward and backward passes for one replica in one training step.
+	SecondsPerStep float64 `protobuf:"fixed64,3,opt,name=seconds_per_step,json=secondsPerStep,proto3" json:"seconds_per_step,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *StageProfile) Reset() {
+	*x = StageProfile{}
+	mi := &file_weir_v1_timing_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StageProfile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StageProfile) ProtoMessage() {}
+
+func (x *StageProfile) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_timing_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StageProfile.ProtoReflect.Descriptor instead.
+func (*StageProfile) Descriptor() ([]byte, []int) {
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *StageProfile) GetStage() uint32 {
+	if x != nil {
+		return x.Stage
+	}
+	return 0
+}
+
+func (x *StageProfile) GetShard() uint32 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *StageProfile) GetSecondsPerStep() float64 {
+	if x != nil {
+		return x.SecondsPerStep
+	}
+	return 0
+}
+
 // LinkProfile is the traffic of a training job on the network link of one node.
 type LinkProfile struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1060,7 +1211,7 @@ type LinkProfile struct {
 
 func (x *LinkProfile) Reset() {
 	*x = LinkProfile{}
-	mi := &file_weir_v1_timing_proto_msgTypes[13]
+	mi := &file_weir_v1_timing_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1072,7 +1223,7 @@ func (x *LinkProfile) String() string {
 func (*LinkProfile) ProtoMessage() {}
 
 func (x *LinkProfile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[13]
+	mi := &file_weir_v1_timing_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1085,7 +1236,7 @@ func (x *LinkProfile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkProfile.ProtoReflect.Descriptor instead.
 func (*LinkProfile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LinkProfile) GetNode() string {
@@ -1144,7 +1295,7 @@ type SettingChange struct {
 
 func (x *SettingChange) Reset() {
 	*x = SettingChange{}
-	mi := &file_weir_v1_timing_proto_msgTypes[14]
+	mi := &file_weir_v1_timing_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1307,7 @@ func (x *SettingChange) String() string {
 func (*SettingChange) ProtoMessage() {}
 
 func (x *SettingChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[14]
+	mi := &file_weir_v1_timing_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1320,7 @@ func (x *SettingChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingChange.ProtoReflect.Descriptor instead.
 func (*SettingChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SettingChange) GetSetting() string {
@@ -1197,7 +1348,7 @@ func (x *SettingChange) GetSpeedup() float64 {
 type Verdict struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "none", "slow_worker", "slow_server", "slow_link", "uneven_replicas", "overload", "data", "checkpoints", "validation",
-	// "servers", "network", "latency", "jitter" or "short_steps".
+	// "servers", "network", "latency", "jitter", "short_steps", "uneven_stages" or "pipeline_bubble".
 	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
 	// One sentence with the evidence and the remedy.
 	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
@@ -1217,7 +1368,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_weir_v1_timing_proto_msgTypes[15]
+	mi := &file_weir_v1_timing_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1229,7 +1380,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[15]
+	mi := &file_weir_v1_timing_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1242,7 +1393,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Verdict) GetCause() string {
@@ -1327,7 +1478,7 @@ type ProcessProfile struct {
 
 func (x *ProcessProfile) Reset() {
 	*x = ProcessProfile{}
-	mi := &file_weir_v1_timing_proto_msgTypes[16]
+	mi := &file_weir_v1_timing_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1339,7 +1490,7 @@ func (x *ProcessProfile) String() string {
 func (*ProcessProfile) ProtoMessage() {}
 
 func (x *ProcessProfile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[16]
+	mi := &file_weir_v1_timing_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1352,7 +1503,7 @@ func (x *ProcessProfile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessProfile.ProtoReflect.Descriptor instead.
 func (*ProcessProfile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ProcessProfile) GetName() string {
@@ -1429,7 +1580,7 @@ var File_weir_v1_timing_proto protoreflect.FileDescriptor
 
 const file_weir_v1_timing_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/timing.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd4\x02\n" +
+	"\x14weir/v1/timing.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x82\x03\n" +
 	"\x06Timing\x12\x18\n" +
 	"\aseconds\x18\x01 \x03(\x01R\aseconds\x12\x14\n" +
 	"\x05steps\x18\x02 \x01(\x04R\x05steps\x12\x14\n" +
@@ -1443,7 +1594,13 @@ const file_weir_v1_timing_proto_rawDesc = "" +
 	"lagSeconds\x12!\n" +
 	"\flead_seconds\x18\t \x01(\x01R\vleadSeconds\x12*\n" +
 	"\atraffic\x18\n" +
-	" \x01(\v2\x10.weir.v1.TrafficR\atraffic\"\x88\x02\n" +
+	" \x01(\v2\x10.weir.v1.TrafficR\atraffic\x12,\n" +
+	"\x06stages\x18\v \x03(\v2\x14.weir.v1.StageTimingR\x06stages\"i\n" +
+	"\vStageTiming\x12\x14\n" +
+	"\x05stage\x18\x01 \x01(\rR\x05stage\x12\x14\n" +
+	"\x05shard\x18\x02 \x01(\rR\x05shard\x12\x18\n" +
+	"\aseconds\x18\x03 \x01(\x01R\aseconds\x12\x14\n" +
+	"\x05count\x18\x04 \x01(\x04R\x05count\"\x88\x02\n" +
 	"\aTraffic\x12\x1d\n" +
 	"\n" +
 	"sent_bytes\x18\x01 \x01(\x04R\tsentBytes\x12%\n" +
@@ -1504,7 +1661,7 @@ const file_weir_v1_timing_proto_rawDesc = "" +
 	"\x11GetProfileRequest\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x14\n" +
-	"\x05trace\x18\x03 \x01(\bR\x05trace\"\xf1\x02\n" +
+	"\x05trace\x18\x03 \x01(\bR\x05trace\"\xa0\x03\n" +
 	"\x12GetProfileResponse\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12*\n" +
 	"\averdict\x18\x02 \x01(\v2\x10.weir.v1.VerdictR\averdict\x125\n" +
@@ -1514,7 +1671,13 @@ const file_weir_v1_timing_proto_rawDesc = "" +
 	"\x0eperiod_seconds\x18\x06 \x01(\rR\rperiodSeconds\x12\x14\n" +
 	"\x05trace\x18\a \x01(\tR\x05trace\x121\n" +
 	"\btransfer\x18\b \x01(\v2\x15.weir.v1.TransferPlanR\btransfer\x12*\n" +
-	"\x05links\x18\t \x03(\v2\x14.weir.v1.LinkProfileR\x05links\"\xf7\x01\n" +
+	"\x05links\x18\t \x03(\v2\x14.weir.v1.LinkProfileR\x05links\x12-\n" +
+	"\x06stages\x18\n" +
+	" \x03(\v2\x15.weir.v1.StageProfileR\x06stages\"d\n" +
+	"\fStageProfile\x12\x14\n" +
+	"\x05stage\x18\x01 \x01(\rR\x05stage\x12\x14\n" +
+	"\x05shard\x18\x02 \x01(\rR\x05shard\x12(\n" +
+	"\x10seconds_per_step\x18\x03 \x01(\x01R\x0esecondsPerStep\"\xf7\x01\n" +
 	"\vLinkProfile\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\bmeasured\x18\x02 \x01(\bR\bmeasured\x12-\n" +
@@ -1564,58 +1727,62 @@ func file_weir_v1_timing_proto_rawDescGZIP() []byte {
 	return file_weir_v1_timing_proto_rawDescData
 }
 
-var file_weir_v1_timing_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_weir_v1_timing_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_weir_v1_timing_proto_goTypes = []any{
 	(*Timing)(nil),                // 0: weir.v1.Timing
-	(*Traffic)(nil),               // 1: weir.v1.Traffic
-	(*TimingReport)(nil),          // 2: weir.v1.TimingReport
-	(*CheckpointRequests)(nil),    // 3: weir.v1.CheckpointRequests
-	(*TransferPlan)(nil),          // 4: weir.v1.TransferPlan
-	(*TransferChoice)(nil),        // 5: weir.v1.TransferChoice
-	(*TracedStep)(nil),            // 6: weir.v1.TracedStep
-	(*ProfileRecord)(nil),         // 7: weir.v1.ProfileRecord
-	(*ProcessRecord)(nil),         // 8: weir.v1.ProcessRecord
-	(*Straggler)(nil),             // 9: weir.v1.Straggler
-	(*StragglerChange)(nil),       // 10: weir.v1.StragglerChange
-	(*GetProfileRequest)(nil),     // 11: weir.v1.GetProfileRequest
-	(*GetProfileResponse)(nil),    // 12: weir.v1.GetProfileResponse
-	(*LinkProfile)(nil),           // 13: weir.v1.LinkProfile
-	(*SettingChange)(nil),         // 14: weir.v1.SettingChange
-	(*Verdict)(nil),               // 15: weir.v1.Verdict
-	(*ProcessProfile)(nil),        // 16: weir.v1.ProcessProfile
-	nil,                           // 17: weir.v1.TimingReport.LagsEntry
-	nil,                           // 18: weir.v1.ProcessProfile.SecondsEntry
-	(*timestamppb.Timestamp)(nil), // 19: google.protobuf.Timestamp
+	(*StageTiming)(nil),           // 1: weir.v1.StageTiming
+	(*Traffic)(nil),               // 2: weir.v1.Traffic
+	(*TimingReport)(nil),          // 3: weir.v1.TimingReport
+	(*CheckpointRequests)(nil),    // 4: weir.v1.CheckpointRequests
+	(*TransferPlan)(nil),          // 5: weir.v1.TransferPlan
+	(*TransferChoice)(nil),        // 6: weir.v1.TransferChoice
+	(*TracedStep)(nil),            // 7: weir.v1.TracedStep
+	(*ProfileRecord)(nil),         // 8: weir.v1.ProfileRecord
+	(*ProcessRecord)(nil),         // 9: weir.v1.ProcessRecord
+	(*Straggler)(nil),             // 10: weir.v1.Straggler
+	(*StragglerChange)(nil),       // 11: weir.v1.StragglerChange
+	(*GetProfileRequest)(nil),     // 12: weir.v1.GetProfileRequest
+	(*GetProfileResponse)(nil),    // 13: weir.v1.GetProfileResponse
+	(*StageProfile)(nil),          // 14: weir.v1.StageProfile
+	(*LinkProfile)(nil),           // 15: weir.v1.LinkProfile
+	(*SettingChange)(nil),         // 16: weir.v1.SettingChange
+	(*Verdict)(nil),               // 17: weir.v1.Verdict
+	(*ProcessProfile)(nil),        // 18: weir.v1.ProcessProfile
+	nil,                           // 19: weir.v1.TimingReport.LagsEntry
+	nil,                           // 20: weir.v1.ProcessProfile.SecondsEntry
+	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
 }
 var file_weir_v1_timing_proto_depIdxs = []int32{
-	1,  // 0: weir.v1.Timing.traffic:type_name -> weir.v1.Traffic
-	0,  // 1: weir.v1.TimingReport.timing:type_name -> weir.v1.Timing
-	17, // 2: weir.v1.TimingReport.lags:type_name -> weir.v1.TimingReport.LagsEntry
-	6,  // 3: weir.v1.TimingReport.traced:type_name -> weir.v1.TracedStep
-	4,  // 4: weir.v1.TimingReport.transfer:type_name -> weir.v1.TransferPlan
-	3,  // 5: weir.v1.TimingReport.checkpoints:type_name -> weir.v1.CheckpointRequests
-	5,  // 6: weir.v1.TransferPlan.overlap:type_name -> weir.v1.TransferChoice
-	5,  // 7: weir.v1.TransferPlan.local_aggregation:type_name -> weir.v1.TransferChoice
-	5,  // 8: weir.v1.TransferPlan.speculation:type_name -> weir.v1.TransferChoice
-	19, // 9: weir.v1.ProfileRecord.start:type_name -> google.protobuf.Timestamp
-	8,  // 10: weir.v1.ProfileRecord.processes:type_name -> weir.v1.ProcessRecord
-	4,  // 11: weir.v1.ProfileRecord.transfer:type_name -> weir.v1.TransferPlan
-	3,  // 12: weir.v1.ProfileRecord.checkpoints:type_name -> weir.v1.CheckpointRequests
-	0,  // 13: weir.v1.ProcessRecord.total:type_name -> weir.v1.Timing
-	6,  // 14: weir.v1.ProcessRecord.traced:type_name -> weir.v1.TracedStep
-	9,  // 15: weir.v1.StragglerChange.straggler:type_name -> weir.v1.Straggler
-	15, // 16: weir.v1.GetProfileResponse.verdict:type_name -> weir.v1.Verdict
-	16, // 17: weir.v1.GetProfileResponse.processes:type_name -> weir.v1.ProcessProfile
-	19, // 18: weir.v1.GetProfileResponse.start:type_name -> google.protobuf.Timestamp
-	4,  // 19: weir.v1.GetProfileResponse.transfer:type_name -> weir.v1.TransferPlan
-	13, // 20: weir.v1.GetProfileResponse.links:type_name -> weir.v1.LinkProfile
-	14, // 21: weir.v1.Verdict.advice:type_name -> weir.v1.SettingChange
-	18, // 22: weir.v1.ProcessProfile.seconds:type_name -> weir.v1.ProcessProfile.SecondsEntry
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	2,  // 0: weir.v1.Timing.traffic:type_name -> weir.v1.Traffic
+	1,  // 1: weir.v1.Timing.stages:type_name -> weir.v1.StageTiming
+	0,  // 2: weir.v1.TimingReport.timing:type_name -> weir.v1.Timing
+	19, // 3: weir.v1.TimingReport.lags:type_name -> weir.v1.TimingReport.LagsEntry
+	7,  // 4: weir.v1.TimingReport.traced:type_name -> weir.v1.TracedStep
+	5,  // 5: weir.v1.TimingReport.transfer:type_name -> weir.v1.TransferPlan
+	4,  // 6: weir.v1.TimingReport.checkpoints:type_name -> weir.v1.CheckpointRequests
+	6,  // 7: weir.v1.TransferPlan.overlap:type_name -> weir.v1.TransferChoice
+	6,  // 8: weir.v1.TransferPlan.local_aggregation:type_name -> weir.v1.TransferChoice
+	6,  // 9: weir.v1.TransferPlan.speculation:type_name -> weir.v1.TransferChoice
+	21, // 10: weir.v1.ProfileRecord.start:type_name -> google.protobuf.Timestamp
+	9,  // 11: weir.v1.ProfileRecord.processes:type_name -> weir.v1.ProcessRecord
+	5,  // 12: weir.v1.ProfileRecord.transfer:type_name -> weir.v1.TransferPlan
+	4,  // 13: weir.v1.ProfileRecord.checkpoints:type_name -> weir.v1.CheckpointRequests
+	0,  // 14: weir.v1.ProcessRecord.total:type_name -> weir.v1.Timing
+	7,  // 15: weir.v1.ProcessRecord.traced:type_name -> weir.v1.TracedStep
+	10, // 16: weir.v1.StragglerChange.straggler:type_name -> weir.v1.Straggler
+	17, // 17: weir.v1.GetProfileResponse.verdict:type_name -> weir.v1.Verdict
+	18, // 18: weir.v1.GetProfileResponse.processes:type_name -> weir.v1.ProcessProfile
+	21, // 19: weir.v1.GetProfileResponse.start:type_name -> google.protobuf.Timestamp
+	5,  // 20: weir.v1.GetProfileResponse.transfer:type_name -> weir.v1.TransferPlan
+	15, // 21: weir.v1.GetProfileResponse.links:type_name -> weir.v1.LinkProfile
+	14, // 22: weir.v1.GetProfileResponse.stages:type_name -> weir.v1.StageProfile
+	16, // 23: weir.v1.Verdict.advice:type_name -> weir.v1.SettingChange
+	20, // 24: weir.v1.ProcessProfile.seconds:type_name -> weir.v1.ProcessProfile.SecondsEntry
+	25, // [25:25] is the sub-list for method output_type
+	25, // [25:25] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_timing_proto_init() }
@@ -1623,14 +1790,14 @@ func file_weir_v1_timing_proto_init() {
 	if File_weir_v1_timing_proto != nil {
 		return
 	}
-	file_weir_v1_timing_proto_msgTypes[9].OneofWrappers = []any{}
+	file_weir_v1_timing_proto_msgTypes[10].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_timing_proto_rawDesc), len(file_weir_v1_timing_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,6 +1,7 @@
 package stateview
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/state/topology"
 	"github.com/weir-ml/weir/internal/transport/linkfail"
+	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/profile"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
@@ -202,6 +204,8 @@ func DescribeProcess(p linkfail.Process) string {
 func ProfileJob(step *weirv1.Step) profile.Job {
 	var config struct {
 		topology.Config
+		ModelParallel   model.Parallel `json:"model_parallel"` // It hides Config.Parallel.
+		Accumulate      int
 		CheckpointEvery int   `json:"checkpoint_every"`
 		IntervalMS      int64 `json:"checkpoint_interval"`
 		Rebalance       *bool
@@ -219,9 +223,10 @@ func ProfileJob(step *weirv1.Step) profile.Job {
 		CheckpointEvery: config.CheckpointEvery, KeepsReplicas: config.Rebalance != nil && !*config.Rebalance,
 		CheckpointInterval: time.Duration(config.IntervalMS) * time.Millisecond,
 		IsStream:           step.Stream != nil, IsScript: config.Command != nil, HasTrees: config.Model.Trees != nil,
-		IsAsync: config.IsAsync(), IsModelParallel: config.Parallel.Shards > 1, IsLocal: config.Mode == workflow.ModeLocal,
+		IsAsync: config.IsAsync(), IsModelParallel: config.ModelParallel.Shards > 1, IsLocal: config.Mode == workflow.ModeLocal,
 		Codec: config.Codec, ClipsNorm: config.ClipNorm > 0, SkipsNonFinite: config.NonFinite == "skip", Speculates: config.SpeculateAfter != nil,
-		TransferPrecision: config.Precision,
+		TransferPrecision: config.Precision, Shards: config.ModelParallel.Shards,
+		MicroBatches: cmp.Or(config.ModelParallel.MicroBatches, model.DefaultMicroBatches) * max(config.Accumulate, 1),
 	}
 }
 

@@ -3166,6 +3166,8 @@ export interface components {
             processes?: components["schemas"]["ProcessProfile"][];
             /** @description Set while the job runs. The verdict and the processes then describe about the last 15 seconds, and otherwise all. */
             recent?: boolean;
+            /** @description The stages of a module that is trained as a pipeline, in order. */
+            stages?: components["schemas"]["StageProfile"][];
             /**
              * Format: date-time
              * @description The start of the first period in ProcessProfile.busy, and the length of each.
@@ -5647,6 +5649,14 @@ export interface components {
             /** @description NaN, Infinity and -Infinity are strings. */
             usual?: number | string;
         };
+        /** @description StageProfile is the time of one stage of a pipeline. */
+        StageProfile: {
+            /** @description The mean time of its forward and backward passes for one replica in one training step. */
+            seconds_per_step?: number | string;
+            shard?: number;
+            /** @description The index in the result of pipeline_stages, and the shard that computes the stage. Both start at 0. */
+            stage?: number;
+        };
         /** @description Start is one trigger of a schedule. */
         Start: {
             /** @description Five-field cron expression. */
@@ -6248,7 +6258,7 @@ export interface components {
         Verdict: {
             /** @description The changes in text that have a prediction, the best first, and the predicted speedup with all of them. */
             advice?: components["schemas"]["SettingChange"][];
-            /** @description "none", "slow_worker", "slow_server", "slow_link", "uneven_replicas", "overload", "data", "checkpoints", "validation", "servers", "network", "latency", "jitter" or "short_steps". */
+            /** @description "none", "slow_worker", "slow_server", "slow_link", "uneven_replicas", "overload", "data", "checkpoints", "validation", "servers", "network", "latency", "jitter", "short_steps", "uneven_stages" or "pipeline_bubble". */
             cause?: string;
             /** @description The fraction of the workers' time in which they did not compute at their usual speed. */
             lost?: number | string;

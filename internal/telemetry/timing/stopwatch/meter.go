@@ -3,6 +3,7 @@
 package stopwatch
 
 import (
+	"cmp"
 	"context"
 	"math/bits"
 	"slices"
@@ -40,6 +41,7 @@ type Meter struct {
 	steps, units uint64
 	lags         map[uint32]time.Duration
 	spread       time.Duration
+	stages       []*weirv1.StageTiming // sorted by stage
 	// A block is traced after each multiple of stride.
 	stride  uint64
 	tracing *weirv1.TracedStep
@@ -178,6 +180,24 @@ func (m *Meter) Step(version uint64, units int) {
 	}
 }
 
+// AddStage records the time for which a stage of a pipeline has computed one replica's training step (TM10).
+func (m *Meter) AddStage(shard, stage int, elapsed time.Duration) {
+	if m == nil {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.active&(1<<timing.Start) != 0 {
+		return
+	}
+	i, found := slices.BinarySearchFunc(m.stages, uint32(stage), func(s *weirv1.StageTiming, stage uint32) int { return cmp.Compare(s.Stage, stage) })
+	if !found {
+		m.stages = slices.Insert(m.stages, i, &weirv1.StageTiming{Stage: uint32(stage), Shard: uint32(shard)})
+	}
+	m.stages[i].Seconds += elapsed.Seconds()
+	m.stages[i].Count++
+}
+
 // CountSent counts a payload. isShared reports whether it is in shared memory.
 func (m *Meter) CountSent(bytes int, isShared bool) {
 	if m != nil && bytes > 0 {
@@ -232,7 +252,7 @@ func (m *Meter) Take() *weirv1.TimingReport {
 	defer m.mu.Unlock()
 	m.advance()
 	t := &weirv1.Timing{Steps: m.steps, Units: m.units, SentBytes: m.sent.Swap(0), ReceivedBytes: m.received.Swap(0), NetworkBytes: m.network.Swap(0)}
-	t.Traffic = m.takeTraffic()
+	t.Traffic, t.Stages, m.stages = m.takeTraffic(), m.stages, nil
 	for p, elapsed := range m.spent {
 		t.Seconds, m.spent[p] = append(t.Seconds, max(elapsed, 0).Seconds()), min(elapsed, 0) // Shift may have moved time that was reported.
 	}
@@ -257,6 +277,3 @@ func (m *Meter) Run(ctx context.Context, tell func(*weirv1.TaskReport)) {
 		tell(m.Report())
 	}
 }
-
-// AddStage records the time that a stage of a pipeline has computed one replica's step.
-func (m *Meter) AddStage(shard, stage int, elapsed time.Duration) {}

@@ -6,8 +6,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"google.golang.org/protobuf/proto"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 )
 
@@ -49,6 +50,23 @@ func TestEveryMomentHasOnePhase(t *testing.T) {
 		}
 		wantSeconds(t, m.Take(), nil)
 	})
+}
+
+func TestStageTimesAreSummedAfterStart(t *testing.T) {
+	(*Meter)(nil).AddStage(0, 0, time.Second)
+	m := NewMeter(timing.Other)
+	m.AddStage(0, 0, time.Hour)
+	m.Step(1, 1)
+	m.AddStage(1, 2, time.Second)
+	m.AddStage(0, 1, 4*time.Second)
+	m.AddStage(1, 2, 2*time.Second)
+	want := &weirv1.Timing{Stages: []*weirv1.StageTiming{{Stage: 1, Seconds: 4, Count: 1}, {Stage: 2, Shard: 1, Seconds: 3, Count: 2}}}
+	if got := m.Take().Timing.Stages; !proto.Equal(&weirv1.Timing{Stages: got}, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	if got := m.Take().Timing.Stages; got != nil {
+		t.Errorf("the next report has %v", got)
+	}
 }
 
 func TestPauseIsTakenFromThePhaseThatItInterrupts(t *testing.T) {

@@ -103,12 +103,43 @@ function Links({ links }: { links: Schemas['LinkProfile'][] }) {
   )
 }
 
+/** Stages lists the time of each stage of a pipeline, with the total of each shard beside its first stage. */
+function Stages({ stages }: { stages: Schemas['StageProfile'][] }) {
+  const rows = stages.map(({ stage = 0, shard = 0, seconds_per_step: seconds = 0 }) => ({ stage, shard, seconds: Number(seconds) }))
+  const sum = (some: typeof rows) => some.reduce((total, { seconds }) => total + seconds, 0)
+  const total = sum(rows)
+  const describe = (seconds: number) => `${(1000 * seconds).toFixed(1)} ms (${percent(total && seconds / total)})`
+  return (
+    <table className="profile-stages" aria-label="Pipeline stages">
+      <thead>
+        <tr>
+          {['Stage', 'Shard', 'Time per step', 'Shard total'].map((head) => (
+            <th key={head} scope="col">
+              {head}
+            </th>
+          ))}
+        </tr>
+      </thead>
+      <tbody>
+        {rows.map(({ stage, shard, seconds }, i) => (
+          <tr key={stage}>
+            <th scope="row">{stage}</th>
+            <td>{shard}</td>
+            <td>{describe(seconds)}</td>
+            <td>{rows[i - 1]?.shard !== shard && describe(sum(rows.filter((row) => row.shard === shard)))}</td>
+          </tr>
+        ))}
+      </tbody>
+    </table>
+  )
+}
+
 /** Profile shows the verdict of a training step, and the timing of its processes. */
 export default function Profile({ run, step, active }: { run: string; step: Schemas['Step']; active: boolean }) {
   const query = useGet('/runs/{run}/profile', { run, step: step.name ?? '' }, { enabled: active, pollMs: step.ended_at ? undefined : 3000 })
   return (
     <QueryView query={query}>
-      {({ verdict, processes = [], links = [], recent, period_seconds: period = 0 }) => {
+      {({ verdict, processes = [], stages = [], links = [], recent, period_seconds: period = 0 }) => {
         if (!verdict) return <Empty>{step.name} has reported no training step.</Empty>
         const shown = new Set(processes.flatMap((process) => sharesOf(process).map(({ key }) => key)))
         const length = formatDuration(1000 * period * (processes[0]?.busy?.length ?? 0))
@@ -148,6 +179,7 @@ export default function Profile({ run, step, active }: { run: string; step: Sche
                 ))}
               </tbody>
             </table>
+            {stages.length > 0 && <Stages stages={stages} />}
             {links.length > 0 && <Links links={links} />}
           </section>
         )

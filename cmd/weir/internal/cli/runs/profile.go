@@ -28,7 +28,8 @@ parameter server spends its time. While the job runs, this describes about the l
 and afterward the whole job. PACE is a process's time for one gradient or partition update,
 relative to the fastest process of its role. LAG is how much of a step its messages arrive after
 the first. For a job on several nodes, a table shows each node's link: its bytes per step, the
-round trip to its farthest peer, and the share of its segments that TCP retransmitted.
+round trip to its farthest peer, and the share of its segments that TCP retransmitted. For a
+pipeline, a table shows the time of each stage and shard for one replica's step.
 
 ` + cmdline.RunHelp,
 		Example: `  weir run profile 12
@@ -78,10 +79,33 @@ func printProfile(w io.Writer, p *weirv1.GetProfileResponse) error {
 			return err
 		}
 	}
+	if err := printStages(w, p.Stages); err != nil {
+		return err
+	}
 	if err := printLinks(w, p.Links); err != nil {
 		return err
 	}
 	return printTransfer(w, p.Transfer)
+}
+
+// printStages lists the stages of a pipeline, each with the total of its shard.
+func printStages(w io.Writer, stages []*weirv1.StageProfile) error {
+	total, byShard := 0.0, make(map[uint32]float64)
+	for _, s := range stages {
+		total += s.SecondsPerStep
+		byShard[s.Shard] += s.SecondsPerStep
+	}
+	if total == 0 {
+		return nil
+	}
+	share := func(seconds float64) string { return fmt.Sprintf("%.0f%%", 100*seconds/total) }
+	rows := [][]string{{"STAGE", "SHARD", "TIME/STEP", "SHARE", "SHARD TOTAL"}}
+	for _, s := range stages {
+		shard := fmt.Sprintf("%s (%s)", humanize.Seconds(byShard[s.Shard]), share(byShard[s.Shard]))
+		rows = append(rows, []string{fmt.Sprint(s.Stage), fmt.Sprint(s.Shard), humanize.Seconds(s.SecondsPerStep), share(s.SecondsPerStep), shard})
+	}
+	fmt.Fprintln(w)
+	return output.Table(w, rows)
 }
 
 func printLinks(w io.Writer, links []*weirv1.LinkProfile) error {
