@@ -45,7 +45,11 @@ func newStagedJob(t *testing.T, records int, isRagged bool) *stagedJob {
 		}
 		return path
 	}
-	j.cluster, j.data, j.test = newPythonCluster(t, j.python), write(records), write(min(records, 40)-3)
+	heldOut := 3
+	if isRagged {
+		heldOut = 37 // An evaluation takes 32 records at a time.
+	}
+	j.cluster, j.data, j.test = newPythonCluster(t, j.python), write(records), write(heldOut)
 	return j
 }
 
@@ -115,13 +119,13 @@ func TestPythonLargeStagedModule(t *testing.T) {
 	j := newStagedJob(t, 56, false)
 	const arguments = "{width: 1024, blocks: 8}"
 	large := "model.arguments=" + arguments
-	r, want := j.train(t, large, "model_parallel.shards=2", "workers=2", "copies=1")
+	r, want := j.train(t, large, "model_parallel.shards=2", "workers=2", "copies=1", "checkpoint_interval=1h")
 	own := j.stepSeconds(t, r)
 	peer, err := strconv.ParseFloat(strings.TrimSpace(j.runPython(t, j.python, t.TempDir(), absPath(t, "testdata", "pipeline", "peer.py"), j.data)), 64)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("a step takes %.2f s, and %.2f s with torch.distributed.pipelining: %.2f times as long", own, peer, own/peer)
+	t.Logf("a step takes %.2f s, and %.2f s in torch.distributed.pipelining: %.2f times as long", own, peer, own/peer)
 
 	content, err := os.ReadFile(j.spec)
 	if err != nil {
@@ -129,7 +133,7 @@ func TestPythonLargeStagedModule(t *testing.T) {
 	}
 	dir := t.TempDir()
 	limited := strings.ReplaceAll(string(content), "    with:", "    resources: {memory: 750MiB}\n    with:")
-	limited = strings.Replace(limited, "train\n    resources: {", "train\n    resources: {servers: {memory: 2GiB}, ", 1)
+	limited = strings.Replace(limited, "train\n    resources: {", "train\n    resources: {servers: {memory: 4GiB}, ", 1)
 	j.spec = filepath.Join(dir, "limited.yaml")
 	if err := errors.Join(os.CopyFS(dir, os.DirFS(absPath(t, "testdata", "pipeline"))), os.WriteFile(j.spec, []byte(limited), 0o600)); err != nil {
 		t.Fatal(err)

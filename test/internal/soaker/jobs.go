@@ -5,7 +5,7 @@ func e2e(names string) map[string]string { return map[string]string{"test/e2e": 
 
 func kubernetes(names string) map[string]string { return map[string]string{"test/kubernetes": names} }
 
-// jobs is the soak. A job takes at most eight minutes, and all together at most 160. If one outgrows its time, split it
+// jobs is the soak. A job takes at most eight minutes, and all together at most 165. If one outgrows its time, split it
 // or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 1, contents: "the training protocol with fresh seeds", tests: map[string]string{
@@ -88,7 +88,7 @@ var jobs = []job{
 			"test/e2e": "TestCloudsBuildIsPackaged TestEveryCloudConforms TestEveryCloudLosesNothing",
 		},
 	},
-	{name: "slow-links", minutes: 7, contents: "large models on slow links, and a wrong MTU", tests: map[string]string{
+	{name: "slow-links", minutes: 5, contents: "large models on slow links, and a wrong MTU", tests: map[string]string{
 		"test/hosts": "TestSlowLinksAreNotFailedLinks TestJobLeavesHostWithWrongMTU",
 	}},
 	{name: "large-jobs", minutes: 2, contents: "16 workers with kills, 9 with a failed link, and the memory of a server with 32", tests: map[string]string{
@@ -118,6 +118,7 @@ var jobs = []job{
 		TestPythonFrameworksEndWithTheSameWeightsAfterKills`)},
 	{name: "fine-tuning", minutes: 4, contents: "pretrained models, which it downloads", tests: e2e(`TestPythonExamplesFineTune
 		TestPythonLargeModelsNeedNoResources TestPythonLargeModelOutlastsPauses`)},
+	{name: "torch-stages", minutes: 7, contents: "a pipeline of 101 million parameters, with kills and beside PyTorch", tests: e2e("TestPythonLargeStagedModule")},
 	{name: "python-tools", minutes: 4, contents: "MLflow, environments, the wheel and fitted models", tests: e2e(`TestPythonMLflowFullAPI
 		TestPythonMLflowAgreesWithItsSQLStore TestPythonModelsKeepTheirEnvironments
 		TestPythonWheelTrainsAndPredicts TestPythonFittedModelsAgreeWithTheirLibraries TestPythonWeightedTrainingMatchesPyTorch`)},

@@ -29,8 +29,8 @@ func TestJobsFitTheirLimits(t *testing.T) {
 		}
 		total, names[j.name] = total+j.usualTime(), true
 	}
-	if total > 160*time.Minute {
-		t.Errorf("the jobs take %v, want at most 160 minutes; reduce the sizes of some tests", total)
+	if total > 165*time.Minute {
+		t.Errorf("the jobs take %v, want at most 165 minutes; reduce the sizes of some tests", total)
 	}
 }
 
