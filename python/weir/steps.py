@@ -278,9 +278,9 @@ if TYPE_CHECKING:
         shards: int
         """Number of model shards. Each shard can run on a different worker, so no worker has to hold the whole model. It affects throughput and memory, not the result, except for rounding differences with 'clip_norm' or 'codec: int8'. Default: 1."""
         split: Literal["layers", "pipeline"]
-        """Sharding strategy. 'layers' (tensor parallelism) gives each shard an equal part of the units of every dense layer. 'pipeline' (pipeline parallelism) gives each shard consecutive layers of any type. Default: layers."""
+        """Sharding strategy. 'layers' (tensor parallelism) gives each shard an equal part of the units of every dense layer. 'pipeline' (pipeline parallelism) gives each shard consecutive layers of any type, or consecutive stages of a PyTorch module; see docs/guides/pipelines.md. Default: layers."""
         micro_batches: int
-        """For 'split: pipeline': number of micro-batches per batch, which lets the shards work concurrently. Default: 4."""
+        """For 'split: pipeline': number of micro-batches per batch, which lets the shards work concurrently. For a PyTorch module it affects rounding and random numbers, also with one shard. Default: 4."""
 
     class TrainForkEarlierSchedule(TypedDict, total=False):
         name: Literal["constant", "step", "cosine", "inverse_sqrt"]
@@ -751,7 +751,7 @@ def train(
     mode: Synchronization between replicas. 'sync' sums their gradients in every training step. 'local' (local SGD) trains each replica independently and averages the parameters periodically, which reduces network traffic and is also deterministic. 'async' applies each gradient on arrival, and 'ssp' (stale synchronous parallel) does so with bounded staleness. With 'async' and 'ssp', replicas do not wait for stragglers in every step, but the result depends on timing. Default: "sync".
     average_every: For mode 'local': training steps between parameter averages. Each average counts as one update. Default: 8.
     staleness: For mode 'ssp': maximum number of training steps by which a replica can be ahead of the slowest one. Default: 4.
-    model_parallel: Model parallelism: shard a dense model that is too large for one worker.
+    model_parallel: Model parallelism: shard a dense model or a PyTorch module that is too large for one worker.
     speculate_after: Speculative execution for stragglers. When a replica's training step takes this many times as long as those of an idle worker, the idle worker computes the same step too, and the first result is used. Use it on machines of different or varying speed. Default: off.
     double_after: Same as speculate_after, which is the preferred name.
     transfer_precision: Precision of the gradients and parameter updates that cross the network, in both directions. 'bf16' halves the bytes, and 'int8' reduces them to a quarter. The optimizer keeps 32 bits, and embedding rows are sent in full. It changes the result, which remains deterministic and independent of the number of processes. Default: fp32.
