@@ -96,9 +96,7 @@ func openProcessPool(
 	}
 	if edition.Edition(step.Spec.GetEdition()).Has(edition.SmallChecks) {
 		pool.config.MaxRecords = config.Batch
-	}
-	if p := config.ModelParallel; p.Active() { // The check holds the activations of all stages.
-		pool.config.MaxRecords = shareOf(config.Batch, cmp.Or(p.MicroBatches, model.DefaultMicroBatches))
+		pool.config.MaxStageRecords = shareOf(config.Batch, cmp.Or(config.ModelParallel.MicroBatches, model.DefaultMicroBatches))
 	}
 	d, desc, err := pool.startFirst(ctx, step, o, config, key)
 	if err != nil {

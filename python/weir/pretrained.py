@@ -91,6 +91,12 @@ def _load_pipeline(construct: Callable[[], torch.nn.Module], path: Path) -> torc
         if name not in stored or name not in tensors or stored[name].shape != tensors[name].shape:
             raise ValueError(f"{type(module).__name__}: does not match the trained model; tensor {name} is missing or has a different shape")
         tensors[name].data = stored[name].to(tensors[name].dtype)
+
+    def forward(*arguments: Any, **keywords: Any) -> Any:
+        return functools.reduce(lambda value, stage: stage.call(value), parts, keywords or arguments)
+
+    if type(module).forward is torch.nn.Module.forward:
+        vars(module)["forward"] = forward
     return module.eval()
 
 

@@ -83,13 +83,14 @@ func labelsOf(schema *model.Schema, weights map[string]float32) (labels []label)
 
 // sample is the wire form of Config.Sample.
 type sample struct {
-	Records  int       `json:"records"`
-	Limit    int       `json:"limit,omitempty"`
-	Features []float32 `json:"features,omitempty"`
-	Labels   []int32   `json:"labels,omitempty"`
-	Targets  []float32 `json:"targets,omitempty"`
-	Missing  []int     `json:"missing,omitempty"` // indexes of the targets that are NaN
-	Raw      [][]byte  `json:"raw,omitempty"`
+	Records    int       `json:"records"`
+	Limit      int       `json:"limit,omitempty"`
+	MicroBatch int       `json:"micro_batch,omitempty"` // the limit for a pipeline
+	Features   []float32 `json:"features,omitempty"`
+	Labels     []int32   `json:"labels,omitempty"`
+	Targets    []float32 `json:"targets,omitempty"`
+	Missing    []int     `json:"missing,omitempty"` // indexes of the targets that are NaN
+	Raw        [][]byte  `json:"raw,omitempty"`
 }
 
 type description struct {
@@ -126,7 +127,9 @@ func (p *Program) newDescribeRequest() (*describeRequest, error) {
 		r.LazyFromData = schema.Edition.Has(edition.LazyLayersFromData)
 		r.Scaled = slices.ContainsFunc(schema.Features, func(f model.Feature) bool { return f.Offset != 0 || f.Scale != 1 })
 		if s := p.cfg.Sample; s.Rows > 0 {
-			r.Sample = &sample{Records: s.Rows, Limit: p.cfg.MaxRecords, Features: s.Features, Labels: s.Labels, Targets: slices.Clone(s.Targets)}
+			r.Sample = &sample{
+				Records: s.Rows, Limit: p.cfg.MaxRecords, MicroBatch: p.cfg.MaxStageRecords, Features: s.Features, Labels: s.Labels, Targets: slices.Clone(s.Targets),
+			}
 			for i, target := range s.Targets {
 				if target != target { // JSON has no NaN.
 					r.Sample.Targets[i], r.Sample.Missing = 0, append(r.Sample.Missing, i)

@@ -97,7 +97,8 @@ func TestPythonShardsDoNotChangeAGradient(t *testing.T) {
 				t.Errorf("%d shards: loss %g, want %g; the gradient differs by %g", shards, loss, wantLoss, maxDiff(got, want))
 			}
 		}
-		if b.Draws.Stream++; func() bool { loss, _, _ := pipelineGradient(t, p, cfg, 2, parameters, b); return loss == wantLoss }() {
+		b.Draws.Stream++
+		if loss, _, _ := pipelineGradient(t, p, cfg, 2, parameters, b); loss == wantLoss {
 			t.Error("dropout does not depend on the step")
 		}
 
@@ -117,16 +118,17 @@ func TestPythonPipelineRefusals(t *testing.T) {
 	interpreter := python.With(t, "torch")
 	parent := openParent(t, interpreter)
 	for flaw, want := range map[string]string{
-		"tied":         "second.layers.1.weight is tied between stage 1 (Middle) and stage 3 (Linear)",
-		"batch norm":   "stage 3 (BatchNorm1d) modifies frozen.num_batches_tracked",
-		"lazy":         "last.weight belongs to a lazy layer",
-		"reads values": "the constructor reads the values of a parameter",
-		"borrows":      "stage 3 (Linear) returns NaN",
-		"object":       "stage 3 (Linear) returned a value of type object",
-		"omits":        "last.bias belongs to no stage",
-		"creates":      "stage 5 has the parameter weight, which the module lacks",
-		"itself":       "must return a list of submodules",
-		"":             "add a method pipeline_stages",
+		"tied":           "second.layers.1.weight is tied between stage 1 (Middle) and stage 3 (Linear)",
+		"batch norm":     "stage 3 (BatchNorm1d) modifies frozen.num_batches_tracked",
+		"lazy":           "last.weight belongs to a lazy layer",
+		"reads values":   "the constructor reads the values of a parameter",
+		"derived buffer": "the buffer last.scale is random or depends on a parameter",
+		"borrows":        "stage 3 (Linear) returns NaN",
+		"object":         "stage 3 (Linear) returned a value of type object",
+		"omits":          "last.bias belongs to no stage",
+		"creates":        "stage 5 has the parameter weight, which the module lacks",
+		"itself":         "must return a list of submodules",
+		"":               "add a method pipeline_stages",
 	} {
 		cfg := program.Config{Schema: schema(5, 3), PipelineShards: 2, Python: interpreter, Parent: parent, Dir: "testdata", Output: t.Output()}
 		cfg.Sample, cfg.Program = sampleOf(cfg.Schema), model.Program{Class: "staged:Net", Arguments: fmt.Appendf(nil, `{"flaw": %q}`, flaw)}

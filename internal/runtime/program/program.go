@@ -36,7 +36,8 @@ type Config struct {
 	// it may reject synthetic ones, such as negative token ids. Without a sample the program can only predict.
 	Sample model.Batch
 	// MaxRecords limits the records with which the check and the export call a module. 0 means no limit.
-	MaxRecords int
+	// MaxStageRecords replaces it for a pipeline.
+	MaxRecords, MaxStageRecords int
 	// Catalog makes the program a module with the methods query and item.
 	Catalog *model.CatalogSpec
 	// Dir is the working directory, which contains the code.

@@ -54,8 +54,6 @@ class PipelineModule(UserModule):
 
     def _build(self) -> torch.nn.Module:
         module, self.stages = stages.build(self.construct)
-        registered = set(module.modules())
-        self._wrappers = [part for stage in self.stages for part in stage.module.modules() if part not in registered]
         self.tensors = {name: tensor for stage in self.stages for name, tensor in stage.tensors.items()}
         self._passes: dict[int, _Pass] = {}
         self._spill, self._initial = Spill(), dict[str, torch.Tensor]()
@@ -72,10 +70,10 @@ class PipelineModule(UserModule):
         self._prepare_loss(trainable)
         if request.get("start"):
             self._initial = self._spill.build(self.construct)
-            for name, tensor in self.tensors.items():
-                if not tensor.is_floating_point() and not torch.equal(self._initial[name].float().to(tensor.dtype), self._initial[name]):
-                    raise UserError(f"{name} has integers that float32 cannot store; register it with persistent=False")
+            self._check_buffers()
             vars(self.module)["forward"] = self._forward_for_check
+        if self.sample:  # The check holds the activations of all stages.
+            self.sample.limit = request["sample"].get("micro_batch", self.sample.limit)
         findings, notes = self._check(request, trainable, self._backward_for_check)
         if findings.changes_module and self._initial:
             notes.append(
@@ -84,6 +82,15 @@ class PipelineModule(UserModule):
             )
         findings.changes_module = False  # No other process has the values to repeat the check.
         return self._description(findings, notes, self.tensors) | {"stages": [len(stage.tensors) for stage in self.stages]}
+
+    def _check_buffers(self) -> None:
+        """Reject buffers that would have other values in a worker than in the whole module."""
+        for name, buffer in self.module.named_buffers():
+            initial = self._initial[name]
+            if name not in self.tensors and not processing.is_equal(initial, buffer.cpu()):
+                raise UserError(f"the buffer {name} is random or depends on a parameter, so it must be stored; remove persistent=False")
+            if name in self.tensors and not initial.is_floating_point() and not torch.equal(initial.float().to(initial.dtype), initial):
+                raise UserError(f"the buffer {name} has integers that float32 cannot store; register it with persistent=False")
 
     def write_initial(self, request: Request) -> dict[str, Any]:
         """Write the initial values of a stage."""
@@ -114,8 +121,6 @@ class PipelineModule(UserModule):
 
     def _call(self, stage: Stage, inputs: Any) -> Any:
         """Run a stage on a boundary, or the first one on a batch. Return a boundary, or the module's outputs after the last stage."""
-        for part in self._wrappers:
-            part.training = self.module.training
         if isinstance(inputs, Boundary):
             value = inputs.value()
         else:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import contextlib
 import ctypes
 import gc
+import math
 import mmap
+import weakref
 from collections.abc import Callable, Iterable
 
 import torch
@@ -29,6 +31,11 @@ def size_of(parameters: Iterable[torch.nn.Parameter]) -> dict[str, int]:
     return {"trained": sum(trained), "largest": max(trained, default=0), "frozen": sum(frozen)}
 
 
+def placeholder(tensor: torch.Tensor, device: torch.device | None) -> torch.Tensor:
+    """Return a tensor of the same shape that takes no memory, and spoils any result that depends on it."""
+    return torch.full((), math.nan if tensor.is_floating_point() else 0, dtype=tensor.dtype, device=device).expand(tensor.shape)
+
+
 class Budget(contextlib.ExitStack):
     """A context in which parameters lose their values as they are registered, once they have taken `limit` bytes.
 
@@ -40,6 +47,7 @@ class Budget(contextlib.ExitStack):
         self.limit, self.total = limit, 0
         self.shapes: dict[tuple[int, str], torch.nn.Parameter] = {}  # all parameters, on the meta device
         self._allocated: set[int] = set()  # addresses, so that tied parameters count once
+        self._loading = weakref.WeakKeyDictionary[torch.nn.Module, set[str]]()  # parameters that were created on the meta device
         self.enter_context(torch.nn.modules.module.register_module_parameter_registration_hook(self._register))
 
     def is_exceeded(self) -> bool:
@@ -49,7 +57,8 @@ class Budget(contextlib.ExitStack):
     def _register(self, owner: torch.nn.Module, name: str, parameter: torch.nn.Parameter) -> torch.nn.Parameter | None:
         if type(parameter) is not torch.nn.Parameter or parameter.layout is not torch.strided:
             return None
-        is_loaded = (id(owner), name) in self.shapes
+        if parameter.is_meta:
+            self._loading.setdefault(owner, set()).add(name)
         self.shapes[id(owner), name] = torch.nn.Parameter(parameter.detach().to("meta"), parameter.requires_grad)
         if parameter.is_meta or 0 in parameter.stride() or (not self.is_exceeded() and parameter.data_ptr() in self._allocated):
             return None
@@ -59,8 +68,8 @@ class Budget(contextlib.ExitStack):
             return None
         trim_heap()  # The values of earlier parameters may have left holes that are too small to reuse.
         empty = self.shapes[id(owner), name]
-        if is_loaded:  # A library that loads values rejects the meta device, but does not initialize them in place.
-            empty = torch.nn.Parameter(parameter.new_zeros(()).expand(parameter.shape), parameter.requires_grad)
+        if name in self._loading.get(owner, ()):  # A library that loads values rejects the meta device, but does not initialize them in place.
+            empty = torch.nn.Parameter(placeholder(parameter, parameter.device), parameter.requires_grad)
         vars(empty).update(vars(parameter))
         return empty
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import mmap
-import os
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
@@ -14,7 +13,8 @@ from torch.overrides import TorchFunctionMode
 from weir.training.errors import UserError
 from weir.training.sizing import trim_heap
 
-_MIN_SPILLED_BYTES = 1 << 16  # Each spilled tensor needs a mapping of its own.
+_MIN_SPILLED_BYTES = 1 << 16
+_MAPPING_BYTES = 1 << 30  # Tensors share mappings, because each holds a file descriptor.
 
 
 class Spill(TorchFunctionMode):
@@ -22,8 +22,9 @@ class Spill(TorchFunctionMode):
 
     def __init__(self) -> None:
         super().__init__()
-        self._mappings: dict[int, mmap.mmap] = {}  # by address
-        self._end = 0
+        self._places: dict[int, tuple[mmap.mmap, int, int]] = {}  # the mapping, offset and size of each tensor, by address
+        self._mapping: mmap.mmap | None = None  # of the file from _first on, which is used up to _end
+        self._first = self._end = 0
 
     def build(self, build: Callable[[], torch.nn.Module]) -> dict[str, torch.Tensor]:
         """Return the state of the module that a function builds."""
@@ -33,14 +34,14 @@ class Spill(TorchFunctionMode):
 
     def evict(self, tensor: torch.Tensor) -> None:
         """Remove the pages of a tensor from this process. The file keeps its values."""
-        if tensor.layout is torch.strided and (mapping := self._mappings.get(tensor.untyped_storage().data_ptr())):
-            mapping.madvise(mmap.MADV_DONTNEED)
+        if tensor.layout is torch.strided and (place := self._places.get(tensor.untyped_storage().data_ptr())):
+            place[0].madvise(mmap.MADV_DONTNEED, *place[1:])
 
     def __torch_function__(
         self, function: Callable[..., Any], _types: Any, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
     ) -> Any:
         result = function(*args, **(kwargs or {}))
-        if function is torch.Tensor.clone and args[0].data_ptr() in self._mappings and not result.requires_grad:
+        if function is torch.Tensor.clone and args[0].data_ptr() in self._places and not result.requires_grad:
             result = self._move(result)  # copy.deepcopy does not register the parameters that it creates.
         if function.__name__ != "__get__":
             for operand in [*args, *(kwargs or {}).values()]:
@@ -50,23 +51,31 @@ class Spill(TorchFunctionMode):
 
     def _register(self, _owner: torch.nn.Module, _name: str, parameter: torch.nn.Parameter) -> None:
         is_plain = type(parameter) is torch.nn.Parameter and parameter.is_cpu and parameter.layout is torch.strided
-        if is_plain and parameter.nbytes >= _MIN_SPILLED_BYTES and parameter.untyped_storage().data_ptr() not in self._mappings:
+        if is_plain and parameter.nbytes >= _MIN_SPILLED_BYTES and parameter.untyped_storage().data_ptr() not in self._places:
             parameter.data = self._move(parameter.data)
             trim_heap()
 
     def _move(self, tensor: torch.Tensor) -> torch.Tensor:
-        try:  # A write to a mapping of a full disk would kill the process.
-            self._file.seek(self._end)
-            self._file.write(memoryview(mmap.mmap(-1, tensor.nbytes, mmap.MAP_PRIVATE)))
-            self._file.flush()
+        size = tensor.nbytes + -tensor.nbytes % mmap.ALLOCATIONGRANULARITY
+        try:
+            mapping, offset = self._allocate(size)
         except OSError as error:
             raise UserError(
-                f"cannot write the initial parameters to {tempfile.gettempdir()}: {os.strerror(error.errno or 0)}; "
+                f"cannot write the initial parameters to {tempfile.gettempdir()}: {error.strerror}; "
                 "set TMPDIR for the agent to a directory with space for the whole model"
             ) from None
-        mapping = mmap.mmap(self._file.fileno(), tensor.nbytes, offset=self._end)
-        self._end += tensor.nbytes + -tensor.nbytes % mmap.ALLOCATIONGRANULARITY
-        moved = torch.frombuffer(mapping, dtype=tensor.dtype).view(tensor.shape).copy_(tensor)
-        self._mappings[moved.data_ptr()] = mapping
+        moved = torch.frombuffer(mapping, dtype=tensor.dtype, count=tensor.numel(), offset=offset).view(tensor.shape).copy_(tensor)
+        self._places[moved.data_ptr()] = mapping, offset, size
         self.evict(moved)
         return moved
+
+    def _allocate(self, size: int) -> tuple[mmap.mmap, int]:
+        self._file.seek(self._end)
+        self._file.write(mmap.mmap(-1, size, mmap.MAP_PRIVATE))  # On a full disk, a write through the mapping would kill the process.
+        self._file.flush()
+        if self._mapping is None or self._end + size > self._first + len(self._mapping):
+            self._first, length = self._end, max(size, _MAPPING_BYTES)
+            self._file.truncate(self._first + length)
+            self._mapping = mmap.mmap(self._file.fileno(), length, offset=self._first)
+        self._end += size
+        return self._mapping, self._end - size - self._first

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import math
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -26,8 +25,11 @@ def are_named_by(kind: type[torch.nn.Module]) -> bool:
 class Stage:
     """A part of a module that holds values only while it is bound to them."""
 
-    def __init__(self, index: int, module: torch.nn.Module, tensors: dict[str, torch.Tensor], buffers: dict[str, torch.Tensor]) -> None:
+    def __init__(
+        self, index: int, module: torch.nn.Module, whole: torch.nn.Module, tensors: dict[str, torch.Tensor], buffers: dict[str, torch.Tensor]
+    ) -> None:
         self.index, self.module, self.tensors = index, module, tensors
+        self._whole, self._wrappers = whole, set(module.modules()) - set(whole.modules())  # `train` and `eval` do not reach those.
         self.name = f"stage {index} ({type(module).__name__})"
         self.size = sum(tensor.numel() for tensor in tensors.values())
         self._constant = tensors | buffers
@@ -46,7 +48,7 @@ class Stage:
     def unbind(self) -> None:
         """Let go of the values."""
         for tensor in self.tensors.values():
-            tensor.data, tensor.grad = _placeholder(tensor), None
+            tensor.data, tensor.grad = sizing.placeholder(tensor, device.current), None
 
     @contextmanager
     def bound(self, values: Iterable[torch.Tensor]) -> Iterator[None]:
@@ -59,6 +61,8 @@ class Stage:
 
     def call(self, value: Any) -> Any:
         """Run the stage. It must keep no state, because its micro-batches are interleaved and may move to another process."""
+        for wrapper in self._wrappers:
+            wrapper.training = self._whole.training
         versions = [tensor._version for tensor in self._constant.values()]
         result = processing.forward(self.module, value)
         for (name, tensor), version in zip(self._constant.items(), versions, strict=True):
@@ -86,18 +90,15 @@ def build(construct: Callable[[], torch.nn.Module]) -> tuple[torch.nn.Module, li
             raise UserError(f"{name} belongs to a lazy layer, which a pipeline does not support; give the layer its input size")
         if type(parameter) is not torch.nn.Parameter or parameter._backward_hooks or parameter._post_accumulate_grad_hooks:
             raise UserError(f"{name} has hooks or is a subclass of Parameter, which a pipeline does not support; use a plain parameter")
-        torch.utils.swap_tensors(parameter, torch.nn.Parameter(_placeholder(parameter), parameter.requires_grad))
+        torch.utils.swap_tensors(parameter, torch.nn.Parameter(sizing.placeholder(parameter, device.current), parameter.requires_grad))
     for buffer in module.buffers():
+        if buffer.is_meta:  # It was computed from a parameter.
+            torch.utils.swap_tensors(buffer, sizing.placeholder(buffer, None))
         buffer.data = device.put(buffer)
     stages = _divide(module)
     for stage in stages:
         stage.unbind()
     return module, stages
-
-
-def _placeholder(tensor: torch.Tensor) -> torch.Tensor:
-    """Return a tensor of the same shape that takes no memory, and spoils any result that depends on it."""
-    return torch.full((), math.nan if tensor.is_floating_point() else 0, dtype=tensor.dtype, device=device.current).expand(tensor.shape)
 
 
 def _divide(module: torch.nn.Module) -> list[Stage]:
@@ -115,7 +116,7 @@ def _divide(module: torch.nn.Module) -> list[Stage]:
         if unknown := [name for name, parameter in part.named_parameters() if id(parameter) not in names]:
             raise UserError(f"stage {index} has the parameter {unknown[0]}, which the module lacks; create it in the constructor")
         own = sorted(names[id(tensor)] for tensor in [*part.parameters(), *part.buffers()] if id(tensor) in names)
-        stage = Stage(index, part, {n: stored[n] for n in own if n in stored}, {n: buffers[n] for n in own if n in buffers})
+        stage = Stage(index, part, module, {n: stored[n] for n in own if n in stored}, {n: buffers[n] for n in own if n in buffers})
         for name in stage.tensors:
             if owners.setdefault(name, stage) is not stage:
                 raise UserError(

@@ -1,5 +1,7 @@
 """Modules that name their stages."""
 
+import copy
+
 import torch
 from torch import nn
 
@@ -7,7 +9,7 @@ from torch import nn
 class Fork(nn.Module):
     def __init__(self, inputs):
         super().__init__()
-        self.linear = nn.Linear(inputs, 37)
+        self.linear = nn.Linear(inputs, 137)
 
     def forward(self, x):
         hidden = self.linear(x)
@@ -17,8 +19,8 @@ class Fork(nn.Module):
 class Middle(nn.Module):
     def __init__(self):
         super().__init__()
-        self.layers = nn.Sequential(nn.ReLU(inplace=True), nn.Linear(37, 37), nn.Dropout(0.3))
-        self.register_buffer("order", torch.randperm(37))
+        self.layers = nn.Sequential(nn.ReLU(inplace=True), nn.Linear(137, 137), nn.Dropout(0.3))
+        self.register_buffer("order", torch.randperm(137))
 
     def forward(self, hidden, rest):
         skipped, mask, _, factor, _unused, _empty = rest
@@ -29,16 +31,18 @@ class Net(nn.Module):
     def __init__(self, inputs, outputs, flaw=""):
         super().__init__()
         self.flaw = flaw
-        self.second, self.first, self.frozen = Middle(), Fork(inputs), nn.Linear(37, 37).requires_grad_(False)
-        self.last = nn.Linear(37, outputs)
+        self.second, self.first, self.frozen = Middle(), Fork(inputs), copy.deepcopy(nn.Linear(137, 137)).requires_grad_(False)
+        self.last = nn.Linear(137, outputs)
         if flaw == "tied":
             self.frozen.weight = self.second.layers[1].weight
         elif flaw == "batch norm":
-            self.frozen = nn.BatchNorm1d(37)
+            self.frozen = nn.BatchNorm1d(137)
         elif flaw == "lazy":
             self.last = nn.LazyLinear(outputs)
         elif flaw == "reads values":
             self.scale = self.last.weight.abs().max().item()
+        elif flaw == "derived buffer":
+            self.last.register_buffer("scale", self.last.weight.detach().abs(), persistent=False)
         elif flaw == "borrows":
             self.frozen.forward = lambda x: x @ self.second.layers[1].weight
         elif flaw == "object":
