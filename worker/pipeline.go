@@ -51,7 +51,7 @@ func (pool *processPool) shardGradient(r *replica, b program.Batch, parameters [
 		defer func() { pool.idle <- p }()
 	}
 	result, err := p.ShardGradient(s, parameters, b, r.gradient)
-	r.busy = 0
+	r.busy, r.reason = 0, result.Reason
 	for i, elapsed := range result.Elapsed {
 		o.meter.AddStage(r.shard, s.FirstStage+i, elapsed)
 		r.busy += elapsed

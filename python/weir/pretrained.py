@@ -95,8 +95,7 @@ def _load_pipeline(construct: Callable[[], torch.nn.Module], path: Path) -> torc
     def forward(*arguments: Any, **keywords: Any) -> Any:
         return functools.reduce(lambda value, stage: stage.call(value), parts, keywords or arguments)
 
-    if type(module).forward is torch.nn.Module.forward:
-        vars(module)["forward"] = forward
+    vars(module)["forward"] = forward  # It must compute what was trained and is served.
     return module.eval()
 
 

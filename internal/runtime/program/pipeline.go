@@ -39,6 +39,8 @@ type Shard struct {
 // ShardResult describes a shard's gradient. All shards of a replica have the same loss.
 type ShardResult struct {
 	Loss float64
+	// Reason explains a loss that is not finite, or is empty.
+	Reason string
 	// Absent is as in GradientWithAbsent.
 	Absent []int
 	// Elapsed has the time that each stage of the shard has computed.
@@ -149,7 +151,7 @@ func (p *Program) endPass(pass int, b Batch, copyBack func()) (ShardResult, erro
 	}
 	copyBack()
 	p.setCount(b, &reply.gradientReply)
-	result := ShardResult{Loss: float64(reply.Loss), Absent: reply.Absent}
+	result := ShardResult{Loss: float64(reply.Loss), Reason: reply.Reason, Absent: reply.Absent}
 	for _, seconds := range reply.Seconds {
 		result.Elapsed = append(result.Elapsed, time.Duration(seconds*float64(time.Second)))
 	}

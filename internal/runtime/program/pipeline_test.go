@@ -3,6 +3,7 @@ package program_test
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -100,6 +101,13 @@ func TestPythonShardsDoNotChangeAGradient(t *testing.T) {
 		b.Draws.Stream++
 		if loss, _, _ := pipelineGradient(t, p, cfg, 2, parameters, b); loss == wantLoss {
 			t.Error("dropout does not depend on the step")
+		}
+
+		spoiled := slices.Clone(parameters)
+		spoiled[d.Layout.StageRanges()[1].First] = float32(math.NaN())
+		result, err := p.ShardGradient(&program.Shard{Count: 1, EndStage: 5, MicroBatches: 2}, spoiled, b, make([]float32, len(spoiled)))
+		if err != nil || !math.IsNaN(result.Loss) || !strings.HasPrefix(result.Reason, "stage 1 (Middle) first returns NaN") {
+			t.Errorf("with a NaN in stage 1: %+v, %v", result, err)
 		}
 
 		// The same seed gives the whole module the same values, and its forward agrees with the stages.

@@ -22,6 +22,7 @@ class Boundary:
 
     structure: Any
     tensors: Sequence[torch.Tensor | None]
+    spoiled_by: str = ""  # the first stage that has returned NaN for this micro-batch
 
     @staticmethod
     def of(value: Any, origin: str) -> Boundary:
@@ -62,6 +63,10 @@ class Boundary:
 
         return build(*self.structure)
 
+    def has_nan(self) -> bool:
+        """Report whether a tensor has a NaN. Infinities are normal in masks."""
+        return any(tensor is not None and bool(tensor.isnan().any()) for tensor in self.tensors)
+
     def detached(self) -> Boundary:
         """Return the same tensors as the leaves of a new graph."""
         return Boundary(self.structure, [t if t is None else t.detach().requires_grad_(t.requires_grad) for t in self.tensors])
@@ -69,7 +74,7 @@ class Boundary:
     def write(self, memory: Memory, offset: int) -> int:
         """Encode the boundary at an offset, and return its size. Equal boundaries give equal bytes."""
         kinds = [t if t is None else [str(t.dtype).removeprefix("torch."), list(t.shape), t.requires_grad] for t in self.tensors]
-        header = json.dumps([self.structure, kinds]).encode()
+        header = json.dumps([self.structure, kinds, self.spoiled_by]).encode()
         header = len(header).to_bytes(8, "little") + header
         end = offset
         for part in [torch.frombuffer(bytearray(header), dtype=torch.uint8), *(t for t in self.tensors if t is not None)]:
@@ -84,7 +89,7 @@ class Boundary:
         """Decode what `write` has encoded. The tensors are valid until the region changes."""
         content = memory.tensor(region, torch.uint8)
         end = 8 + int(content[:8].view(torch.int64))
-        structure, kinds = json.loads(bytes(content[8:end].tolist()))
+        structure, kinds, spoiled_by = json.loads(bytes(content[8:end].tolist()))
         tensors: list[torch.Tensor | None] = []
         for kind in kinds:
             if kind is None:
@@ -94,7 +99,7 @@ class Boundary:
             first = _padded(end)
             end = first + shape.numel() * datatype.itemsize
             tensors.append(device.put(content[first:end].view(datatype).view(shape)).detach().requires_grad_(requires_grad))
-        return Boundary(structure, tensors)
+        return Boundary(structure, tensors, spoiled_by)
 
 
 def canonical(tensor: torch.Tensor | None) -> torch.Tensor | None:

@@ -47,6 +47,7 @@ class _Pass:
     seconds: dict[int, float] = field(default_factory=dict)
     loss: float = 0
     terms: int = 0
+    spoiled_by: str = ""
 
 
 class PipelineModule(UserModule):
@@ -138,6 +139,7 @@ class PipelineModule(UserModule):
         if stage is self.stages[-1]:
             loss = self.loss.sum(self._finish(outputs), *roles)
             outputs = Boundary([loss.item(), self.loss.count], [loss])
+        outputs.spoiled_by = (inputs.spoiled_by if stage.index else "") or (stage.name if outputs.has_nan() else "")
         return _Segment(leaves, outputs)
 
     def _backward(self, stage: Stage, segment: _Segment, gradients: Boundary) -> Boundary:
@@ -145,6 +147,7 @@ class PipelineModule(UserModule):
         if stage is self.stages[-1]:
             (loss,), (_, terms) = segment.outputs.tensors, segment.outputs.structure
             gradients = Boundary(segment.outputs.structure, [torch.ones_like(loss) if terms and loss is not None else None])
+            gradients.spoiled_by = segment.outputs.spoiled_by
         pairs = [
             (output, gradient)
             for output, gradient in zip(segment.outputs.tensors, map(canonical, gradients.tensors), strict=True)
@@ -153,7 +156,7 @@ class PipelineModule(UserModule):
         if pairs:
             torch.autograd.backward([output for output, _ in pairs], [gradient for _, gradient in pairs])
         leaves = segment.inputs.tensors if segment.inputs else []
-        return Boundary(gradients.structure, [leaf if leaf is None else leaf.grad for leaf in leaves])
+        return Boundary(gradients.structure, [leaf if leaf is None else leaf.grad for leaf in leaves], gradients.spoiled_by)
 
     @contextmanager
     def _initially(self, stage: Stage) -> Iterator[None]:
@@ -178,8 +181,8 @@ class PipelineModule(UserModule):
             with self._initially(stage):
                 segments.append(self._forward(stage, segments[-1].outputs if segments else inputs[0], roles))
         if math.isnan(segments[-1].outputs.structure[0]):
-            spoiled = (s for s, g in zip(self.stages, segments, strict=True) if any(t is not None and t.isnan().any() for t in g.outputs.tensors))
-            raise UserError(f"{next(spoiled).name} returns NaN for a test batch; check that it uses only the parameters of its own submodules")
+            origin = segments[-1].outputs.spoiled_by
+            raise UserError(f"{origin} returns NaN for a test batch; check the data, and that it uses only its own parameters")
         gradients = _NO_GRADIENT
         for stage in reversed(self.stages):
             with self._initially(stage):
@@ -233,6 +236,7 @@ class PipelineModule(UserModule):
                 _collect(stage, current)
         loss, terms = gradients.structure
         current.loss, current.terms = current.loss + loss, current.terms + terms
+        current.spoiled_by = current.spoiled_by or gradients.spoiled_by
         return self._send(request, gradients)
 
     def end(self, request: Request) -> dict[str, Any]:
@@ -241,8 +245,11 @@ class PipelineModule(UserModule):
         absent = [position for position, name in enumerate(self.tensors) if name in current.gradients and name not in current.written]
         for name in current.gradients.keys() - current.written:
             current.gradients[name].zero_()
-        loss = current.loss if math.isfinite(current.loss) else str(current.loss)
-        return {"loss": loss, "tokens": current.terms, "absent": absent, "seconds": [current.seconds[s.index] for s in current.stages]}
+        response = {"loss": current.loss, "tokens": current.terms, "absent": absent, "seconds": list(current.seconds.values())}
+        if math.isfinite(current.loss):
+            return response
+        remedy = "check how it handles extreme values, lower the learning rate, or set 'non_finite: skip'"
+        return response | {"loss": str(current.loss), "reason": current.spoiled_by and f"{current.spoiled_by} first returns NaN; {remedy}"}
 
     def _receive(self, request: Request) -> Boundary | None:
         return Boundary.read(self.regions.local, request["received"]) if "received" in request else None

@@ -34,6 +34,4 @@ torch.testing.assert_close([run["evaluate.loss"], run["evaluate.tokens"]], [loss
 subprocess.run(["weir", "model", "pull", "pipeline", "pulled"], check=True)
 loaded = weir.load(Transformer, "pulled")
 torch.testing.assert_close(loaded(net.prepare({"text": held_out}, False))[0].item(), loss, rtol=1e-5, atol=0)
-del Transformer.forward
-torch.testing.assert_close(weir.load(Transformer, "pulled")(net.prepare({"text": held_out}, False))[0].item(), loss, rtol=1e-5, atol=0)
 assert torch.equal(loaded.embed.positions.weight, net.embed.positions.weight), "a frozen parameter has changed"
