@@ -89,7 +89,9 @@ def _load_pipeline(construct: Callable[[], torch.nn.Module], path: Path) -> torc
     tensors = {name: tensor for stage in parts for name, tensor in stage.tensors.items()}
     for name in sorted(stored.keys() | tensors.keys()):
         if name not in stored or name not in tensors or stored[name].shape != tensors[name].shape:
-            raise ValueError(f"{type(module).__name__}: does not match the trained model; tensor {name} is missing or has a different shape")
+            raise ValueError(
+                f"{type(module).__name__}: does not match the trained model; tensor {name} is missing or has a different shape"
+            )
         tensors[name].data = stored[name].to(tensors[name].dtype)
 
     def forward(*arguments: Any, **keywords: Any) -> Any:

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/python"
 )
@@ -132,8 +133,8 @@ func TestPythonLargeStagedModule(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	limited := strings.ReplaceAll(string(content), "    with:", "    resources: {memory: 750MiB}\n    with:")
-	limited = strings.Replace(limited, "train\n    resources: {", "train\n    resources: {servers: {memory: 4GiB}, ", 1)
+	limited := edit.All(string(content), "    with:", "    resources: {memory: 750MiB}\n    with:")
+	limited = edit.First(limited, "train\n    resources: {", "train\n    resources: {servers: {memory: 4GiB}, ")
 	j.spec = filepath.Join(dir, "limited.yaml")
 	if err := errors.Join(os.CopyFS(dir, os.DirFS(absPath(t, "testdata", "pipeline"))), os.WriteFile(j.spec, []byte(limited), 0o600)); err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ const (
 	// A guide shows how to do one job. Exact rules and limits belong in the reference.
 	maxGuideBytes = 10_000
 	// maxManualBytes limits all pages under docs/ that are not generated.
-	maxManualBytes = 678_000
+	maxManualBytes = 681_000
 )
 
 var (

@@ -50,7 +50,9 @@ func TestStartOfAPipelineSpansItsStages(t *testing.T) {
 		Stages:  []int{0, 1, 0, 1, 1},
 		Tensors: []model.TensorShape{{Name: "c", Shape: []int{2}}, {Name: "b", Shape: []int{4}}, {Name: "a", Shape: []int{3}}},
 	}
-	stageOf := func(i int) ([]float32, error) { return values[layout.StageRanges()[i].First:layout.StageRanges()[i].End], nil }
+	stageOf := func(i int) ([]float32, error) {
+		return values[layout.StageRanges()[i].First:layout.StageRanges()[i].End], nil
+	}
 	if err := modelspec.WriteStages(t.Context(), store, "key", layout, stageOf); err != nil {
 		t.Fatal(err)
 	}

@@ -128,7 +128,8 @@ func (p *Program) newDescribeRequest() (*describeRequest, error) {
 		r.Scaled = slices.ContainsFunc(schema.Features, func(f model.Feature) bool { return f.Offset != 0 || f.Scale != 1 })
 		if s := p.cfg.Sample; s.Rows > 0 {
 			r.Sample = &sample{
-				Records: s.Rows, Limit: p.cfg.MaxRecords, MicroBatch: p.cfg.MaxStageRecords, Features: s.Features, Labels: s.Labels, Targets: slices.Clone(s.Targets),
+				Records: s.Rows, Limit: p.cfg.MaxRecords, MicroBatch: p.cfg.MaxStageRecords,
+				Features: s.Features, Labels: s.Labels, Targets: slices.Clone(s.Targets),
 			}
 			for i, target := range s.Targets {
 				if target != target { // JSON has no NaN.

@@ -45,7 +45,9 @@ class Boundary:
             )
 
         if not isinstance(value, torch.Tensor | tuple | Mapping):
-            raise UserError(f"{origin} returned {type(value).__name__}; return a tensor, or a tuple or dictionary of arguments for the next")
+            raise UserError(
+                f"{origin} returned {type(value).__name__}; return a tensor, or a tuple or dictionary of arguments for the next"
+            )
         return Boundary(describe(value), tensors)
 
     def value(self) -> Any:

@@ -68,7 +68,9 @@ class Budget(contextlib.ExitStack):
             return None
         trim_heap()  # The values of earlier parameters may have left holes that are too small to reuse.
         empty = self.shapes[id(owner), name]
-        if name in self._loading.get(owner, ()):  # A library that loads values rejects the meta device, but does not initialize them in place.
+        if name in self._loading.get(
+            owner, ()
+        ):  # A library that loads values rejects the meta device, but does not initialize them in place.
             empty = torch.nn.Parameter(placeholder(parameter, parameter.device), parameter.requires_grad)
         vars(empty).update(vars(parameter))
         return empty

@@ -28,7 +28,11 @@ class Spill(TorchFunctionMode):
 
     def build(self, build: Callable[[], torch.nn.Module]) -> dict[str, torch.Tensor]:
         """Return the state of the module that a function builds."""
-        with tempfile.TemporaryFile() as self._file, torch.nn.modules.module.register_module_parameter_registration_hook(self._register), self:
+        with (
+            tempfile.TemporaryFile() as self._file,
+            torch.nn.modules.module.register_module_parameter_registration_hook(self._register),
+            self,
+        ):
             module = build()
         return {name: tensor.detach() for name, tensor in [*module.named_parameters(), *module.named_buffers()]}
 

@@ -26,7 +26,12 @@ class Stage:
     """A part of a module that holds values only while it is bound to them."""
 
     def __init__(
-        self, index: int, module: torch.nn.Module, whole: torch.nn.Module, tensors: dict[str, torch.Tensor], buffers: dict[str, torch.Tensor]
+        self,
+        index: int,
+        module: torch.nn.Module,
+        whole: torch.nn.Module,
+        tensors: dict[str, torch.Tensor],
+        buffers: dict[str, torch.Tensor],
     ) -> None:
         self.index, self.module, self.tensors = index, module, tensors
         self._whole, self._wrappers = whole, set(module.modules()) - set(whole.modules())  # `train` and `eval` do not reach those.
@@ -82,7 +87,9 @@ def build(construct: Callable[[], torch.nn.Module]) -> tuple[torch.nn.Module, li
     except (RuntimeError, NotImplementedError) as error:
         if "meta" not in str(error).lower():
             raise
-        raise UserError("the constructor reads the values of a parameter, which no worker of a pipeline has; compute them in forward") from error
+        raise UserError(
+            "the constructor reads the values of a parameter, which no worker of a pipeline has; compute them in forward"
+        ) from error
     if embeddings(module):
         raise UserError("a pipeline cannot use weir.Embedding, whose table is already sharded across the servers; use torch.nn.Embedding")
     for name, parameter in module.named_parameters():
