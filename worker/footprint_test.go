@@ -12,7 +12,7 @@ import (
 func TestModuleFootprintNeverUnderestimates(t *testing.T) {
 	layout := &model.Layout{Tensors: []model.TensorShape{{Name: "weight", Shape: []int{1000, 1000}}}}
 	for maxProcs := 1; maxProcs <= 4; maxProcs++ {
-		base, each := (&processPool{layout: layout, maxProcs: maxProcs}).memory(8, 4)
+		base, each := (&processPool{replicas: 8, layout: layout, maxProcs: maxProcs}).memory(4)
 		for n := 2; n <= 8; n++ {
 			got, want := base+uint64(n)*each, uint64(program.TrainingBytes(program.Load{Size: program.SizeOf(layout), Replicas: n, Processes: min(n, maxProcs)}))
 			if got < want || n <= 3 && got != want {
