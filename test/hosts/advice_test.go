@@ -80,11 +80,11 @@ func TestAdviceHelps(t *testing.T) {
 		{"latency", "latency", 100e6, 80 * ms, settings{"model": dense(8), "copies": ""}, []string{"copies"}},
 		{"latency with clipping", "latency", 100e6, 80 * ms, settings{"model": dense(8), "copies": "", "clip_norm": "1"}, []string{"clip_norm", "copies"}},
 		{"bandwidth", "network", 16e6, 0, nil, []string{"transfer_precision"}},
-		{"bandwidth with local sums", "network", 16e6, 0, settings{"replicas": "16"}, nil},
+		{"bandwidth with local sums", "network", 16e6, 0, settings{"replicas": "16"}, []string{"transfer_precision"}},
 		{"a codec that costs local sums", "network", 16e6, 0, settings{"replicas": "16", "codec": "bf16"}, []string{"codec"}},
-		{"one server", "servers", 16e6, 0, settings{"servers": "1"}, []string{"servers"}},
+		{"one server", "servers", 16e6, 0, settings{"servers": "1"}, []string{"servers", "transfer_precision"}},
 		{"uneven replicas", "uneven_replicas", 100e6, 0, settings{"model": "{command: [" + systemPython + ", slow.py]}", "replicas": "5"}, []string{"workers"}},
-		{"latency and bandwidth", "network", 16e6, 80 * ms, settings{"copies": ""}, []string{"transfer_precision", "copies"}},
+		{"latency and bandwidth", "network", 16e6, 80 * ms, settings{"copies": ""}, []string{"copies", "transfer_precision"}},
 	} {
 		c.shape(b.rate, c.nodes...)
 		for _, node := range c.nodes {
