@@ -96,7 +96,7 @@ func (d *Division) StagesOf(shard int) (first, end int) {
 	return d.stages[shard].first, d.stages[shard].end
 }
 
-// Direction tells the forward pass of a micro-batch from its backward pass.
+// Direction distinguishes the forward pass of a micro-batch from its backward pass.
 type Direction bool
 
 // The values of Direction.

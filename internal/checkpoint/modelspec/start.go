@@ -40,7 +40,7 @@ func startObjects(l *model.Layout) (objects []startObject) {
 
 // WriteStages is WriteStart for a pipeline. It stores the values that a function returns for each stage.
 func WriteStages(ctx context.Context, store blob.Store, key string, l *model.Layout, values func(stage int) ([]float32, error)) error {
-	l.Start = key + "/" + rand.Text() // The name only tells apart the values of workers that race.
+	l.Start = key + "/" + rand.Text() // The name only distinguishes the values of workers that race.
 	for i, object := range startObjects(l) {
 		start, err := values(i)
 		if err != nil {

@@ -133,7 +133,7 @@ class PipelineModule(UserModule):
         return logits_of(processing.finish(self.module, outputs))
 
     def _forward(self, stage: Stage, inputs: Any, roles: Sequence[Any]) -> _Segment:
-        """Run a stage in a graph of its own, so that it computes the same whether or not its neighbors share the process."""
+        """Run a stage in a separate graph, so that its result is the same whether or not adjacent stages share the process."""
         leaves = inputs.detached() if stage.index else None
         outputs = self._call(stage, leaves or inputs)
         if stage is self.stages[-1]:
