@@ -12,10 +12,10 @@ package edition
 type Edition uint32
 
 // First is the edition of the first release, and Newest is the latest edition that this binary supports. Editions
-// up to 4 are released and final: a new rule has the value 5, and the first one raises Newest.
+// up to 5 are released and final: a new rule has the value 6, and the first one raises Newest.
 const (
 	First  Edition = 1
-	Newest Edition = 5
+	Newest Edition = 6
 )
 
 // Has reports whether e includes a rule. The value of a rule is the edition that introduced it.
