@@ -32,7 +32,7 @@ var areas = []area{
 	{"training", "training internal/transport/relay", "platform model"},
 	{"slurm", "slurm internal/slurm", ""},
 	{"inference", "internal/serve serve/internal serve/door serve/protocol serve/traffic", "platform model"},
-	{"workflow", "workflow internal/training/fork", "model data training slurm inference"},
+	{"workflow", "workflow internal/training/fork internal/training/settings", "model data training slurm inference"},
 	{"runtime", "internal/runtime internal/checkpoint internal/training", "platform model data checkpoint training inference workflow"},
 	{"state", "internal/state internal/run/explain coordinator/schedule coordinator/runs", "platform model training slurm inference workflow"},
 
