@@ -116,8 +116,8 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	t := l.Term
 	l.files, l.diagnostics, l.faults = broker.NewFileLocator(), broker.NewDiagnostics(), broker.NewFaultInjector()
 	l.blockedReasons = progress.NewBlockedReasons(l.progress, c.feed)
-	l.liveness = liveness.New(t, l.progress, l.blockedReasons, c.feed, c.metrics)
 	l.checkpoints, l.profiler = checkpointer.New(t, c.metrics), profiler.New(t)
+	l.liveness = liveness.New(t, l.progress, l.blockedReasons, l.checkpoints.IsCommitting, c.feed, c.metrics)
 	l.routing = routing.New(t, c.store)
 	l.rollout = rollout.New(t, l.routing)
 	l.finder = lookup.NewFinder(t, l.blockedReasons, c.seriesCache, c.historyCache)

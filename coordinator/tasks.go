@@ -89,8 +89,7 @@ func (s *taskService) Join(stream weirv1.TaskService_JoinServer) error {
 				return err
 			}
 		case <-probes:
-			c.liveness.Prober().RecordProbe(c.taskID)
-			if err := c.send(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Ping{Ping: 1}}); err != nil {
+			if err := c.sendProbe(); err != nil {
 				return err
 			}
 		case <-ctx.Done():
@@ -118,17 +117,7 @@ type taskSession struct {
 	// subscription.
 	modelsChanged <-chan struct{}
 	unregister    func()
-	// pending holds the reports that cannot be acknowledged yet, in ascending order.
-	pending []pendingReport
-	// last is the highest report number received, and acked the highest acknowledged.
-	last, acked uint64
-}
-
-// pendingReport is a report whose acknowledgment is deferred.
-type pendingReport struct {
-	seq uint64
-	// canAck reports whether it can be acknowledged.
-	canAck func(m *state.Machine) bool
+	acks          acknowledgments
 }
 
 // recordJoin commits that the task has joined, unless an earlier stream already did.
@@ -156,6 +145,7 @@ func (c *taskSession) recordJoin(ctx context.Context, hello *weirv1.TaskHello) e
 func (c *taskSession) sendUpdates(ctx context.Context) (changed <-chan struct{}, err error) {
 	var current stateview.Task
 	var lookupErr error
+	var orders []*weirv1.TaskOrder
 	changed = c.Watch(fsm.TaskTopic(c.taskID), func(m *state.Machine) {
 		if c.sent.Spec == nil {
 			current, lookupErr = stateview.TaskOf(m, c.taskID)
@@ -163,12 +153,8 @@ func (c *taskSession) sendUpdates(ctx context.Context) (changed <-chan struct{},
 			current, lookupErr = stateview.TaskUpdates(m, c.taskID)
 			current.Spec, current.Node = c.sent.Spec, c.sent.Node
 		}
-		for len(c.pending) > 0 && c.pending[0].canAck(m) {
-			c.pending = c.pending[1:]
-		}
+		orders = c.acks.take(m) // They precede a stop order: an exiting task must know that its outputs are committed.
 	})
-	// Acknowledge before stopping: an exiting task must know that its outputs are committed.
-	orders := c.acks()
 	if lookupErr != nil {
 		if !c.stopped {
 			c.stopped = true
@@ -193,18 +179,16 @@ func (c *taskSession) sendUpdates(ctx context.Context) (changed <-chan struct{},
 	return changed, nil
 }
 
-// acks returns a cumulative acknowledgment of all reports before the first pending one, or nil if that was already
-// sent.
-func (c *taskSession) acks() []*weirv1.TaskOrder {
-	recorded := c.last
-	if len(c.pending) > 0 {
-		recorded = c.pending[0].seq - 1
+// sendProbe sends a liveness probe, after a request for the task's stacks if one is due.
+func (c *taskSession) sendProbe() error {
+	prober := c.liveness.Prober()
+	if prober.TakeStackRequest(c.taskID) {
+		if err := c.send(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_LogStacks{LogStacks: true}}); err != nil {
+			return err
+		}
 	}
-	if recorded <= c.acked {
-		return nil
-	}
-	c.acked = recorded
-	return []*weirv1.TaskOrder{{Order: &weirv1.TaskOrder_Received{Received: recorded}}}
+	prober.RecordProbe(c.taskID)
+	return c.send(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Ping{Ping: 1}})
 }
 
 // updates returns orders for the parts of current that have not been sent on this stream.
@@ -254,9 +238,7 @@ func sameModel(a, b *weirv1.Deployment) bool {
 // committed to the log.
 func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskReport) error {
 	c.Config().Faults.At(fault.ReportReceived, fault.LatestVersion)
-	if report.Number != 0 {
-		c.last = report.Number
-	}
+	c.acks.add(report.Number)
 	if err := taskscope.CheckTraining(c.taskID, report); err != nil {
 		return err
 	}
@@ -268,6 +250,7 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 		}
 		return nil
 	case *weirv1.TaskReport_Timing:
+		c.liveness.Prober().RecordWait(c.taskID, r.Timing.GetWait())
 		if c.sent.Spec.GetReportsTiming() {
 			c.profiler.Record(c.taskID, c.sent.Node, r.Timing)
 		}
@@ -352,8 +335,8 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 // gets a stop order instead.
 func (c *taskSession) confirmLease(ctx context.Context, number uint64) error {
 	return c.Read(ctx, func(m *state.Machine) {
-		if _, err := m.CurrentTask(c.taskID); err != nil && number != 0 {
-			c.pending = append(c.pending, pendingReport{number, func(*state.Machine) bool { return false }})
+		if _, err := m.CurrentTask(c.taskID); err != nil {
+			c.acks.withhold(number, func(*state.Machine) bool { return false })
 		}
 	})
 }
@@ -361,11 +344,9 @@ func (c *taskSession) confirmLease(ctx context.Context, number uint64) error {
 // deferAck withholds the acknowledgment of a report until its checkpoint is committed or abandoned. The task resends
 // unacknowledged reports, so a new leader can finish the checkpoint.
 func (c *taskSession) deferAck(number uint64, r checkpointer.Report) {
-	if number != 0 {
-		c.pending = append(c.pending, pendingReport{number, func(m *state.Machine) bool {
-			return stateview.CheckpointSettled(m, r.GetTraining(), r.GetLineage(), r.GetVersion())
-		}})
-	}
+	c.acks.withhold(number, func(m *state.Machine) bool {
+		return stateview.CheckpointSettled(m, r.GetTraining(), r.GetLineage(), r.GetVersion())
+	})
 }
 
 // recvResult is a message from a stream, or the error that ended the stream.

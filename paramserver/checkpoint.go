@@ -72,15 +72,19 @@ func (p *partition) releaseFrozen(committed uint64) {
 // writePart writes a frozen partition to the blob store and reports it to the coordinators. It retries store errors
 // until ctx is canceled: training can continue without a checkpoint, but cannot finish without one.
 func (s *host) writePart(ctx context.Context, a *weirv1.Assignment, p *partition, f *server.Frozen) {
+	s.meter.BeginWork()
+	defer s.meter.EndWork()
 	start := time.Now()
 	_, first, _ := shard.Cut(s.spec.Ends(), int(a.GetPartitions()), int(p.index))
 	live := p.live(f.Frozen)
 	s.meter.Begin(timing.Checkpoint)
+	cause := s.meter.BeginWait(weirv1.ProcessWait_CAUSE_STORE)
 	part, err := s.checkpoints.WritePart(ctx, checkpoint.State{
 		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: f.Version, Partition: p.index,
 		Partitions: int(a.GetPartitions()), First: first, Live: live,
 		Chain: f.Chain, Records: f.Records, Loss: f.Loss, Skipped: f.Skipped, Marks: f.Marks, Missed: f.Missed,
 	}, s.baseOf(a))
+	s.meter.EndWait(cause)
 	s.meter.End(timing.Checkpoint)
 	s.reportTimingOnce()
 	if err == nil {
@@ -111,6 +115,7 @@ func (s *host) reportPart(ctx context.Context, a *weirv1.Assignment, part *check
 	if err != nil {
 		return fmt.Errorf("encode part: %w", err)
 	}
+	defer s.meter.EndWait(s.meter.BeginWait(weirv1.ProcessWait_CAUSE_CHECKPOINT))
 	err = s.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Part{Part: &weirv1.CheckpointPart{
 		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: part.Version, Partition: part.Partition, Part: encoded,
 	}}})

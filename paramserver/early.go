@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"
@@ -57,6 +58,7 @@ func (c *Client) PushEarly(partition int, t uint64, contributions []Contribution
 
 // finishEarlyStep is Step after PushEarly.
 func (c *Client) finishEarlyStep(contributions []Contribution) (Summary, error) {
+	defer c.cfg.Meter.EndWait(c.cfg.Meter.BeginWait(weirv1.ProcessWait_CAUSE_SERVERS))
 	e := &c.early
 	for i := range contributions {
 		c.current.contributions[i].Control = contributions[i].Control

@@ -97,7 +97,10 @@ func (c *Client) exchange(x exchange) error {
 }
 
 // run starts a round in the state machine, and performs I/O until it is done.
-func (c *Client) run(kind worker.Kind) error { return c.complete(c.start(kind)) }
+func (c *Client) run(kind worker.Kind) error {
+	defer c.cfg.Meter.EndWait(c.cfg.Meter.BeginWait(weirv1.ProcessWait_CAUSE_SERVERS))
+	return c.complete(c.start(kind))
+}
 
 // start starts a round without any I/O.
 func (c *Client) start(kind worker.Kind) error {
@@ -152,7 +155,9 @@ func (c *Client) applyActions() error {
 	if q := c.worker.Query(); q.Type != c.current.request { // Join proceeds from one query to the next without returning.
 		c.current.request, c.current.version = q.Type, q.Version
 		if q.Type == training.FramePull && c.current.prepare != nil {
+			c.cfg.Meter.BeginWork() // Loading records is no wait for the servers.
 			c.current.tables = c.current.prepare(q.Version)
+			c.cfg.Meter.EndWork()
 		}
 	}
 	if c.isComputing() { // A partition advances only if all workers send it at once (C10), however far their backward passes are.

@@ -12,6 +12,8 @@ import (
 // handleWithFaults is handle with fault injection points at every stage of a frame.
 func (s *host) handleWithFaults(p *partition, f *server.Frame, wakeups *wakeList) error {
 	h, faults := f.Header, s.cfg.Faults
+	s.meter.BeginWork()
+	defer s.meter.EndWork()
 	out := s.getOut()
 	defer putOut(out)
 	if h.Type == training.FramePull && !p.hasTables {

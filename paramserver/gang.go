@@ -43,6 +43,8 @@ func (s *host) assign(a *weirv1.Assignment) error {
 	if old != nil && !training.Newer(a, old.Assignment) {
 		return nil
 	}
+	s.meter.BeginWork()
+	defer s.meter.EndWork()
 	s.cfg.Faults.At(fault.AssignmentReceived, fault.LatestVersion)
 	s.latest.Store(a)
 	if s.spec == nil {
@@ -64,7 +66,9 @@ func (s *host) assign(a *weirv1.Assignment) error {
 			s.returnGarbage()
 		}
 		if err == nil {
+			cause := s.meter.BeginWait(weirv1.ProcessWait_CAUSE_STORE)
 			next.partitions, err = s.load(next)
+			s.meter.EndWait(cause)
 			s.returnGarbage()
 		}
 	}

@@ -44,6 +44,8 @@ var outPool = sync.Pool{New: func() any { return new(server.Out) }}
 
 // withPartition runs do under the partition's lock, and then acts on its responses and events. It does not allocate.
 func (s *host) withPartition(p *partition, wakeups *wakeList, do func(core *server.Partition, out *server.Out) error) error {
+	s.meter.BeginWork()
+	defer s.meter.EndWork()
 	out := s.getOut()
 	defer putOut(out)
 	p.mu.Lock()

@@ -97,6 +97,8 @@ func (s *Seat) exchange(x exchange, shard, phase int) error {
 	x.part.shard, x.part.phase = uint32(shard), uint32(phase)
 	s.peer.views[0].partition = s.name.replica
 	s.peer.begin(&x)
+	meter := s.peer.cfg.Meter
+	defer meter.EndWait(meter.BeginWait(weirv1.ProcessWait_CAUSE_SHARDS))
 	return s.peer.roundTrip(&x)
 }
 

@@ -28,6 +28,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/security/scope"
+	"github.com/weir-ml/weir/internal/telemetry/goroutines"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/training/trainspec"
@@ -116,6 +117,7 @@ func newHost(cfg Config, session Session) *host {
 		cfg: cfg, session: session, metrics: newMetrics(cfg.Registry), fallbacks: transport.NewFallbacks(cfg.Logger), changed: make(chan struct{}),
 		connected: make(chan struct{}, 1), meter: stopwatch.NewMeter(timing.WaitWorkers), steps: stepTimer{senders: make(map[string]bool)},
 	}
+	s.meter.Faults = cfg.Faults
 	s.links = newServerLinks(s)
 	s.send = s.links.send
 	return s
@@ -244,6 +246,8 @@ func (s *host) handleOrder(order *weirv1.TaskOrder) error {
 		return s.assign(order.Assignment)
 	case *weirv1.TaskOrder_Checkpoint:
 		s.noteCommitted(order.Checkpoint)
+	case *weirv1.TaskOrder_LogStacks:
+		goroutines.Log(s.cfg.Logger)
 	case *weirv1.TaskOrder_Stop:
 		return errStopped
 	}

@@ -23,9 +23,14 @@ import (
 var errReassigned = errors.New("a newer assignment arrived")
 
 // run joins the job under successive assignments until it produces outputs or fails.
+//
+// It rejoins under the latest assignment, and never waits for a newer one. A server that has missed an assignment can
+// refuse a request under the one that this worker already has, and then none follows.
 func (t *trainer) run(ctx context.Context) (map[string]any, error) {
 	for {
-		next, err := t.orders.awaitAssignment(ctx, t.assignment)
+		cause := t.meter.BeginWait(weirv1.ProcessWait_CAUSE_ASSIGNMENT)
+		next, err := t.orders.awaitAssignment(ctx, nil)
+		t.meter.EndWait(cause)
 		if err != nil {
 			return nil, err
 		}
@@ -39,6 +44,8 @@ func (t *trainer) run(ctx context.Context) (map[string]any, error) {
 		switch {
 		case err == nil:
 			return outputs, nil
+		case ctx.Err() != nil:
+			return nil, context.Cause(ctx)
 		case errors.As(err, &reassigned):
 			t.orders.applyFromServer(reassigned.Assignment)
 		case !errors.Is(err, errReassigned):
@@ -61,12 +68,11 @@ func (t *trainer) runAssignment(taskCtx context.Context, a *weirv1.Assignment) (
 	t.cfg.Faults.At(fault.ReplicasReceived, fault.LatestVersion)
 	t.meter.Set(timing.Start, len(assigned) > 0)
 	t.scripts.retain(assigned)
-	s := &membership{trainer: t, assignment: a, speculator: t.startSpeculator(ctx, &running, a, assigned), cancel: cancel}
+	s := &membership{trainer: t, assignment: a, speculator: t.startSpeculator(ctx, &running, a, assigned, cancel), cancel: cancel}
 	t.membership = s
 	running.Go(func() { s.watch(ctx, a) })
 	if len(assigned) == 0 {
-		<-ctx.Done()
-		return nil, context.Cause(ctx)
+		return nil, t.idle(ctx, weirv1.ProcessWait_CAUSE_ASSIGNMENT)
 	}
 	for {
 		outputs, err := t.join(ctx, taskCtx, assigned, s.speculator)
@@ -81,6 +87,13 @@ func (t *trainer) runAssignment(taskCtx context.Context, a *weirv1.Assignment) (
 		}
 		return outputs, err
 	}
+}
+
+// idle waits until the worker is stopped or reassigned, and returns which.
+func (t *trainer) idle(ctx context.Context, cause weirv1.ProcessWait_Cause) error {
+	defer t.meter.EndWait(t.meter.BeginWait(cause))
+	<-ctx.Done()
+	return context.Cause(ctx)
 }
 
 // applyAssignment switches to an assignment between two training steps.

@@ -127,7 +127,7 @@ func (o *objective) sparsify(r *replica) {
 // replica reaches it. On failure the checkpoint is marked as abandoned, so that another one can start.
 func (t *trainer) digestFrozen(ctx context.Context, version uint64) {
 	a := t.assignment
-	t.reports.Go(func() {
+	t.inBackground(func() {
 		if err := t.reportFrozen(ctx, a, version); err != nil && ctx.Err() == nil {
 			t.cfg.Logger.Info("checkpoint abandoned", "step", version, "err", err)
 			t.abandonedCheckpoint.Store(version)

@@ -130,7 +130,7 @@ func (l *loop) deliverDigest(version uint64, tables []sparse.Digest) {
 	} else {
 		parameters = raw.Clone(parameters)
 	}
-	l.reports.Go(func() {
+	l.inBackground(func() {
 		digest := l.model.Digest(parameters, tables...)
 		release()
 		// An error means that the task is ending, which abandons the checkpoint.
@@ -154,6 +154,7 @@ func (t *trainer) reportDigest(ctx context.Context, a *weirv1.Assignment, versio
 		return err
 	}
 	t.cfg.Faults.At(fault.DigestComputed, version)
+	defer t.meter.EndWait(t.meter.BeginWait(weirv1.ProcessWait_CAUSE_CHECKPOINT))
 	err := t.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Digest{Digest: &weirv1.CheckpointDigest{
 		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: version, ModelDigest: digest, Best: best, Losses: t.reportLosses(version),
 	}}})

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/paramserver"
@@ -180,6 +181,5 @@ func (l *loop) conclude(ctx context.Context, job job) (outputs map[string]any, e
 	if err := job.assist(ctx); err != nil {
 		return nil, err
 	}
-	<-ctx.Done()
-	return nil, context.Cause(ctx)
+	return nil, l.idle(ctx, weirv1.ProcessWait_CAUSE_LEAD_WORKER)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/run/spike"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
 )
@@ -58,6 +59,7 @@ type metricWriter struct {
 	logger  *slog.Logger
 	goodput *goodputRecorder
 	faults  *fault.Plan
+	meter   *stopwatch.Meter
 
 	startTime, lastWrite time.Time     // used only by the training loop
 	collectTime          time.Duration // likewise
@@ -91,13 +93,14 @@ func newMetricWriter(t *trainer, goodput *goodputRecorder) *metricWriter {
 	}
 	return &metricWriter{
 		rateAt: rateAt, everyStep: t.config.RecordsEveryStep(), rateEvery: t.config.PointEvery(), session: session,
-		validates: t.config.Validation != nil,
-		store:     t.cfg.Store, logger: t.cfg.Logger, goodput: goodput, faults: t.cfg.Faults, startTime: now, lastWrite: now, storeSem: make(chan struct{}, 1),
+		validates: t.config.Validation != nil, meter: t.meter,
+		store: t.cfg.Store, logger: t.cfg.Logger, goodput: goodput, faults: t.cfg.Faults, startTime: now, lastWrite: now, storeSem: make(chan struct{}, 1),
 	}
 }
 
 // acquire takes storeSem. If it returns nil, the caller must call release.
 func (w *metricWriter) acquire(ctx context.Context) error {
+	defer w.meter.EndWait(w.meter.BeginWait(weirv1.ProcessWait_CAUSE_STORE))
 	select {
 	case w.storeSem <- struct{}{}:
 		return nil
@@ -151,6 +154,7 @@ func (w *metricWriter) open(ctx context.Context, a *weirv1.Assignment, baseStep 
 	defer w.release()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	defer w.meter.EndWait(w.meter.BeginWait(weirv1.ProcessWait_CAUSE_STORE))
 	w.run, w.step, _ = strings.Cut(a.GetTraining(), "/")
 	curve, err := series.Resume(ctx, w.store, w.run, w.step, a.GetLineage(), baseStep, tail)
 	if err == nil {
@@ -283,12 +287,10 @@ func (w *metricWriter) write(ctx context.Context) error {
 	run, step, collected, chunk := w.run, w.step, w.collected, series.Chunk{Lineage: w.lineage, After: w.baseStep, Points: w.pending}
 	spikes := w.spikes
 	w.mu.Unlock()
-	if len(spikes) > 0 && w.session != nil { // A replacement examines only the steps that are not stored (T6).
-		report := &weirv1.SpikeReport{Spikes: slices.Clone(spikes[:min(len(spikes), 2*spike.MaxPerJob)])}
-		if err := w.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Spikes{Spikes: report}}); err != nil {
-			return err
-		}
+	if err := w.reportSpikes(ctx, spikes); err != nil { // A replacement examines only the steps that are not stored (T6).
+		return err
 	}
+	defer w.meter.EndWait(w.meter.BeginWait(weirv1.ProcessWait_CAUSE_STORE))
 	if err := series.Write(ctx, w.store, run, step, chunk); err != nil {
 		return err
 	}
@@ -297,6 +299,16 @@ func (w *metricWriter) write(ctx context.Context) error {
 	w.mu.Unlock()
 	w.faults.At(fault.PointsWritten, collected)
 	return w.goodput.write(ctx)
+}
+
+// reportSpikes returns once the leader has recorded the spikes.
+func (w *metricWriter) reportSpikes(ctx context.Context, spikes []*weirv1.Spike) error {
+	if len(spikes) == 0 || w.session == nil {
+		return nil
+	}
+	defer w.meter.EndWait(w.meter.BeginWait(weirv1.ProcessWait_CAUSE_LEADER))
+	report := &weirv1.SpikeReport{Spikes: slices.Clone(spikes[:min(len(spikes), 2*spike.MaxPerJob)])}
+	return w.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Spikes{Spikes: report}})
 }
 
 // writeWithRetry calls write until it succeeds or ctx is done.
@@ -359,7 +371,7 @@ func (l *loop) storeLastSteps(ctx context.Context, version uint64, failure error
 }
 
 // writeMetrics stores the pending points in the background. A failed write is repeated with the next one.
-func (l *loop) writeMetrics() { l.reports.Go(func() { _ = l.series.write(l.taskCtx) }) }
+func (l *loop) writeMetrics() { l.inBackground(func() { _ = l.series.write(l.taskCtx) }) }
 
 // shortestFloat converts x to the float64 with the same shortest decimal form, which keeps the stored series small.
 func shortestFloat(x float32) float64 {

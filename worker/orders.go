@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -9,13 +10,16 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/telemetry/goroutines"
+	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/training"
 )
 
 // orderState holds the latest order of each kind from the coordinator, so that the training loop never has to drain the
 // stream.
 type orderState struct {
-	preempted atomic.Bool // the job must yield; see yield.go
+	preempted atomic.Bool      // the job must yield; see yield.go
+	meter     *stopwatch.Meter // nil until the training loop starts
 
 	mu           sync.Mutex // guards the fields below
 	spec         *weirv1.TaskSpec
@@ -30,12 +34,15 @@ type orderState struct {
 func newOrderState() *orderState { return &orderState{changed: make(chan struct{})} }
 
 // receive applies incoming orders until ctx is done. A stop order calls cancel.
-func (o *orderState) receive(ctx context.Context, incoming <-chan *weirv1.TaskOrder, cancel context.CancelCauseFunc) {
+func (o *orderState) receive(ctx context.Context, incoming <-chan *weirv1.TaskOrder, cancel context.CancelCauseFunc, logger *slog.Logger) {
 	for {
 		select {
 		case order := <-incoming:
 			if order.GetStop() != nil {
 				cancel(errStopped)
+			}
+			if order.GetLogStacks() {
+				goroutines.Log(logger)
 			}
 			o.apply(order)
 		case <-ctx.Done():
@@ -134,6 +141,7 @@ func (o *orderState) awaitAssignment(ctx context.Context, old *weirv1.Assignment
 
 // awaitCheckpoint waits for a committed checkpoint of the given version or a later one.
 func (o *orderState) awaitCheckpoint(ctx context.Context, version uint64) (*weirv1.Checkpoint, error) {
+	defer o.meter.EndWait(o.meter.BeginWait(weirv1.ProcessWait_CAUSE_CHECKPOINT))
 	return await(ctx, o, func(o *orderState) *weirv1.Checkpoint {
 		if o.checkpoint != nil && o.checkpoint.GetVersion() >= version {
 			return o.checkpoint

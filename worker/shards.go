@@ -91,6 +91,18 @@ type shardedJob struct {
 	gradientLoop
 }
 
+// awaitStep announces the last version to the other shards. One that has rejoined just before that version was published
+// waits for the activations of the last step, and learns only from a message of a later step that they will not come.
+func (j *shardedJob) awaitStep(ctx context.Context, version uint64) (more bool, err error) {
+	if more, err = j.job.awaitStep(ctx, version); more || err != nil {
+		return more, err
+	}
+	return false, j.set.runConcurrently(j.set.replicas, func(r *replica) error {
+		r.seat.Begin(version, r.index, 0)
+		return r.seat.Post(0, nil)
+	})
+}
+
 // compute counts the time in which a module's processes wait for other shards as a wait.
 func (j *shardedJob) compute(ctx context.Context, step *trainingStep) error {
 	err := j.job.compute(ctx, step)
@@ -152,8 +164,11 @@ func (s *replicaSet) runConcurrently(replicas []*replica, work func(r *replica) 
 	var running sync.WaitGroup
 	var once sync.Once
 	var firstErr error
+	meter := s.objective.meter
 	for _, r := range replicas {
+		meter.BeginWork()
 		running.Go(func() {
+			defer meter.EndWork()
 			if err := work(r); err != nil {
 				once.Do(func() {
 					firstErr = err
@@ -162,6 +177,7 @@ func (s *replicaSet) runConcurrently(replicas []*replica, work func(r *replica) 
 			}
 		})
 	}
+	defer meter.EndWait(meter.BeginWait(weirv1.ProcessWait_CAUSE_SHARDS))
 	running.Wait()
 	return firstErr
 }

@@ -50,7 +50,12 @@ type speculator struct {
 
 // startSpeculator starts a speculator in running, until ctx is done. It returns nil if the job does not support
 // speculation or this worker has no peers.
-func (t *trainer) startSpeculator(ctx context.Context, running *sync.WaitGroup, assignment *weirv1.Assignment, assigned []uint32) *speculator {
+//
+// If the speculator fails, it cancels the membership. The worker would otherwise wait for replicas that it has adopted
+// and that no process computes. It rejoins with them as its own, and reports the error if that persists.
+func (t *trainer) startSpeculator(
+	ctx context.Context, running *sync.WaitGroup, assignment *weirv1.Assignment, assigned []uint32, cancel context.CancelCauseFunc,
+) *speculator {
 	if !t.transfer.StandsIn || len(assigned) == 0 || len(assigned) == t.plan.Replicas {
 		return nil
 	}
@@ -63,6 +68,7 @@ func (t *trainer) startSpeculator(ctx context.Context, running *sync.WaitGroup, 
 	running.Go(func() {
 		defer sp.timer.Stop()
 		sp.run(ctx)
+		cancel(errReassigned)
 	})
 	return sp
 }
@@ -184,6 +190,8 @@ func (sp *speculator) next(missing, adopted []uint32, turn int) []uint32 {
 // computeMissing computes missing replicas of a training step, until none is left for this worker.
 func (sp *speculator) computeMissing(client *paramserver.Client, version uint64, freeze bool, turn int, adopted []uint32) error {
 	t := sp.trainer
+	t.meter.BeginWork()
+	defer t.meter.EndWork()
 	var parameters []float32
 	findMissing := client.Stragglers
 	if len(adopted) > 0 {

@@ -167,7 +167,7 @@ func (j *streamJob) awaitRecords(ctx context.Context, version uint64) error {
 	start := time.Now()
 	if j.isLead && j.hasRequested(version) && version < j.feed.last() && j.abandonedCheckpoint.Load() != version {
 		// Otherwise frequent small files could supersede every checkpoint before it is committed.
-		if err := j.awaitUnlessReassigned(ctx, func(o *orderState) bool { return o.checkpoint.GetVersion() >= version }); err != nil {
+		if err := j.awaitOwnCheckpoint(ctx, version); err != nil {
 			return err
 		}
 	}
@@ -204,7 +204,10 @@ func (j *streamJob) awaitRecords(ctx context.Context, version uint64) error {
 // awaitSegment waits until the stream differs from known. The lead worker of a preempted job yields instead.
 func (j *streamJob) awaitSegment(ctx context.Context, version uint64, known *weirv1.Stream) error {
 	mustYield := func() bool { return j.isLead && j.orders.preempted.Load() }
-	if err := j.awaitUnlessReassigned(ctx, func(o *orderState) bool { return o.stream != known || mustYield() }); err != nil || !mustYield() {
+	cause := j.meter.BeginWait(weirv1.ProcessWait_CAUSE_DATA)
+	err := j.awaitUnlessReassigned(ctx, func(o *orderState) bool { return o.stream != known || mustYield() })
+	j.meter.EndWait(cause)
+	if err != nil || !mustYield() {
 		return err
 	}
 	return j.yieldAt(ctx, version, true)

@@ -163,6 +163,10 @@ func (t *trainer) checkSchedule() {
 // runJob runs the job, and waits for its background reports.
 func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
 	t.meter = stopwatch.NewMeter(timing.Other)
+	t.meter.Faults = t.cfg.Faults
+	t.orders.meter = t.meter
+	t.meter.BeginWork()
+	defer t.meter.EndWork()
 	t.configureTimer()
 	t.transfer = training.PlanTransfer(t.shape(), t.step.Spec.GetResources().GetMemoryBytes())
 	goodput := newGoodputRecorder(t)
@@ -185,6 +189,15 @@ func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
 		t.reports.Go(func() { t.meter.Run(ctx, t.tellTiming) })
 	}
 	return t.run(ctx)
+}
+
+// inBackground starts work that the job may come to wait for, such as the completion of a checkpoint.
+func (t *trainer) inBackground(work func()) {
+	t.meter.BeginWork()
+	t.reports.Go(func() {
+		defer t.meter.EndWork()
+		work()
+	})
 }
 
 // shape describes the job for training.PlanTransfer.

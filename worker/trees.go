@@ -271,7 +271,7 @@ func (t *treeTrainer) digestState(taskCtx context.Context, client *paramserver.C
 		return err
 	}
 	a, digest := t.assignment, model.TreesDigest(tables[0].Append(nil))
-	t.reports.Go(func() { _ = t.reportDigest(taskCtx, a, version, digest, false) }) // An error means that the task is ending.
+	t.inBackground(func() { _ = t.reportDigest(taskCtx, a, version, digest, false) }) // An error means that the task is ending.
 	return nil
 }
 

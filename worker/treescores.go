@@ -97,7 +97,7 @@ func (t *treeTrainer) saveScores(ctx context.Context, version uint64) {
 	for _, r := range t.ranges {
 		snapshots[r.Subtree] = r.Snapshot()
 	}
-	t.reports.Go(func() {
+	t.inBackground(func() {
 		defer func() { <-t.saving }()
 		_, err := t.orders.awaitCheckpoint(ctx, version)
 		for subtree, snapshot := range snapshots {

@@ -83,7 +83,7 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	o := newOrderState()
-	follower.Go(func() { o.receive(ctx, session.Orders(), cancel) })
+	follower.Go(func() { o.receive(ctx, session.Orders(), cancel, cfg.Logger) })
 
 	report, workErr := runTask(ctx, cfg, session, o)
 	if ctx.Err() == nil {

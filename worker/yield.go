@@ -23,7 +23,7 @@ func (l *loop) yieldAt(ctx context.Context, version uint64, hasRequested bool) e
 	if !l.isLead || l.orders.committed() < version && (!hasRequested || l.abandonedCheckpoint.Load() == version) {
 		return nil
 	}
-	if err := l.awaitUnlessReassigned(ctx, func(o *orderState) bool { return o.checkpoint.GetVersion() >= version }); err != nil {
+	if err := l.awaitOwnCheckpoint(ctx, version); err != nil {
 		return err
 	}
 	return l.reportYielded(ctx, version)
@@ -63,10 +63,17 @@ func (t *trainer) reportYielded(ctx context.Context, version uint64) error {
 		t.cfg.Logger.Warn("cannot store the time breakdown for the last training steps", "error", err)
 	}
 	t.cfg.Logger.Info("stopping training for preemption", "step", version)
+	defer t.meter.EndWait(t.meter.BeginWait(weirv1.ProcessWait_CAUSE_LEADER))
 	if err := t.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Yielded{Yielded: version}}); err != nil {
 		return err
 	}
 	return t.awaitUnlessReassigned(ctx, func(*orderState) bool { return false })
+}
+
+// awaitOwnCheckpoint waits for a checkpoint that this worker has requested under its current assignment.
+func (t *trainer) awaitOwnCheckpoint(ctx context.Context, version uint64) error {
+	defer t.meter.EndWait(t.meter.BeginWait(weirv1.ProcessWait_CAUSE_CHECKPOINT))
+	return t.awaitUnlessReassigned(ctx, func(o *orderState) bool { return o.checkpoint.GetVersion() >= version })
 }
 
 // awaitUnlessReassigned waits until done returns true. It returns errReassigned if a new assignment arrives first,

@@ -210,7 +210,10 @@ func (s *Session) receive(ctx context.Context, stream weirv1.TaskService_JoinCli
 		s.waitNetwork()
 		switch o := order.GetOrder().(type) {
 		case *weirv1.TaskOrder_Received:
-			s.acknowledge(o.Received)
+			s.acknowledge(1, o.Received)
+			continue
+		case *weirv1.TaskOrder_ReceivedOnly:
+			s.acknowledge(o.ReceivedOnly, o.ReceivedOnly)
 			continue
 		case *weirv1.TaskOrder_Fault:
 			if s.OnFault != nil {
@@ -241,14 +244,19 @@ func (s *Session) waitNetwork() {
 	}
 }
 
-// acknowledge completes all deliveries up to and including number.
-func (s *Session) acknowledge(number uint64) {
+// acknowledge completes the deliveries with the numbers from first to last.
+func (s *Session) acknowledge(first, last uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for len(s.pending) > 0 && s.pending[0].report.GetNumber() <= number {
-		close(s.pending[0].acked)
-		s.pending = s.pending[1:]
+	var remaining []*delivery
+	for _, d := range s.pending {
+		if number := d.report.GetNumber(); first <= number && number <= last {
+			close(d.acked)
+		} else {
+			remaining = append(remaining, d)
+		}
 	}
+	s.pending = remaining
 }
 
 // streamError returns the status behind a failed Send, whose own error reports only that the stream has ended.

@@ -35,6 +35,7 @@ type Plan struct {
 	tracer       tracer // state of the continuously traced point
 	refusedUntil map[Point]time.Time
 	network      networkFault
+	lastEnd      time.Time            // of the faults that have fired
 	droppedUntil map[string]time.Time // by peer: when its messages are no longer blocked
 }
 
@@ -65,6 +66,16 @@ func (p *Plan) Add(text string) error {
 
 // Planned reports whether any fault may fire. Callers use it to skip work that is only needed to identify a point.
 func (p *Plan) Planned() bool { return p != nil && p.active.Load() }
+
+// InEffect reports whether a fault with a duration has fired and not yet ended.
+func (p *Plan) InEffect() bool {
+	if !p.Planned() {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.env.Now().Before(p.lastEnd)
+}
 
 // Report logs the gradient counts if any faults are planned.
 func (p *Plan) Report(c Count) {
@@ -211,6 +222,9 @@ func (p *Plan) popDue(point Point, version uint64, kinds ...Kind) (Fault, bool) 
 	for i, f := range p.faults {
 		if f.Point == point && version >= f.Version && slices.Contains(kinds, f.Kind) {
 			p.faults = slices.Delete(p.faults, i, i+1)
+			if end := p.env.Now().Add(f.For); f.Kind != Trace && end.After(p.lastEnd) {
+				p.lastEnd = end
+			}
 			p.flushTrace()
 			p.env.Write(Event{At: p.env.Now(), Fault: f, Version: version}.String())
 			return f, true

@@ -115,6 +115,9 @@ func (r *Reader) Discard() error {
 	if r.sharedPayload != nil {
 		return nil
 	}
+	if r.r.Buffered() < n {
+		defer r.Meter.End(r.Meter.Begin(timing.Send))
+	}
 	_, err := r.r.Discard(n)
 	return noEOF(err)
 }

@@ -58,6 +58,10 @@ type cluster struct {
 	// onTaskStart, if not nil, is called when a task starts. The function that it returns is called when the task
 	// exits.
 	onTaskStart func(agent.Launch) (ended func())
+	// disturb, if not nil, returns the disturbance of a worker or server that starts.
+	disturb func(*weirv1.TaskSpec) disturbance
+	// expectsDeadlock is set if the test has planted one. Any other is a bug, even if the job recovers.
+	expectsDeadlock bool
 }
 
 func newCluster(t *testing.T, size int) *cluster {
@@ -209,6 +213,9 @@ func (c *cluster) watch(client *control.Client, id string, onUpdate func(*weirv1
 				c.t.Fatalf("%v\n%s", err, describe(last))
 			}
 			last = response.Run
+			if len(deadlocked(last)) > 0 && !c.expectsDeadlock {
+				c.t.Fatalf("the run deadlocked\n%s", describe(last))
+			}
 			if onUpdate != nil {
 				onUpdate(response)
 			}

@@ -18,6 +18,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/fault/inject"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/test/memnet"
@@ -249,15 +251,24 @@ func (l *launcher) runTask(ctx context.Context, p *process, launch agent.Launch)
 		}
 	})
 	logger := slog.New(slog.NewTextHandler(launch.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	switch spec.Role {
-	case weirv1.Role_ROLE_WORKER:
-		return worker.Run(ctx, worker.Config{TaskID: spec.TaskId, Store: l.cluster.blobs, Dial: p.host.Dial, Logger: logger}, session)
-	case weirv1.Role_ROLE_PS:
-		return paramserver.Run(ctx, paramserver.Config{
-			Listener: listener, Store: l.cluster.blobs, TaskID: spec.TaskId, Dial: p.host.Dial, Logger: logger,
-		}, session)
+	if spec.Role == weirv1.Role_ROLE_SERVE {
+		return serve.Run(ctx, serve.Config{Listener: listener, Store: l.cluster.blobs, Dial: p.host.Dial, Logger: logger}, session)
 	}
-	return serve.Run(ctx, serve.Config{Listener: listener, Store: l.cluster.blobs, Dial: p.host.Dial, Logger: logger}, session)
+	faults := fault.New(faultTarget{inject.Process{Out: launch.Stderr}, p})
+	if err := faults.Add(spec.Fault); err != nil {
+		return err
+	}
+	var d disturbance
+	if l.cluster.disturb != nil {
+		d = l.cluster.disturb(spec)
+	}
+	disturbed, store := d.apply(taskCtx, &wg, session, l.cluster.blobs)
+	if spec.Role == weirv1.Role_ROLE_WORKER {
+		return worker.Run(ctx, worker.Config{TaskID: spec.TaskId, Store: store, Dial: p.host.Dial, Faults: faults, Logger: logger}, disturbed)
+	}
+	return paramserver.Run(ctx, paramserver.Config{
+		Listener: listener, Store: store, TaskID: spec.TaskId, Dial: p.host.Dial, Faults: faults, Logger: logger,
+	}, disturbed)
 }
 
 // runFakeCommand implements the commands that test workflows use:

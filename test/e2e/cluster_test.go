@@ -112,7 +112,17 @@ func (c *cluster) stop() error {
 	if code := c.dev.ProcessState.ExitCode(); code != 0 {
 		return fmt.Errorf("weir dev exited with code %d:\n%s", code, &c.output)
 	}
-	return errors.Join(c.leakedFiles(), c.leakedProcesses())
+	return errors.Join(c.leakedFiles(), c.leakedProcesses(), c.deadlocks())
+}
+
+// deadlocks reports the training jobs that have deadlocked in this cluster.
+func (c *cluster) deadlocks() error {
+	logs, err := filepath.Glob(filepath.Join(c.directory, "data", "logs", "*.log"))
+	for _, log := range logs {
+		content, readErr := os.ReadFile(log)
+		err = errors.Join(err, readErr, hang.Deadlock(string(content)))
+	}
+	return err
 }
 
 // leakedFiles reports temporary files that outlive the cluster. The data directory is meant to persist.

@@ -172,6 +172,9 @@ func (m *machine) startDaemon(arguments ...string) *daemon {
 	}()
 	m.t.Cleanup(func() {
 		d.stop()
+		if err := hang.Deadlock(d.output()); err != nil {
+			m.t.Error(err)
+		}
 		if m.t.Failed() {
 			m.t.Logf("%s$ weir %s\n%s", m.name, strings.Join(arguments, " "), d.output())
 		}

@@ -572,8 +572,10 @@ type Exit struct {
 	// The task exited because it estimated that its model needs this much memory. See TaskGroup.memory_grows. Since log
 	// format 6.
 	NeededMemoryBytes uint64 `protobuf:"varint,660,opt,name=needed_memory_bytes,json=neededMemoryBytes,proto3" json:"needed_memory_bytes,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The process was replaced because all processes of its training job only waited for each other. Since log format 9.
+	Deadlock      bool `protobuf:"varint,1300,opt,name=deadlock,proto3" json:"deadlock,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Exit) Reset() {
@@ -688,6 +690,13 @@ func (x *Exit) GetNeededMemoryBytes() uint64 {
 		return x.NeededMemoryBytes
 	}
 	return 0
+}
+
+func (x *Exit) GetDeadlock() bool {
+	if x != nil {
+		return x.Deadlock
+	}
+	return false
 }
 
 // Task is one process of a gang.
@@ -6116,7 +6125,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"disk_bytes\x18\xf2\x02 \x01(\x04R\tdiskBytes\x1a:\n" +
 	"\fDevicesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\x88\x03\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xa5\x03\n" +
 	"\x04Exit\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\tR\x06signal\x12\"\n" +
@@ -6132,7 +6141,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"node_fault\x18\xf2\x02 \x01(\bR\tnodeFault\x12\x1b\n" +
 	"\brejected\x18\xf3\x02 \x01(\bR\brejected\x12/\n" +
-	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\"\xdf\t\n" +
+	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\x12\x1b\n" +
+	"\bdeadlock\x18\x94\n" +
+	" \x01(\bR\bdeadlock\"\xdf\t\n" +
 	"\x04Task\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x14\n" +

@@ -2607,6 +2607,8 @@ type TaskOrder struct {
 	//	*TaskOrder_Deployment
 	//	*TaskOrder_Stop
 	//	*TaskOrder_Received
+	//	*TaskOrder_ReceivedOnly
+	//	*TaskOrder_LogStacks
 	//	*TaskOrder_Held
 	//	*TaskOrder_Ping
 	//	*TaskOrder_Fault
@@ -2709,6 +2711,24 @@ func (x *TaskOrder) GetReceived() uint64 {
 	return 0
 }
 
+func (x *TaskOrder) GetReceivedOnly() uint64 {
+	if x != nil {
+		if x, ok := x.Order.(*TaskOrder_ReceivedOnly); ok {
+			return x.ReceivedOnly
+		}
+	}
+	return 0
+}
+
+func (x *TaskOrder) GetLogStacks() bool {
+	if x != nil {
+		if x, ok := x.Order.(*TaskOrder_LogStacks); ok {
+			return x.LogStacks
+		}
+	}
+	return false
+}
+
 func (x *TaskOrder) GetHeld() *HeldModels {
 	if x != nil {
 		if x, ok := x.Order.(*TaskOrder_Held); ok {
@@ -2797,6 +2817,16 @@ type TaskOrder_Received struct {
 	Received uint64 `protobuf:"varint,6,opt,name=received,proto3,oneof"`
 }
 
+type TaskOrder_ReceivedOnly struct {
+	// Acknowledges only the report with this number, while an earlier one is still open.
+	ReceivedOnly uint64 `protobuf:"varint,1300,opt,name=received_only,json=receivedOnly,proto3,oneof"`
+}
+
+type TaskOrder_LogStacks struct {
+	// For workers and parameter servers: log the stacks of all goroutines.
+	LogStacks bool `protobuf:"varint,1301,opt,name=log_stacks,json=logStacks,proto3,oneof"`
+}
+
 type TaskOrder_Held struct {
 	// The models that a pool process must keep loaded.
 	Held *HeldModels `protobuf:"bytes,20,opt,name=held,proto3,oneof"`
@@ -2836,6 +2866,10 @@ func (*TaskOrder_Deployment) isTaskOrder_Order() {}
 func (*TaskOrder_Stop) isTaskOrder_Order() {}
 
 func (*TaskOrder_Received) isTaskOrder_Order() {}
+
+func (*TaskOrder_ReceivedOnly) isTaskOrder_Order() {}
+
+func (*TaskOrder_LogStacks) isTaskOrder_Order() {}
 
 func (*TaskOrder_Held) isTaskOrder_Order() {}
 
@@ -3118,7 +3152,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12+\n" +
-	"\x06models\x18\x14 \x03(\v2\x13.weir.v1.HeldStatusR\x06models\"\x95\x04\n" +
+	"\x06models\x18\x14 \x03(\v2\x13.weir.v1.HeldStatusR\x06models\"\xdf\x04\n" +
 	"\tTaskOrder\x12'\n" +
 	"\x04spec\x18\x01 \x01(\v2\x11.weir.v1.TaskSpecH\x00R\x04spec\x125\n" +
 	"\n" +
@@ -3131,7 +3165,12 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"deployment\x18\x04 \x01(\v2\x13.weir.v1.DeploymentH\x00R\n" +
 	"deployment\x12'\n" +
 	"\x04stop\x18\x05 \x01(\v2\x11.weir.v1.StopTaskH\x00R\x04stop\x12\x1c\n" +
-	"\breceived\x18\x06 \x01(\x04H\x00R\breceived\x12)\n" +
+	"\breceived\x18\x06 \x01(\x04H\x00R\breceived\x12&\n" +
+	"\rreceived_only\x18\x94\n" +
+	" \x01(\x04H\x00R\freceivedOnly\x12 \n" +
+	"\n" +
+	"log_stacks\x18\x95\n" +
+	" \x01(\bH\x00R\tlogStacks\x12)\n" +
 	"\x04held\x18\x14 \x01(\v2\x13.weir.v1.HeldModelsH\x00R\x04held\x12\x15\n" +
 	"\x04ping\x18\xaa\x01 \x01(\x04H\x00R\x04ping\x12\x17\n" +
 	"\x05fault\x18\xb4\x01 \x01(\tH\x00R\x05fault\x12'\n" +
@@ -3391,6 +3430,8 @@ func file_weir_v1_task_proto_init() {
 		(*TaskOrder_Deployment)(nil),
 		(*TaskOrder_Stop)(nil),
 		(*TaskOrder_Received)(nil),
+		(*TaskOrder_ReceivedOnly)(nil),
+		(*TaskOrder_LogStacks)(nil),
 		(*TaskOrder_Held)(nil),
 		(*TaskOrder_Ping)(nil),
 		(*TaskOrder_Fault)(nil),

@@ -24,6 +24,98 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Cause is what must happen before a process can continue. If several apply, it reports the lowest.
+type ProcessWait_Cause int32
+
+const (
+	ProcessWait_CAUSE_UNSPECIFIED ProcessWait_Cause = 0
+	// The end of an injected fault.
+	ProcessWait_CAUSE_FAULT ProcessWait_Cause = 1
+	// Its own computation, which includes the user's code and the loading of records.
+	ProcessWait_CAUSE_COMPUTATION ProcessWait_Cause = 2
+	// The rest of a payload that it sends or receives.
+	ProcessWait_CAUSE_TRANSFER ProcessWait_Cause = 3
+	// A response of the leader.
+	ProcessWait_CAUSE_LEADER ProcessWait_Cause = 4
+	// A response of the blob store.
+	ProcessWait_CAUSE_STORE ProcessWait_Cause = 5
+	// New records of a stream.
+	ProcessWait_CAUSE_DATA ProcessWait_Cause = 6
+	// The activations of other shards of the model.
+	ProcessWait_CAUSE_SHARDS ProcessWait_Cause = 7
+	// A response of the parameter servers.
+	ProcessWait_CAUSE_SERVERS ProcessWait_Cause = 8
+	// The commit of a checkpoint.
+	ProcessWait_CAUSE_CHECKPOINT ProcessWait_Cause = 9
+	// An assignment that gives it work.
+	ProcessWait_CAUSE_ASSIGNMENT ProcessWait_Cause = 10
+	// The outputs of the lead worker, after the last training step.
+	ProcessWait_CAUSE_LEAD_WORKER ProcessWait_Cause = 11
+	// A request of a worker.
+	ProcessWait_CAUSE_WORKERS ProcessWait_Cause = 12
+)
+
+// Enum value maps for ProcessWait_Cause.
+var (
+	ProcessWait_Cause_name = map[int32]string{
+		0:  "CAUSE_UNSPECIFIED",
+		1:  "CAUSE_FAULT",
+		2:  "CAUSE_COMPUTATION",
+		3:  "CAUSE_TRANSFER",
+		4:  "CAUSE_LEADER",
+		5:  "CAUSE_STORE",
+		6:  "CAUSE_DATA",
+		7:  "CAUSE_SHARDS",
+		8:  "CAUSE_SERVERS",
+		9:  "CAUSE_CHECKPOINT",
+		10: "CAUSE_ASSIGNMENT",
+		11: "CAUSE_LEAD_WORKER",
+		12: "CAUSE_WORKERS",
+	}
+	ProcessWait_Cause_value = map[string]int32{
+		"CAUSE_UNSPECIFIED": 0,
+		"CAUSE_FAULT":       1,
+		"CAUSE_COMPUTATION": 2,
+		"CAUSE_TRANSFER":    3,
+		"CAUSE_LEADER":      4,
+		"CAUSE_STORE":       5,
+		"CAUSE_DATA":        6,
+		"CAUSE_SHARDS":      7,
+		"CAUSE_SERVERS":     8,
+		"CAUSE_CHECKPOINT":  9,
+		"CAUSE_ASSIGNMENT":  10,
+		"CAUSE_LEAD_WORKER": 11,
+		"CAUSE_WORKERS":     12,
+	}
+)
+
+func (x ProcessWait_Cause) Enum() *ProcessWait_Cause {
+	p := new(ProcessWait_Cause)
+	*p = x
+	return p
+}
+
+func (x ProcessWait_Cause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ProcessWait_Cause) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_timing_proto_enumTypes[0].Descriptor()
+}
+
+func (ProcessWait_Cause) Type() protoreflect.EnumType {
+	return &file_weir_v1_timing_proto_enumTypes[0]
+}
+
+func (x ProcessWait_Cause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ProcessWait_Cause.Descriptor instead.
+func (ProcessWait_Cause) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{4, 0}
+}
+
 // Timing is how a worker or parameter server spent a period. Every field is a sum, so that periods can be added.
 type Timing struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -335,7 +427,9 @@ type TimingReport struct {
 	// Set by workers.
 	Transfer *TransferPlan `protobuf:"bytes,5,opt,name=transfer,proto3" json:"transfer,omitempty"`
 	// The requests since the previous report. Set by workers, except those of earlier releases.
-	Checkpoints   *CheckpointRequests `protobuf:"bytes,11,opt,name=checkpoints,proto3" json:"checkpoints,omitempty"`
+	Checkpoints *CheckpointRequests `protobuf:"bytes,11,opt,name=checkpoints,proto3" json:"checkpoints,omitempty"`
+	// Unset by processes of release 1.0.0 and earlier.
+	Wait          *ProcessWait `protobuf:"bytes,12,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -412,6 +506,67 @@ func (x *TimingReport) GetCheckpoints() *CheckpointRequests {
 	return nil
 }
 
+func (x *TimingReport) GetWait() *ProcessWait {
+	if x != nil {
+		return x.Wait
+	}
+	return nil
+}
+
+// ProcessWait reports what a worker or parameter server waits for at the time of a report.
+type ProcessWait struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Cause ProcessWait_Cause      `protobuf:"varint,1,opt,name=cause,proto3,enum=weir.v1.ProcessWait_Cause" json:"cause,omitempty"`
+	// Since the previous report, no wait has ended, and no payload was sent or received.
+	Unchanged     bool `protobuf:"varint,2,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProcessWait) Reset() {
+	*x = ProcessWait{}
+	mi := &file_weir_v1_timing_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProcessWait) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProcessWait) ProtoMessage() {}
+
+func (x *ProcessWait) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_timing_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProcessWait.ProtoReflect.Descriptor instead.
+func (*ProcessWait) Descriptor() ([]byte, []int) {
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ProcessWait) GetCause() ProcessWait_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return ProcessWait_CAUSE_UNSPECIFIED
+}
+
+func (x *ProcessWait) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
+}
+
 // CheckpointRequests counts the periodic checkpoints of a training job by their cause.
 type CheckpointRequests struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -425,7 +580,7 @@ type CheckpointRequests struct {
 
 func (x *CheckpointRequests) Reset() {
 	*x = CheckpointRequests{}
-	mi := &file_weir_v1_timing_proto_msgTypes[4]
+	mi := &file_weir_v1_timing_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -437,7 +592,7 @@ func (x *CheckpointRequests) String() string {
 func (*CheckpointRequests) ProtoMessage() {}
 
 func (x *CheckpointRequests) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[4]
+	mi := &file_weir_v1_timing_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -450,7 +605,7 @@ func (x *CheckpointRequests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointRequests.ProtoReflect.Descriptor instead.
 func (*CheckpointRequests) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CheckpointRequests) GetBySteps() uint64 {
@@ -482,7 +637,7 @@ type TransferPlan struct {
 
 func (x *TransferPlan) Reset() {
 	*x = TransferPlan{}
-	mi := &file_weir_v1_timing_proto_msgTypes[5]
+	mi := &file_weir_v1_timing_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -494,7 +649,7 @@ func (x *TransferPlan) String() string {
 func (*TransferPlan) ProtoMessage() {}
 
 func (x *TransferPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[5]
+	mi := &file_weir_v1_timing_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -507,7 +662,7 @@ func (x *TransferPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferPlan.ProtoReflect.Descriptor instead.
 func (*TransferPlan) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TransferPlan) GetOverlap() *TransferChoice {
@@ -543,7 +698,7 @@ type TransferChoice struct {
 
 func (x *TransferChoice) Reset() {
 	*x = TransferChoice{}
-	mi := &file_weir_v1_timing_proto_msgTypes[6]
+	mi := &file_weir_v1_timing_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +710,7 @@ func (x *TransferChoice) String() string {
 func (*TransferChoice) ProtoMessage() {}
 
 func (x *TransferChoice) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[6]
+	mi := &file_weir_v1_timing_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +723,7 @@ func (x *TransferChoice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferChoice.ProtoReflect.Descriptor instead.
 func (*TransferChoice) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TransferChoice) GetOn() bool {
@@ -598,7 +753,7 @@ type TracedStep struct {
 
 func (x *TracedStep) Reset() {
 	*x = TracedStep{}
-	mi := &file_weir_v1_timing_proto_msgTypes[7]
+	mi := &file_weir_v1_timing_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -610,7 +765,7 @@ func (x *TracedStep) String() string {
 func (*TracedStep) ProtoMessage() {}
 
 func (x *TracedStep) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[7]
+	mi := &file_weir_v1_timing_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -623,7 +778,7 @@ func (x *TracedStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TracedStep.ProtoReflect.Descriptor instead.
 func (*TracedStep) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TracedStep) GetVersion() uint64 {
@@ -663,7 +818,7 @@ type ProfileRecord struct {
 
 func (x *ProfileRecord) Reset() {
 	*x = ProfileRecord{}
-	mi := &file_weir_v1_timing_proto_msgTypes[8]
+	mi := &file_weir_v1_timing_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +830,7 @@ func (x *ProfileRecord) String() string {
 func (*ProfileRecord) ProtoMessage() {}
 
 func (x *ProfileRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[8]
+	mi := &file_weir_v1_timing_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +843,7 @@ func (x *ProfileRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileRecord.ProtoReflect.Descriptor instead.
 func (*ProfileRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ProfileRecord) GetFormat() uint32 {
@@ -750,7 +905,7 @@ type ProcessRecord struct {
 
 func (x *ProcessRecord) Reset() {
 	*x = ProcessRecord{}
-	mi := &file_weir_v1_timing_proto_msgTypes[9]
+	mi := &file_weir_v1_timing_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -762,7 +917,7 @@ func (x *ProcessRecord) String() string {
 func (*ProcessRecord) ProtoMessage() {}
 
 func (x *ProcessRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[9]
+	mi := &file_weir_v1_timing_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -775,7 +930,7 @@ func (x *ProcessRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessRecord.ProtoReflect.Descriptor instead.
 func (*ProcessRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ProcessRecord) GetServer() bool {
@@ -840,7 +995,7 @@ type Straggler struct {
 
 func (x *Straggler) Reset() {
 	*x = Straggler{}
-	mi := &file_weir_v1_timing_proto_msgTypes[10]
+	mi := &file_weir_v1_timing_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -852,7 +1007,7 @@ func (x *Straggler) String() string {
 func (*Straggler) ProtoMessage() {}
 
 func (x *Straggler) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[10]
+	mi := &file_weir_v1_timing_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -865,7 +1020,7 @@ func (x *Straggler) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Straggler.ProtoReflect.Descriptor instead.
 func (*Straggler) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Straggler) GetReplicaLimit() uint32 {
@@ -895,7 +1050,7 @@ type StragglerChange struct {
 
 func (x *StragglerChange) Reset() {
 	*x = StragglerChange{}
-	mi := &file_weir_v1_timing_proto_msgTypes[11]
+	mi := &file_weir_v1_timing_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +1062,7 @@ func (x *StragglerChange) String() string {
 func (*StragglerChange) ProtoMessage() {}
 
 func (x *StragglerChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[11]
+	mi := &file_weir_v1_timing_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1075,7 @@ func (x *StragglerChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StragglerChange.ProtoReflect.Descriptor instead.
 func (*StragglerChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StragglerChange) GetTaskId() string {
@@ -957,7 +1112,7 @@ type GetProfileRequest struct {
 
 func (x *GetProfileRequest) Reset() {
 	*x = GetProfileRequest{}
-	mi := &file_weir_v1_timing_proto_msgTypes[12]
+	mi := &file_weir_v1_timing_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1124,7 @@ func (x *GetProfileRequest) String() string {
 func (*GetProfileRequest) ProtoMessage() {}
 
 func (x *GetProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[12]
+	mi := &file_weir_v1_timing_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1137,7 @@ func (x *GetProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfileRequest.ProtoReflect.Descriptor instead.
 func (*GetProfileRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetProfileRequest) GetRun() string {
@@ -1032,7 +1187,7 @@ type GetProfileResponse struct {
 
 func (x *GetProfileResponse) Reset() {
 	*x = GetProfileResponse{}
-	mi := &file_weir_v1_timing_proto_msgTypes[13]
+	mi := &file_weir_v1_timing_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1044,7 +1199,7 @@ func (x *GetProfileResponse) String() string {
 func (*GetProfileResponse) ProtoMessage() {}
 
 func (x *GetProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[13]
+	mi := &file_weir_v1_timing_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1057,7 +1212,7 @@ func (x *GetProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetProfileResponse.ProtoReflect.Descriptor instead.
 func (*GetProfileResponse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetProfileResponse) GetStep() string {
@@ -1144,7 +1299,7 @@ type StageProfile struct {
 
 func (x *StageProfile) Reset() {
 	*x = StageProfile{}
-	mi := &file_weir_v1_timing_proto_msgTypes[14]
+	mi := &file_weir_v1_timing_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1311,7 @@ func (x *StageProfile) String() string {
 func (*StageProfile) ProtoMessage() {}
 
 func (x *StageProfile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[14]
+	mi := &file_weir_v1_timing_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1324,7 @@ func (x *StageProfile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageProfile.ProtoReflect.Descriptor instead.
 func (*StageProfile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StageProfile) GetStage() uint32 {
@@ -1211,7 +1366,7 @@ type LinkProfile struct {
 
 func (x *LinkProfile) Reset() {
 	*x = LinkProfile{}
-	mi := &file_weir_v1_timing_proto_msgTypes[15]
+	mi := &file_weir_v1_timing_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1223,7 +1378,7 @@ func (x *LinkProfile) String() string {
 func (*LinkProfile) ProtoMessage() {}
 
 func (x *LinkProfile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[15]
+	mi := &file_weir_v1_timing_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1236,7 +1391,7 @@ func (x *LinkProfile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkProfile.ProtoReflect.Descriptor instead.
 func (*LinkProfile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LinkProfile) GetNode() string {
@@ -1295,7 +1450,7 @@ type SettingChange struct {
 
 func (x *SettingChange) Reset() {
 	*x = SettingChange{}
-	mi := &file_weir_v1_timing_proto_msgTypes[16]
+	mi := &file_weir_v1_timing_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1462,7 @@ func (x *SettingChange) String() string {
 func (*SettingChange) ProtoMessage() {}
 
 func (x *SettingChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[16]
+	mi := &file_weir_v1_timing_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1475,7 @@ func (x *SettingChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingChange.ProtoReflect.Descriptor instead.
 func (*SettingChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SettingChange) GetSetting() string {
@@ -1368,7 +1523,7 @@ type Verdict struct {
 
 func (x *Verdict) Reset() {
 	*x = Verdict{}
-	mi := &file_weir_v1_timing_proto_msgTypes[17]
+	mi := &file_weir_v1_timing_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1380,7 +1535,7 @@ func (x *Verdict) String() string {
 func (*Verdict) ProtoMessage() {}
 
 func (x *Verdict) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[17]
+	mi := &file_weir_v1_timing_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1393,7 +1548,7 @@ func (x *Verdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verdict.ProtoReflect.Descriptor instead.
 func (*Verdict) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Verdict) GetCause() string {
@@ -1478,7 +1633,7 @@ type ProcessProfile struct {
 
 func (x *ProcessProfile) Reset() {
 	*x = ProcessProfile{}
-	mi := &file_weir_v1_timing_proto_msgTypes[18]
+	mi := &file_weir_v1_timing_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1490,7 +1645,7 @@ func (x *ProcessProfile) String() string {
 func (*ProcessProfile) ProtoMessage() {}
 
 func (x *ProcessProfile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_timing_proto_msgTypes[18]
+	mi := &file_weir_v1_timing_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1503,7 +1658,7 @@ func (x *ProcessProfile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessProfile.ProtoReflect.Descriptor instead.
 func (*ProcessProfile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_timing_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_timing_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ProcessProfile) GetName() string {
@@ -1609,17 +1764,37 @@ const file_weir_v1_timing_proto_rawDesc = "" +
 	"\x0fretransmissions\x18\x04 \x01(\x04R\x0fretransmissions\x12\x18\n" +
 	"\asamples\x18\x05 \x01(\x04R\asamples\x12,\n" +
 	"\x12round_trip_seconds\x18\x06 \x01(\x01R\x10roundTripSeconds\x12)\n" +
-	"\x10delivery_seconds\x18\a \x01(\x01R\x0fdeliverySeconds\"\xdc\x02\n" +
+	"\x10delivery_seconds\x18\a \x01(\x01R\x0fdeliverySeconds\"\x86\x03\n" +
 	"\fTimingReport\x12'\n" +
 	"\x06timing\x18\x01 \x01(\v2\x0f.weir.v1.TimingR\x06timing\x123\n" +
 	"\x04lags\x18\x02 \x03(\v2\x1f.weir.v1.TimingReport.LagsEntryR\x04lags\x12\x16\n" +
 	"\x06spread\x18\x03 \x01(\x01R\x06spread\x12+\n" +
 	"\x06traced\x18\x04 \x03(\v2\x13.weir.v1.TracedStepR\x06traced\x121\n" +
 	"\btransfer\x18\x05 \x01(\v2\x15.weir.v1.TransferPlanR\btransfer\x12=\n" +
-	"\vcheckpoints\x18\v \x01(\v2\x1b.weir.v1.CheckpointRequestsR\vcheckpoints\x1a7\n" +
+	"\vcheckpoints\x18\v \x01(\v2\x1b.weir.v1.CheckpointRequestsR\vcheckpoints\x12(\n" +
+	"\x04wait\x18\f \x01(\v2\x14.weir.v1.ProcessWaitR\x04wait\x1a7\n" +
 	"\tLagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"H\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\xe8\x02\n" +
+	"\vProcessWait\x120\n" +
+	"\x05cause\x18\x01 \x01(\x0e2\x1a.weir.v1.ProcessWait.CauseR\x05cause\x12\x1c\n" +
+	"\tunchanged\x18\x02 \x01(\bR\tunchanged\"\x88\x02\n" +
+	"\x05Cause\x12\x15\n" +
+	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x0f\n" +
+	"\vCAUSE_FAULT\x10\x01\x12\x15\n" +
+	"\x11CAUSE_COMPUTATION\x10\x02\x12\x12\n" +
+	"\x0eCAUSE_TRANSFER\x10\x03\x12\x10\n" +
+	"\fCAUSE_LEADER\x10\x04\x12\x0f\n" +
+	"\vCAUSE_STORE\x10\x05\x12\x0e\n" +
+	"\n" +
+	"CAUSE_DATA\x10\x06\x12\x10\n" +
+	"\fCAUSE_SHARDS\x10\a\x12\x11\n" +
+	"\rCAUSE_SERVERS\x10\b\x12\x14\n" +
+	"\x10CAUSE_CHECKPOINT\x10\t\x12\x14\n" +
+	"\x10CAUSE_ASSIGNMENT\x10\n" +
+	"\x12\x15\n" +
+	"\x11CAUSE_LEAD_WORKER\x10\v\x12\x11\n" +
+	"\rCAUSE_WORKERS\x10\f\"H\n" +
 	"\x12CheckpointRequests\x12\x19\n" +
 	"\bby_steps\x18\x01 \x01(\x04R\abySteps\x12\x17\n" +
 	"\aby_time\x18\x02 \x01(\x04R\x06byTime\"\xc2\x01\n" +
@@ -1727,62 +1902,67 @@ func file_weir_v1_timing_proto_rawDescGZIP() []byte {
 	return file_weir_v1_timing_proto_rawDescData
 }
 
-var file_weir_v1_timing_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_weir_v1_timing_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_weir_v1_timing_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_weir_v1_timing_proto_goTypes = []any{
-	(*Timing)(nil),                // 0: weir.v1.Timing
-	(*StageTiming)(nil),           // 1: weir.v1.StageTiming
-	(*Traffic)(nil),               // 2: weir.v1.Traffic
-	(*TimingReport)(nil),          // 3: weir.v1.TimingReport
-	(*CheckpointRequests)(nil),    // 4: weir.v1.CheckpointRequests
-	(*TransferPlan)(nil),          // 5: weir.v1.TransferPlan
-	(*TransferChoice)(nil),        // 6: weir.v1.TransferChoice
-	(*TracedStep)(nil),            // 7: weir.v1.TracedStep
-	(*ProfileRecord)(nil),         // 8: weir.v1.ProfileRecord
-	(*ProcessRecord)(nil),         // 9: weir.v1.ProcessRecord
-	(*Straggler)(nil),             // 10: weir.v1.Straggler
-	(*StragglerChange)(nil),       // 11: weir.v1.StragglerChange
-	(*GetProfileRequest)(nil),     // 12: weir.v1.GetProfileRequest
-	(*GetProfileResponse)(nil),    // 13: weir.v1.GetProfileResponse
-	(*StageProfile)(nil),          // 14: weir.v1.StageProfile
-	(*LinkProfile)(nil),           // 15: weir.v1.LinkProfile
-	(*SettingChange)(nil),         // 16: weir.v1.SettingChange
-	(*Verdict)(nil),               // 17: weir.v1.Verdict
-	(*ProcessProfile)(nil),        // 18: weir.v1.ProcessProfile
-	nil,                           // 19: weir.v1.TimingReport.LagsEntry
-	nil,                           // 20: weir.v1.ProcessProfile.SecondsEntry
-	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
+	(ProcessWait_Cause)(0),        // 0: weir.v1.ProcessWait.Cause
+	(*Timing)(nil),                // 1: weir.v1.Timing
+	(*StageTiming)(nil),           // 2: weir.v1.StageTiming
+	(*Traffic)(nil),               // 3: weir.v1.Traffic
+	(*TimingReport)(nil),          // 4: weir.v1.TimingReport
+	(*ProcessWait)(nil),           // 5: weir.v1.ProcessWait
+	(*CheckpointRequests)(nil),    // 6: weir.v1.CheckpointRequests
+	(*TransferPlan)(nil),          // 7: weir.v1.TransferPlan
+	(*TransferChoice)(nil),        // 8: weir.v1.TransferChoice
+	(*TracedStep)(nil),            // 9: weir.v1.TracedStep
+	(*ProfileRecord)(nil),         // 10: weir.v1.ProfileRecord
+	(*ProcessRecord)(nil),         // 11: weir.v1.ProcessRecord
+	(*Straggler)(nil),             // 12: weir.v1.Straggler
+	(*StragglerChange)(nil),       // 13: weir.v1.StragglerChange
+	(*GetProfileRequest)(nil),     // 14: weir.v1.GetProfileRequest
+	(*GetProfileResponse)(nil),    // 15: weir.v1.GetProfileResponse
+	(*StageProfile)(nil),          // 16: weir.v1.StageProfile
+	(*LinkProfile)(nil),           // 17: weir.v1.LinkProfile
+	(*SettingChange)(nil),         // 18: weir.v1.SettingChange
+	(*Verdict)(nil),               // 19: weir.v1.Verdict
+	(*ProcessProfile)(nil),        // 20: weir.v1.ProcessProfile
+	nil,                           // 21: weir.v1.TimingReport.LagsEntry
+	nil,                           // 22: weir.v1.ProcessProfile.SecondsEntry
+	(*timestamppb.Timestamp)(nil), // 23: google.protobuf.Timestamp
 }
 var file_weir_v1_timing_proto_depIdxs = []int32{
-	2,  // 0: weir.v1.Timing.traffic:type_name -> weir.v1.Traffic
-	1,  // 1: weir.v1.Timing.stages:type_name -> weir.v1.StageTiming
-	0,  // 2: weir.v1.TimingReport.timing:type_name -> weir.v1.Timing
-	19, // 3: weir.v1.TimingReport.lags:type_name -> weir.v1.TimingReport.LagsEntry
-	7,  // 4: weir.v1.TimingReport.traced:type_name -> weir.v1.TracedStep
-	5,  // 5: weir.v1.TimingReport.transfer:type_name -> weir.v1.TransferPlan
-	4,  // 6: weir.v1.TimingReport.checkpoints:type_name -> weir.v1.CheckpointRequests
-	6,  // 7: weir.v1.TransferPlan.overlap:type_name -> weir.v1.TransferChoice
-	6,  // 8: weir.v1.TransferPlan.local_aggregation:type_name -> weir.v1.TransferChoice
-	6,  // 9: weir.v1.TransferPlan.speculation:type_name -> weir.v1.TransferChoice
-	21, // 10: weir.v1.ProfileRecord.start:type_name -> google.protobuf.Timestamp
-	9,  // 11: weir.v1.ProfileRecord.processes:type_name -> weir.v1.ProcessRecord
-	5,  // 12: weir.v1.ProfileRecord.transfer:type_name -> weir.v1.TransferPlan
-	4,  // 13: weir.v1.ProfileRecord.checkpoints:type_name -> weir.v1.CheckpointRequests
-	0,  // 14: weir.v1.ProcessRecord.total:type_name -> weir.v1.Timing
-	7,  // 15: weir.v1.ProcessRecord.traced:type_name -> weir.v1.TracedStep
-	10, // 16: weir.v1.StragglerChange.straggler:type_name -> weir.v1.Straggler
-	17, // 17: weir.v1.GetProfileResponse.verdict:type_name -> weir.v1.Verdict
-	18, // 18: weir.v1.GetProfileResponse.processes:type_name -> weir.v1.ProcessProfile
-	21, // 19: weir.v1.GetProfileResponse.start:type_name -> google.protobuf.Timestamp
-	5,  // 20: weir.v1.GetProfileResponse.transfer:type_name -> weir.v1.TransferPlan
-	15, // 21: weir.v1.GetProfileResponse.links:type_name -> weir.v1.LinkProfile
-	14, // 22: weir.v1.GetProfileResponse.stages:type_name -> weir.v1.StageProfile
-	16, // 23: weir.v1.Verdict.advice:type_name -> weir.v1.SettingChange
-	20, // 24: weir.v1.ProcessProfile.seconds:type_name -> weir.v1.ProcessProfile.SecondsEntry
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	3,  // 0: weir.v1.Timing.traffic:type_name -> weir.v1.Traffic
+	2,  // 1: weir.v1.Timing.stages:type_name -> weir.v1.StageTiming
+	1,  // 2: weir.v1.TimingReport.timing:type_name -> weir.v1.Timing
+	21, // 3: weir.v1.TimingReport.lags:type_name -> weir.v1.TimingReport.LagsEntry
+	9,  // 4: weir.v1.TimingReport.traced:type_name -> weir.v1.TracedStep
+	7,  // 5: weir.v1.TimingReport.transfer:type_name -> weir.v1.TransferPlan
+	6,  // 6: weir.v1.TimingReport.checkpoints:type_name -> weir.v1.CheckpointRequests
+	5,  // 7: weir.v1.TimingReport.wait:type_name -> weir.v1.ProcessWait
+	0,  // 8: weir.v1.ProcessWait.cause:type_name -> weir.v1.ProcessWait.Cause
+	8,  // 9: weir.v1.TransferPlan.overlap:type_name -> weir.v1.TransferChoice
+	8,  // 10: weir.v1.TransferPlan.local_aggregation:type_name -> weir.v1.TransferChoice
+	8,  // 11: weir.v1.TransferPlan.speculation:type_name -> weir.v1.TransferChoice
+	23, // 12: weir.v1.ProfileRecord.start:type_name -> google.protobuf.Timestamp
+	11, // 13: weir.v1.ProfileRecord.processes:type_name -> weir.v1.ProcessRecord
+	7,  // 14: weir.v1.ProfileRecord.transfer:type_name -> weir.v1.TransferPlan
+	6,  // 15: weir.v1.ProfileRecord.checkpoints:type_name -> weir.v1.CheckpointRequests
+	1,  // 16: weir.v1.ProcessRecord.total:type_name -> weir.v1.Timing
+	9,  // 17: weir.v1.ProcessRecord.traced:type_name -> weir.v1.TracedStep
+	12, // 18: weir.v1.StragglerChange.straggler:type_name -> weir.v1.Straggler
+	19, // 19: weir.v1.GetProfileResponse.verdict:type_name -> weir.v1.Verdict
+	20, // 20: weir.v1.GetProfileResponse.processes:type_name -> weir.v1.ProcessProfile
+	23, // 21: weir.v1.GetProfileResponse.start:type_name -> google.protobuf.Timestamp
+	7,  // 22: weir.v1.GetProfileResponse.transfer:type_name -> weir.v1.TransferPlan
+	17, // 23: weir.v1.GetProfileResponse.links:type_name -> weir.v1.LinkProfile
+	16, // 24: weir.v1.GetProfileResponse.stages:type_name -> weir.v1.StageProfile
+	18, // 25: weir.v1.Verdict.advice:type_name -> weir.v1.SettingChange
+	22, // 26: weir.v1.ProcessProfile.seconds:type_name -> weir.v1.ProcessProfile.SecondsEntry
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_timing_proto_init() }
@@ -1790,19 +1970,20 @@ func file_weir_v1_timing_proto_init() {
 	if File_weir_v1_timing_proto != nil {
 		return
 	}
-	file_weir_v1_timing_proto_msgTypes[10].OneofWrappers = []any{}
+	file_weir_v1_timing_proto_msgTypes[11].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_timing_proto_rawDesc), len(file_weir_v1_timing_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   21,
+			NumEnums:      1,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_weir_v1_timing_proto_goTypes,
 		DependencyIndexes: file_weir_v1_timing_proto_depIdxs,
+		EnumInfos:         file_weir_v1_timing_proto_enumTypes,
 		MessageInfos:      file_weir_v1_timing_proto_msgTypes,
 	}.Build()
 	File_weir_v1_timing_proto = out.File

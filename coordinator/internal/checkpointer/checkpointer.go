@@ -113,6 +113,20 @@ func (c *Committer) add(report Report, f func(p *pendingCheckpoint)) {
 	wait.Notify(c.wake)
 }
 
+// IsCommitting reports whether a checkpoint of a training job has all its reports, and so waits only for the leader.
+func (c *Committer) IsCommitting(training string) bool {
+	var partitions uint32
+	c.term.View(func(m *state.Machine) { partitions, _ = stateview.CheckpointShape(m, training) })
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id, p := range c.pending {
+		if id.trainingID == training && len(p.parts) == int(partitions) && p.digest != "" {
+			return true
+		}
+	}
+	return false
+}
+
 // Run commits checkpoints until ctx is canceled.
 func (c *Committer) Run(ctx context.Context) {
 	for ctx.Err() == nil {

@@ -1,5 +1,5 @@
 // Package liveness detects failed nodes, tasks and links, and commits the entries that replace them or route around them
-// (L1 to L9 in coordinator/DESIGN.md).
+// (L1 to L10 in coordinator/DESIGN.md).
 //
 // The streams of agents and tasks report what they receive to Heartbeats, Sessions and Prober, each of which has its own
 // lock. Monitor owns the three, and its loops alone act on timeouts. All of it is in memory for one term, so a new leader
@@ -32,6 +32,7 @@ type Monitor struct {
 	term           *leader.Term
 	progress       *progress.Tracker
 	blockedReasons *progress.BlockedReasons
+	isCommitting   func(training string) bool
 	feed           *changefeed.Feed
 	metrics        *metrics.Metrics
 
@@ -41,10 +42,13 @@ type Monitor struct {
 	suspicions *suspicions
 }
 
-// New returns a monitor whose leases start now.
-func New(t *leader.Term, tracker *progress.Tracker, blockedReasons *progress.BlockedReasons, feed *changefeed.Feed, m *metrics.Metrics) *Monitor {
+// New returns a monitor whose leases start now. isCommitting reports whether the leader is committing a job's checkpoint.
+func New(
+	t *leader.Term, tracker *progress.Tracker, blockedReasons *progress.BlockedReasons, isCommitting func(training string) bool,
+	feed *changefeed.Feed, m *metrics.Metrics,
+) *Monitor {
 	return &Monitor{
-		term: t, progress: tracker, blockedReasons: blockedReasons, feed: feed, metrics: m,
+		term: t, progress: tracker, blockedReasons: blockedReasons, isCommitting: isCommitting, feed: feed, metrics: m,
 		heartbeats: newHeartbeats(), sessions: newSessions(), prober: newProber(), suspicions: newSuspicions(),
 	}
 }

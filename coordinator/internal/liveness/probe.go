@@ -43,6 +43,9 @@ type probeLog struct {
 	slow map[string]overload.Delays
 	// silentPeers holds the latest peer from which each task got no response.
 	silentPeers map[string]silentPeer
+	waits       map[string]reportedWait
+	// owesStacks holds the tasks that must log their stacks.
+	owesStacks map[string]bool
 }
 
 type silentPeer struct {
@@ -54,6 +57,7 @@ func newProbeLog() *probeLog {
 	return &probeLog{
 		probedAt: make(map[string]time.Time), respondedAt: make(map[string]time.Time),
 		slow: make(map[string]overload.Delays), silentPeers: make(map[string]silentPeer),
+		waits: make(map[string]reportedWait), owesStacks: make(map[string]bool),
 	}
 }
 
@@ -81,6 +85,8 @@ func (l *probeLog) forget(task string) {
 	delete(l.respondedAt, task)
 	delete(l.slow, task)
 	delete(l.silentPeers, task)
+	delete(l.waits, task)
+	delete(l.owesStacks, task)
 }
 
 // slack returns the time by which the timeouts of a job are extended: for the stalls of the leader, and for the slow
@@ -280,7 +286,7 @@ func (mon *Monitor) probeJobs(ctx context.Context) {
 			job := assigned[training]
 			job.hasUnresponsive = job.hasUnresponsive || late
 			job = mon.checkJob(ctx, training, job, now)
-			job.stall = mon.watchStall(training, job.stall, now)
+			job.stall = mon.watchStall(ctx, training, job.stall, now)
 			known[training] = job
 		}
 		for training, job := range assigned {

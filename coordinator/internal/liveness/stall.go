@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -39,6 +40,7 @@ type stallWatch struct {
 	began      time.Time
 	reported   stateview.Stall
 	reportedAt time.Time
+	deadlock   deadlockWatch
 }
 
 // stallFacts is what the leader knows about a job that has published no version since some time.
@@ -54,10 +56,14 @@ type stallFacts struct {
 	// process.
 	silent      map[string]bool
 	silentPeers map[string]string
+	// waits holds what each process waits for, if it has reported that recently.
+	waits map[string]reportedWait
+	// isCommitting is set while a checkpoint of the job waits only for the leader.
+	isCommitting bool
 }
 
-// watchStall publishes whether a job is stalled, and returns the updated state.
-func (mon *Monitor) watchStall(training string, w stallWatch, now time.Time) stallWatch {
+// watchStall publishes whether a job is stalled, ends a deadlock, and returns the updated state.
+func (mon *Monitor) watchStall(ctx context.Context, training string, w stallWatch, now time.Time) stallWatch {
 	if w.began.IsZero() {
 		w.began = now
 	}
@@ -70,9 +76,12 @@ func (mon *Monitor) watchStall(training string, w stallWatch, now time.Time) sta
 		mon.term.View(func(m *state.Machine) { f.status, running = stateview.TrainingStatusOf(m, training) })
 		if running {
 			f.silent, f.silentPeers = mon.silences(f.status, f.since, now)
+			f.waits = mon.prober.waitsOf(f.status, now)
+			f.isCommitting = mon.isCommitting(training)
 			stall = f.diagnose()
 		}
 	}
+	mon.breakDeadlock(ctx, f, w.deadlock.observe(f))
 	if stall != w.reported || stall.Reason != "" && now.Sub(w.reportedAt) >= stallRefresh {
 		mon.blockedReasons.SetStall(training, stall)
 		w.reported, w.reportedAt = stall, now
@@ -123,10 +132,14 @@ func (f stallFacts) diagnose() stateview.Stall {
 	if f.stepTime == 0 {
 		limit = max(minFirstStall, 2*f.firstStep)
 	}
-	if f.now.Sub(f.since) < limit || f.isComplete || f.status.IsStream {
+	needsNoStep := f.isComplete || f.status.IsStream
+	if f.now.Sub(f.since) < limit || (needsNoStep && !f.isBlocked()) {
 		return stateview.Stall{}
 	}
-	reason := "all processes respond and no failed link is reported, so the step is still computing or transferring data"
+	reason := "all processes respond, and no failed link is reported"
+	if len(f.waits) > 0 {
+		reason = f.describeWaits()
+	}
 	if f.firstStep == 0 && f.status.RunsProgram && f.status.Footprint.GetStartupMs() == 0 {
 		workers := f.names(func(t stateview.TrainingTask) bool { return t.Role == weirv1.Role_ROLE_WORKER })
 		reason = "waiting for the start-up of " + listSome(workers)
@@ -162,7 +175,8 @@ func (f stallFacts) causes() (causes []string) {
 	if len(causes) > 0 || f.isComplete || f.status.IsStream {
 		return causes
 	}
-	if starting := f.names(func(t stateview.TrainingTask) bool { return t.Joined.After(f.since) }); len(starting) > 0 {
+	isStarting := func(t stateview.TrainingTask) bool { return t.Joined.After(f.since) && !f.waits[t.ID].isForPeers() }
+	if starting := f.names(isStarting); len(starting) > 0 {
 		return []string{"the start-up of " + listSome(starting)}
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 
 func TestStallNamesWhatTheJobWaitsFor(t *testing.T) {
 	const w0, w1, ps0 = "A/train/1/worker/0/1", "A/train/1/worker/1/1", "A/train/1/ps/0/1"
-	const computing = "all processes respond and no failed link is reported, so the step is still computing or transferring data"
+	const unexplained = "all processes respond, and no failed link is reported"
 	since := time.Unix(1000, 0)
 	for _, c := range []struct {
 		name    string
@@ -19,12 +19,12 @@ func TestStallNamesWhatTheJobWaitsFor(t *testing.T) {
 		want    string
 	}{
 		{"a short gap", 9, func(*stallFacts) {}, ""},
-		{"no cause", 10, func(*stallFacts) {}, computing},
+		{"no cause", 10, func(*stallFacts) {}, unexplained},
 		{"long steps", 170, func(f *stallFacts) { f.stepTime = time.Minute }, ""},
-		{"three times a long step", 180, func(f *stallFacts) { f.stepTime = time.Minute }, computing},
+		{"three times a long step", 180, func(f *stallFacts) { f.stepTime = time.Minute }, unexplained},
 		{"a long second step", 100, func(f *stallFacts) { f.stepTime, f.firstStep = 0, time.Minute }, ""},
 		{"the first step", 29, func(f *stallFacts) { f.stepTime, f.firstStep = 0, 0 }, ""},
-		{"no first step", 30, func(f *stallFacts) { f.stepTime, f.firstStep = 0, 0 }, computing},
+		{"no first step", 30, func(f *stallFacts) { f.stepTime, f.firstStep = 0, 0 }, unexplained},
 		{
 			"programs that start", 30, func(f *stallFacts) { f.stepTime, f.firstStep, f.status.RunsProgram = 0, 0, true },
 			"waiting for the start-up of worker 0 on n0 and worker 1 on n1",

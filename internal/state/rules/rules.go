@@ -283,3 +283,9 @@ const (
 	// many. See training.FavorSpareNodes.
 	SpareNodes Rule = 8
 )
+
+// Rules introduced by format 9.
+const (
+	// Deadlocks: the loss of a process records whether it ended a deadlock. It added Exit.deadlock.
+	Deadlocks Rule = 9
+)

@@ -72,6 +72,8 @@ func (h Hit) endTime() time.Time { return h.At.Add(h.Fault.For) }
 type TaskLoss struct {
 	Task, Message string
 	At            time.Time
+	// Deadlock is set if the leader replaced the process to end a deadlock.
+	Deadlock bool
 }
 
 // Trace is an event that a worker logged; see fault.Trace.
@@ -136,7 +138,9 @@ func Judge(o Observation, baselineDigest string, expect Expect) Verdict {
 		prevRollback = now.At
 	}
 	for _, end := range o.LostTasks {
-		if o.Failure == "" && !o.wasKilled(end) {
+		if end.Deadlock {
+			addViolation("the processes waited for each other: %s", end.Message)
+		} else if o.Failure == "" && !o.wasKilled(end) {
 			v.Notes = append(v.Notes, "a task was lost without being killed by a fault: "+end.Message)
 		}
 	}

@@ -126,6 +126,9 @@ func TestJudge(t *testing.T) {
 		"an update counts twice":        {func(o *Observation) { o.Count = fault.Count{Counted: 401, Made: 400} }, "twice", 200 * time.Millisecond, 0},
 		"a process is left over":        {func(o *Observation) { o.Leftovers = []string{"process 7"} }, "not cleaned up: process 7", 200 * time.Millisecond, 0},
 		"a worker dies, others wait":    {func(o *Observation) { o.Hits[0] = kill("w0", fault.Worker, 1000) }, "", 201 * time.Millisecond, 0},
+		"a deadlock is a bug, even if the job recovers": {func(o *Observation) {
+			o.LostTasks = []TaskLoss{{Task: "w0", Deadlock: true}}
+		}, "waited for each other", 200 * time.Millisecond, 0},
 		"the only worker dies": {func(o *Observation) {
 			o.Hits[0], o.Traces = kill("w0", fault.Worker, 1000), []Trace{trace("w0", 0, -1, 0, 10), trace("w0", 49, 998, 50, 999), trace("w2", 0, -1, 48, 1100)}
 		}, "3 training steps were repeated", 100 * time.Millisecond, 3},

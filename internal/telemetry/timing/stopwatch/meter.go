@@ -13,6 +13,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/wait"
 )
@@ -28,7 +29,11 @@ const (
 
 // Meter divides the wall time of a process into phases. It is safe for concurrent use, and a nil Meter measures nothing.
 type Meter struct {
+	// Faults, if not nil, are the faults that may hold up the process. Set it before the first report.
+	Faults *fault.Plan
+
 	sent, received, network atomic.Uint64
+	waits                   waits
 
 	mu     sync.Mutex // guards the fields below
 	idle   timing.Phase
@@ -257,6 +262,7 @@ func (m *Meter) Take() *weirv1.TimingReport {
 		t.Seconds, m.spent[p] = append(t.Seconds, max(elapsed, 0).Seconds()), min(elapsed, 0) // Shift may have moved time that was reported.
 	}
 	r := &weirv1.TimingReport{Timing: t, Lags: make(map[uint32]float64, len(m.lags)), Spread: m.spread.Seconds(), Traced: m.traced}
+	r.Wait = m.takeWait(t)
 	for slot, lag := range m.lags {
 		r.Lags[slot] = lag.Seconds()
 	}

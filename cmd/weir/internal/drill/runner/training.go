@@ -367,7 +367,7 @@ func (job *trainingJob) recordOutcome() {
 	for _, event := range job.run.GetEvents() {
 		if event.GetKind() == weirv1.EventKind_EVENT_KIND_TASK_LOST && event.GetStep() == job.step {
 			job.observed.LostTasks = append(job.observed.LostTasks,
-				drill.TaskLoss{Task: event.GetTaskId(), At: event.GetTime().AsTime(), Message: event.GetMessage()})
+				drill.TaskLoss{Task: event.GetTaskId(), At: event.GetTime().AsTime(), Message: event.GetMessage(), Deadlock: event.GetExit().GetDeadlock()})
 		}
 	}
 	job.observed.CustomLoop = workflow.TraitsOf(step.GetOperator()).CustomLoop
