@@ -81,6 +81,7 @@ func forEachMutant[M fmt.Stringer](t *testing.T, byArea map[string][]M, f func(*
 func TestMutantsApply(t *testing.T) {
 	all := maps.Clone(mutants)
 	maps.Copy(all, libraryMutants)
+	maps.Copy(all, hangMutants)
 	forEachMutant(t, all, func(t *testing.T, m mutant) {
 		apply(t, m.patches())
 		dir, test := m.target()
