@@ -296,7 +296,7 @@ func (c change) compareSettings(run *weirv1.Run) {
 		}
 		changed := c.changedSettings(step.CheckpointConfig, step.Config)
 		if c.Has(rules.Forks) && proc.IsTraining(step) {
-			changed = fork.Affecting(step.Operator, step.CheckpointConfig, step.Config, step.Checkpoint.GetVersion())
+			changed = fork.Affecting(c.Format(), step.Operator, step.CheckpointConfig, step.Config, step.Checkpoint.GetVersion())
 		}
 		step.CheckpointConfig = ""
 		if len(changed) == 0 {

@@ -13,8 +13,9 @@ import (
 // Affecting returns the names of the settings whose change, from before to now, may alter the first steps of a training
 // job. A retry keeps those steps if there are none. It needs nothing but the settings themselves, so it misses some
 // harmless changes, such as a clip_norm that no gradient has reached. The replicated state calls it, so a change of its
-// result needs a new rule.
-func Affecting(operator, before, now string, steps uint64) []string {
+// result needs a new log format.
+func Affecting(logFormat uint32, operator, before, now string, steps uint64) []string {
+	table := frozenFor(logFormat)
 	var old, current map[string]json.RawMessage
 	if json.Unmarshal([]byte(before), &old) != nil || json.Unmarshal([]byte(now), &current) != nil {
 		return []string{"all"}
@@ -25,25 +26,15 @@ func Affecting(operator, before, now string, steps uint64) []string {
 	maps.Copy(all, current)
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(name string) bool {
 		switch {
-		case bytes.Equal(old[name], current[name]), name != "verify_versions" && workflow.IsExecutionSetting(name):
+		case bytes.Equal(old[name], current[name]), table.alwaysResumes(name):
 			return true
 		case old[name] == nil || current[name] == nil:
-			if !isUnsetByDefault(operator, name) { // Another release has added or removed it.
+			if !table.isUnsetByDefault(operator, name) { // Another release has added or removed it.
 				return true
 			}
 		}
-		return isKnown && a.keeps(&b, name, steps)
+		return isKnown && slices.Contains(table.mayResume, name) && a.keeps(&b, name, steps)
 	})
-}
-
-// isUnsetByDefault reports whether a step has a setting only if its workflow sets it.
-func isUnsetByDefault(operator, name string) bool {
-	op := workflow.OperatorNamed(operator)
-	if op == nil {
-		return false
-	}
-	s := op.Settings.SettingNamed(name)
-	return s != nil && s.Default == nil && (s.Optional || s.Type.Kind != workflow.Object)
 }
 
 // course holds the settings that decide whether a change reaches into the past. The dataset may be stored elsewhere.
@@ -73,7 +64,7 @@ func (c *course) keeps(next *course, setting string, steps uint64) bool {
 	}
 	isRaised := func(old, now uint64) bool { return old > 0 && (now == 0 || now > old) }
 	// The last step is validated too, and the default interval depends on the length.
-	scoresAlike := c.Validation == nil || c.ValidateEvery > 0 && steps%c.ValidateEvery == 0
+	scoresAlike := c.Validation == nil || (c.ValidateEvery > 0 && steps%c.ValidateEvery == 0)
 	switch setting {
 	case "non_finite":
 		return c.NonFinite != "skip" // No step has been skipped.
@@ -94,7 +85,7 @@ func (c *course) keeps(next *course, setting string, steps uint64) bool {
 // hasOwnSchedule reports whether a schedule depends on neither the length of the job nor an earlier model.
 func (c *course) hasOwnSchedule(s optim.Schedule) bool {
 	isWarm := c.From != nil && string(c.From) != "null"
-	return isConstant(s) || !isWarm && (s.Name != "cosine" || s.Steps > 0)
+	return isConstant(s) || (!isWarm && (s.Name != "cosine" || s.Steps > 0))
 }
 
 func isConstant(s optim.Schedule) bool {
@@ -105,7 +96,8 @@ func isConstant(s optim.Schedule) bool {
 func haveSameRates(a, b optim.Spec, steps uint64) bool {
 	const maxCompared = 1 << 22 // It takes about 50 ms.
 	rest := b
-	if rest.Schedule = a.Schedule; rest != a || steps > maxCompared || a.Validate() != nil || b.Validate() != nil {
+	rest.Schedule = a.Schedule
+	if rest != a || steps > maxCompared || a.Validate() != nil || b.Validate() != nil {
 		return false
 	}
 	for step := steps; step > 0; step-- {

@@ -31,7 +31,7 @@ func TestAffecting(t *testing.T) {
 		"a later stop":               {with(`"stop_after": 100`), with(`"stop_after": 200`), ""},
 		"an earlier stop":            {plain, with(`"stop_after": 50`), "stop_after"},
 	} {
-		if got := strings.Join(fork.Affecting("train", test.before, test.now, 100), " "); got != test.want {
+		if got := strings.Join(fork.Affecting(8, "train", test.before, test.now, 100), " "); got != test.want {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}
 	}

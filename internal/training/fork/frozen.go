@@ -1,0 +1,64 @@
+package fork
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/weir-ml/weir/workflow"
+)
+
+// frozen is all that Affecting knows about the training settings under some log formats. It is a copy of what the table
+// of settings and the operators stated at that time, because coordinators of different releases must apply a log entry
+// alike, whichever settings and defaults their own binary has.
+type frozen struct {
+	// since is the first log format to which it applies.
+	since uint32
+	// A retry resumes after any change of a setting that is in resumes, or whose name starts with resumesPrefix.
+	resumes       []string
+	resumesPrefix string
+	// mayResume lists the settings for which course.keeps decides.
+	mayResume []string
+	// unsetInTrain and unsetInLoop list the settings of train and replicate that have no default.
+	unsetInTrain, unsetInLoop []string
+}
+
+// frozenTables ascends by log format. Never edit the entry of a released format; append one for the open format.
+var frozenTables = []frozen{{
+	since:         8,
+	resumes:       []string{"copies", "double_after", "rebalance", "servers", "workers"},
+	resumesPrefix: "checkpoint_",
+	mayResume:     []string{"epochs", "non_finite", "optimizer", "patience", "stop_after"},
+	unsetInTrain: []string{
+		"accumulate", "again", "average_every", "catalog", "checkpoint_history", "checkpoint_interval", "clip_norm", "copies", "data",
+		"double_after", "environment", "fork", "from", "negatives", "no_decay", "optimizer_state", "patience", "rebalance", "refit",
+		"score", "staleness", "stop_after", "transfer_precision", "validate_every", "validation", "verify_versions",
+	},
+	unsetInLoop: []string{
+		"checkpoint_history", "checkpoint_interval", "clip_norm", "code", "command", "copies", "environment", "files", "fork",
+		"rebalance", "transfer_precision",
+	},
+}}
+
+// frozenFor returns the table of a log format. Formats before the first table do not use Affecting.
+func frozenFor(logFormat uint32) frozen {
+	found := frozenTables[0]
+	for _, table := range frozenTables {
+		if table.since <= logFormat {
+			found = table
+		}
+	}
+	return found
+}
+
+func (f frozen) alwaysResumes(name string) bool {
+	return slices.Contains(f.resumes, name) || (f.resumesPrefix != "" && strings.HasPrefix(name, f.resumesPrefix))
+}
+
+// isUnsetByDefault reports whether a training step has a setting only if its workflow states it.
+func (f frozen) isUnsetByDefault(operator, name string) bool {
+	traits := workflow.TraitsOf(operator)
+	if traits.CustomLoop {
+		return slices.Contains(f.unsetInLoop, name)
+	}
+	return traits.Trains && slices.Contains(f.unsetInTrain, name)
+}
