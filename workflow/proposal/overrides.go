@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
@@ -40,6 +41,7 @@ func (p *Proposal) WorkflowFor(o Overrides) (string, error) {
 	}
 	if o.Settings["split.categories"] != "" {
 		p.Categories = nil
+		p.Training = withChosenCategories(p.Training, o.Settings)
 	}
 	if o.Settings["split.classes"] != "" {
 		p.ClassNames = nil
@@ -118,5 +120,23 @@ func customTraining(t Training) Training {
 	t.Why = "A custom model. The learning rate and epochs are starting points for tuning."
 	t.Units, t.Factors, t.Table = nil, 0, nil
 	t.Optimizer = &Optimizer{Name: "adam", Rate: 0.003}
+	return t
+}
+
+// withChosenCategories adapts a proposed network to the categories that settings specify: its layers need factors if there
+// are any, and must have none otherwise. A model that settings change is left to the user.
+func withChosenCategories(t Training, settings map[string]string) Training {
+	for name := range settings {
+		if strings.HasPrefix(name, "train.model") {
+			return t
+		}
+	}
+	var categories []string
+	err := json.Unmarshal([]byte(settings["split.categories"]), &categories)
+	if err == nil && len(categories) == 0 {
+		t.Factors = 0
+	} else if len(t.Units) > 0 {
+		t.Factors = cmp.Or(t.Factors, defaultFactors)
+	}
 	return t
 }

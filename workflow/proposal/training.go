@@ -7,6 +7,9 @@ import (
 	"github.com/weir-ml/weir/internal/model/boost"
 )
 
+// defaultFactors is the embedding dimension of a network with categorical columns.
+const defaultFactors = 8
+
 // Training is a proposed model with its hyperparameters.
 type Training struct {
 	// Why explains the choice of the model in one line.
@@ -121,7 +124,7 @@ func (s Shape) network(deep bool) Training {
 		t.Units = []int{100, 50}
 	}
 	if s.Categories {
-		t.Factors = 8
+		t.Factors = defaultFactors
 		// Adam would move the row of a rare value as far as that of a frequent one.
 		t.Table = &Optimizer{Name: "sgd", Rate: 0.1}
 	}
