@@ -2,7 +2,6 @@ package worker
 
 import (
 	"context"
-	"errors"
 	"runtime"
 	"slices"
 	"time"
@@ -90,27 +89,19 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 	if o.model, err = model.New(config.Model, config.Data.Schema); err != nil {
 		return o, Permanent(err)
 	}
+	if err := trainspec.CheckModel(config, o.model); err != nil {
+		return o, Permanent(err)
+	}
 	if o.division, err = o.model.Divide(config.ModelParallel, config.Model); err != nil {
 		return o, Permanent(err)
 	}
 	if o.codec, err = codec.Parse(config.Codec); err != nil {
 		return o, Permanent(err)
 	}
-	if o.precision, err = trainspec.PrecisionOf(config); err != nil {
+	if o.precision, err = codec.ParsePrecision(config.TransferPrecision); err != nil {
 		return o, Permanent(err)
 	}
 	o.consistency, o.partitions = consistencyOf(config), config.Partitions
-	if o.isSharded() && (o.async || config.Mode == workflow.ModeLocal || config.DoubleAfter > 0) {
-		return o, Permanent(errors.New("model_parallel requires 'mode: sync' and cannot be used with speculate_after"))
-	}
-	if o.codec == codec.TopK && !o.async {
-		return o, Permanent(errors.New("the topk codec requires mode 'ssp' or 'async', " +
-			"because its residuals are lost when a worker fails, so the result would not be reproducible"))
-	}
-	if o.codec == codec.TopK && o.model.NumAverages() > 0 {
-		return o, Permanent(errors.New("the topk codec does not support models with running averages (batch normalization); " +
-			"use layer_norm instead of batch_norm, or another codec"))
-	}
 	if o.local, err = newLocalSGD(config, o.model); err != nil {
 		return o, Permanent(err)
 	}
@@ -122,18 +113,12 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 		return o, Permanent(err)
 	}
 	if fraction := step.Spec.GetFraction(); fraction > 0 {
-		if o.async {
-			return o, Permanent(errors.New("successive halving requires deterministic training; use mode 'sync' or 'local'"))
-		}
 		o.end = config.VersionsOf(fraction)
 	}
 	if config.StopAfter > 0 {
 		o.end = min(config.VersionsOf(step.Spec.GetFraction()), config.StopAfter)
 	}
 	if follow := config.Data.Stream; follow != nil {
-		if _, isRanking := o.model.RankedWithin(); isRanking && follow.Window > 0 {
-			return o, Permanent(errors.New("window: shuffling would separate the records that the ranking loss compares; remove it from the split"))
-		}
 		first := config.Data // The first file provides an estimate for the size of buffers.
 		first.Stream, o.feed = nil, &streamFeed{layout: stream.NewLayout(o.plan, follow.Window)}
 		o.table, o.release, err = operator.OpenTable(ctx, step, first)

@@ -30,9 +30,6 @@ func newLocalSGD(config *workflow.TrainConfig, m *model.Model) (*localSGD, error
 	if config.AverageEvery < 1 {
 		return nil, fmt.Errorf("'average_every' must be at least 1, got %d", config.AverageEvery)
 	}
-	if len(m.Tables()) > 0 {
-		return nil, fmt.Errorf("mode 'local' keeps all parameters in every worker, so it does not support models with categorical columns; use another mode")
-	}
 	optimizer, err := optim.New(config.Optimizer)
 	optimizer = optimizer.WithoutDecay(m.TrainedMatching(config.NoDecay...))
 	return &localSGD{steps: uint64(config.AverageEvery), optimizer: optimizer, ends: m.TrainedEnds()}, err

@@ -15,13 +15,9 @@ var errNoTokens = errors.New("forward returned 0 tokens for every training batch
 func (o *objective) configureModule(config *workflow.TrainConfig) error {
 	o.countsTokens = config.Data.Schema.Unlabeled
 	if config.Model.Program.IsPipeline() {
-		if err := o.configurePipeline(config); err != nil {
-			return err
-		}
+		o.configurePipeline(config)
 	} else if config.Accumulate > 1 {
-		if o.microBatch = config.Batch; config.Model.Layout.Groups {
-			return errors.New("accumulate: micro-batches would separate the records of a group, which the loss compares; remove it, and raise 'batch'")
-		}
+		o.microBatch = config.Batch
 	}
 	for _, part := range config.NoDecay {
 		if !slices.Contains(o.model.TrainedMatching(part), true) {

@@ -2,7 +2,6 @@ package worker
 
 import (
 	"cmp"
-	"errors"
 	"time"
 
 	"github.com/weir-ml/weir/internal/edition"
@@ -23,13 +22,8 @@ func pipelineShards(config *workflow.TrainConfig, e edition.Edition) int {
 }
 
 // configurePipeline is configureModule for a module with stages.
-func (o *objective) configurePipeline(config *workflow.TrainConfig) error {
+func (o *objective) configurePipeline(config *workflow.TrainConfig) {
 	o.microBatches = cmp.Or(config.ModelParallel.MicroBatches, model.DefaultMicroBatches) * max(config.Accumulate, 1)
-	if o.microBatches > 1 && config.Model.Layout.Groups {
-		return errors.New("model_parallel: micro-batches would separate the records of a group, which the loss compares; " +
-			"set 'micro_batches: 1', and remove 'accumulate'")
-	}
-	return nil
 }
 
 // shardGradient computes the stages of a replica's shard. It returns the loss and the tensors without a gradient.

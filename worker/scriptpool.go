@@ -23,9 +23,9 @@ import (
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/plugin"
-	"github.com/weir-ml/weir/internal/training/trainspec"
 	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -86,7 +86,7 @@ func replicate(ctx context.Context, cfg Config, step Step, session Session, o *o
 	t.objective = objective{
 		consistency: consistencyOf(&t.config), partitions: t.config.Partitions, plan: t.config.Plan(step.Spec.GetSeed()), external: s, release: func() {},
 	}
-	if t.precision, err = trainspec.PrecisionOf(&t.config); err != nil {
+	if t.precision, err = codec.ParsePrecision(t.config.TransferPrecision); err != nil {
 		return nil, Permanent(err)
 	}
 	if fraction := step.Spec.GetFraction(); fraction > 0 {

@@ -50,10 +50,6 @@ func (pool *processPool) startFirst(
 		if config.Model.Class == "" {
 			return nil
 		}
-		if size.Stage > 0 && len(config.From) > 0 && string(config.From) != "null" {
-			return Permanent(errors.New("a warm start ('from') is not supported for a module that is trained as a pipeline; " +
-				"load the earlier weights in the constructor"))
-		}
 		load := pool.load(size, pool.share(config.Workers))
 		return cmp.Or(requireFit(step.Spec, load), requireMemory(step.Spec, load))
 	}

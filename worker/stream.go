@@ -15,7 +15,6 @@ import (
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/operator"
-	"github.com/weir-ml/weir/workflow"
 )
 
 // streamFeed supplies the records of a streaming job; see internal/data/stream/DESIGN.md. Only the training loop modifies it.
@@ -34,23 +33,6 @@ type streamFeed struct {
 type loadedSpan struct {
 	*stream.Span
 	table *dataloader.Table
-}
-
-// checkStream rejects the settings that a stream does not support. The compiler reports most of them earlier.
-func checkStream(step Step, config *workflow.TrainConfig) error {
-	isEndless := func(end uint64, ends bool) bool { return ends && end >= config.Plan(0).Steps() }
-	switch {
-	case config.Data.Stream == nil:
-		return nil
-	case config.Model.Trees != nil || config.Validation != nil || config.Catalog != nil || config.ModelParallel.Shards > 1 || step.Spec.GetFraction() > 0:
-		return errors.New("data: a stream cannot be combined with trees, validation, catalog, model_parallel or successive halving; " +
-			"use a split without 'follow'")
-	case config.Mode != "" && config.Mode != workflow.ModeSync:
-		return errors.New("mode: a stream requires 'sync'; remove the setting")
-	case isEndless(config.Optimizer.Schedule.End()) || isEndless(config.Table.Optimizer.Schedule.End()):
-		return errors.New("schedule: a stream has no end for the learning rate to decay to; set the schedule's 'steps', or use another schedule")
-	}
-	return nil
 }
 
 // steps returns the number of training steps whose records are known.

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
+	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/model"
@@ -76,8 +77,10 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 	if t.config, err = workflow.DecodeTrain(step.Spec.GetConfig()); err != nil {
 		return nil, Permanent(err)
 	}
-	if err := checkStream(step, &t.config); err != nil {
-		return nil, Permanent(err)
+	if step.Spec.GetFraction() > 0 {
+		if err := settings.OfTask(&t.config, &t.config.Data).Allow(settings.Halving); err != nil {
+			return nil, Permanent(err)
+		}
 	}
 	if t.warmStart, err = warmstart.Open(ctx, cfg.Store, &t.config); errors.Is(err, warmstart.ErrIncompatible) {
 		return nil, Permanent(err)

@@ -114,7 +114,7 @@ func TestProblemsUseTheSpellingOfTheFile(t *testing.T) {
 		{"learning_rate", "rate", "learning_rate: 0.1", "learning_rate: -1", "optimizer.learning_rate must be greater than 0"},
 		{"learning_rate", "rate", "learning_rate: 0.1", "learning_rate: 0.1, weight_decay: 20", "below 1/learning_rate"},
 		{"learning_rate", "rate", "learning_rate: 0.2", "learning_rate: 0.2, weight_decay: 20", "below 1/learning_rate"},
-		{"speculate_after", "double_after", "speculate_after: 2", "speculate_after: 2\n      mode: async", " speculate_after has no effect"},
+		{"speculate_after", "double_after", "speculate_after: 2", "speculate_after: 2\n      mode: async", " speculate_after is not supported"},
 		{"holdout_rows", "hold_out", "label: y", `label: y, test: "${inputs.data}"`, "'holdout_rows'"},
 		{"max_regression", "worse", "metric: clicked, ", "", "canary.max_regression requires"},
 		{"max_latency_ratio", "slower", "max_latency_ratio: 3", "max_latency_ratio: 0.5", "canary.max_latency_ratio must be"},

@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/workflow/internal/cachekey"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -24,41 +25,41 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	if !step.Reuse || run.Fresh || len(step.Faults) > 0 || follows(step) || writesBucket(step) {
 		return ""
 	}
-	config, err := syntax.DecodeJSON(step.Config)
-	settings, ok := config.(map[string]any)
+	decoded, err := syntax.DecodeJSON(step.Config)
+	config, ok := decoded.(map[string]any)
 	if err != nil || !ok {
 		return ""
 	}
-	if mode := settings["mode"]; TraitsOf(step.Operator).Trains && mode != nil && mode != ModeSync && mode != ModeLocal {
-		return "" // Its result depends on timing.
+	if TraitsOf(step.Operator).Trains && settings.Of(settings.Job{Settings: config}).DependsOnTiming() {
+		return ""
 	}
 	if TraitsOf(step.Operator).Trains && FractionOfStep(run, step) > 0 {
 		return "" // With halving, it trains only a part and resumes from its own checkpoint.
 	}
 	files := cachekey.ByPath(run.Files)
 	if edition.Edition(run.Edition).Has(edition.TableDirectories) {
-		settings, _ = cachekey.WithTrees(settings, run.Inputs, files).(map[string]any)
+		config, _ = cachekey.WithTrees(config, run.Inputs, files).(map[string]any)
 	}
 	op := OperatorNamed(step.Operator)
-	if op == nil || run.FileList == nil && readsUnrecordedFiles(edition.Edition(run.Edition), op.Settings, settings, files) {
+	if op == nil || run.FileList == nil && readsUnrecordedFiles(edition.Edition(run.Edition), op.Settings, config, files) {
 		return "" // The client did not record the content of the files.
 	}
-	maps.DeleteFunc(settings, func(name string, _ any) bool { return IsExecutionSetting(name) })
+	maps.DeleteFunc(config, func(name string, _ any) bool { return IsExecutionSetting(name) })
 	if step.Job != nil {
-		settings["sbatch"] = cachekey.Digest(string(step.Job.Script)) // The script may be outside the code directory.
+		config["sbatch"] = cachekey.Digest(string(step.Job.Script)) // The script may be outside the code directory.
 	}
 	var content any
 	switch {
 	case run.FileList != nil: // The run has too many files to list them inline.
-		content = []any{settings, run.FileList.GetDigest()}
+		content = []any{config, run.FileList.GetDigest()}
 	case !TraitsOf(step.Operator).Splits:
-		if content, ok = cachekey.ContentOf(settings, files); !ok {
+		if content, ok = cachekey.ContentOf(config, files); !ok {
 			return ""
 		}
 	case slices.ContainsFunc(run.Files, func(f *weirv1.InputFile) bool { return f.GetSha256() == "" }):
 		return ""
 	default:
-		content = []any{settings, cachekey.FilesOf(run.Files, func(f *weirv1.InputFile) string { return f.GetPath() })}
+		content = []any{config, cachekey.FilesOf(run.Files, func(f *weirv1.InputFile) string { return f.GetPath() })}
 	}
 	if setting, runs := CodeOf(step); runs {
 		if !run.OwnFolders { // It runs in the agent's working directory, whose content is unknown.
@@ -89,8 +90,7 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 
 // IsExecutionSetting reports whether a setting affects only how a training job is executed, and not its result.
 func IsExecutionSetting(setting string) bool {
-	names := []string{"workers", "servers", "copies", "rebalance", "double_after", "verify_versions"}
-	return slices.Contains(names, setting) || strings.HasPrefix(setting, "checkpoint_")
+	return settings.Named(setting).Affects == settings.Execution
 }
 
 // readsUnrecordedFiles reports whether settings of type t name files that the run has not recorded.

@@ -320,7 +320,7 @@ func bindInputs(child *weirv1.Run, inputsJSON string) error {
 func CompileRun(run, origin *weirv1.Run, names Names) (*Workflow, error) {
 	name := fmt.Sprintf("spec of run %d", origin.Number)
 	if run.Parent == "" {
-		return Compile(name, run.Spec, Options{Inputs: run.Inputs, Workflows: run.Workflows, Names: names})
+		return Compile(name, run.Spec, Options{Inputs: run.Inputs, Workflows: run.Workflows, Names: names, isSubmitted: true})
 	}
 	file, stepPath, isInline := strings.Cut(run.Body, "#")
 	s := newSession(Options{Inputs: origin.Inputs, Workflows: origin.Workflows, Names: names})

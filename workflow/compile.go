@@ -69,6 +69,8 @@ type Workflow struct {
 	need              edition.Need
 	// document is the parsed source, for checks that run after compilation.
 	document *document
+	// trainingWarnings are those of checkTrainingJobs, from all files.
+	trainingWarnings []Problem
 }
 
 // Inputs returns the inputs with their values, in source order.
@@ -139,6 +141,7 @@ func compile(file, source string, o Options, onInput func(input string, t Type))
 	}
 	assignInputs(c.inputs, o.Inputs, &operator.Checker{Report: d.Report, Names: o.Names}, d.root.At)
 	w := c.compileWorkflow()
+	w.trainingWarnings = s.checkTrainingJobs()
 	if err := s.err(); err != nil {
 		return nil, c, err
 	}
@@ -164,6 +167,8 @@ type session struct {
 	need edition.Need
 	// numBucketWriters counts the steps compiled so far that may write to a bucket.
 	numBucketWriters int
+	// trainingJobs lists the training steps compiled so far, once for each value of a loop.
+	trainingJobs []scopedStep
 	// onInput applies only to the inputs of the spec itself; see compile.
 	onInput func(input string, t Type)
 }
@@ -231,6 +236,13 @@ type compiler struct {
 	outer      *compiler
 	inputs     []Input
 	signatures map[string]*signature
+	// parent is the step whose child runs execute these steps, even from another file. It is nil for the spec itself.
+	parent *scopedStep
+	// section holds the steps with all that the compiler has added, and compiled holds the valid ones by name.
+	section  *syntax.Node
+	compiled map[string]*weirv1.Step
+	// provisional marks the steps that were compiled with a placeholder, and so without the rule of their operator.
+	provisional map[string]bool
 	// loopVars holds the variables of the loop whose body this is, by names such as "each" or "each.rate".
 	loopVars map[string]operator.Referent
 	// captured collects the references to values of enclosing scopes, such as "steps.split.train".
@@ -337,12 +349,17 @@ func (c *compiler) compileSteps(section *syntax.Node) []*weirv1.Step {
 	section = c.markAllRecords(markPositives(keepMissingForTrees(c.expandRefits(c.addImplicitExports(section)))))
 	graph := graph{edges: make(map[string]map[string]syntax.Span)}
 	byName := make(map[string]*weirv1.Step)
+	c.section, c.compiled, c.provisional = section, byName, make(map[string]bool)
 	for _, f := range section.Fields {
 		c.deps, c.inHandler = make(map[string]syntax.Span), c.isHandler(f.Value)
 		numWriters := c.numBucketWriters
 		byName[f.Name] = c.compileStep(f)
 		c.signatures[f.Name].mayWriteBucket = c.numBucketWriters > numWriters
 		graph.add(f.Name, c.deps)
+		c.provisional[f.Name] = c.hasPlaceholder
+		if TraitsOf(byName[f.Name].GetOperator()).Trains {
+			c.trainingJobs = append(c.trainingJobs, scopedStep{c, f.Name})
+		}
 	}
 	c.deps, c.inHandler = nil, false
 	c.need.Add(c.checker.Need.Edition, c.checker.Need.Feature)
@@ -439,6 +456,8 @@ type Options struct {
 	Buckets func(url string) error
 	// Operator compiles a workflow for use as an operator: inputs without a default need no value yet.
 	Operator bool
+	// isSubmitted is set for the spec of an existing run, which an earlier release may have accepted.
+	isSubmitted bool
 }
 
 // priorityNames are in the order of the values of weirv1.Priority.

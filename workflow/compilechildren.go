@@ -60,6 +60,7 @@ func (c *compiler) compileChildRuns(f syntax.Field, sig *signature) *weirv1.Step
 	for pass := range loop.numPasses(c.firstPassOnly) {
 		inner := c.newCompiler(c.document, c)
 		inner.loopVars, inner.firstPassOnly = loop.valuesAt(pass), c.firstPassOnly || pass > 0
+		inner.parent = &scopedStep{c, f.Name}
 		steps := inner.compileBody(f, body, sig)
 		needsApproval = needsApproval || NeedsApproval(steps)
 		if pass == 0 && len(c.Reported) == prevProblems && !c.compileAdaptive(f, value, children, steps) {
@@ -237,6 +238,7 @@ func (c *compiler) compileFile(f syntax.Field, body *syntax.Node, sig *signature
 	sig.children.Body = d.path
 	inner := c.session.newCompiler(d, nil)
 	inner.inputs, inner.depth, inner.firstPassOnly = inputs, c.depth, c.firstPassOnly
+	inner.parent = c.parent
 	return inner.compileWorkflow().steps
 }
 

@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -172,8 +173,8 @@ func (c *compiler) checkSearch(f syntax.Field, children *weirv1.Children, numSam
 		switch traits := TraitsOf(step.Operator); {
 		case traits.Trains:
 			config, _ := syntax.DecodeOrNil(step.Config).(map[string]any)
-			if mode := config["mode"]; mode == ModeSSP || mode == ModeAsync {
-				c.Report(at, "'halving' requires deterministic training, but step %s uses mode '%s'; use 'sync' or 'local'", step.Name, mode)
+			if err := settings.Of(settings.Job{Settings: config}).Allow(settings.Halving); err != nil {
+				c.Report(at, "step %s: %v", step.Name, err)
 			}
 		case writesBucket(step):
 			c.Report(at, "with 'halving', step %s would write the results of partially trained models to a bucket; move the step after the loop", step.Name)

@@ -39,9 +39,9 @@ kind: Workflow
 name: guide
 inputs: {data: {type: file, default: x.csv}}
 steps:
-  split: {operator: split, with: {data: "${inputs.data}", label: y}}
+  split: {operator: split, with: {data: "${inputs.data}", label: y, categories: [%s]}}
   train: {operator: train, with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: 1}, model: %s}}
-`, row[2]), Options{})
+`, strings.Join(schema.Categories, ", "), row[2]), Options{})
 		if err != nil {
 			t.Errorf("%s: %v", row[1], err)
 			continue

@@ -61,7 +61,7 @@ func replayOf(s *weirv1.Stream) *weirv1.Stream {
 	return s
 }
 
-// checkStreams reports the settings that conflict with a stream, in the steps that read one directly.
+// checkStreams reports the steps that read a stream but do not train on it.
 func checkStreams(section *syntax.Node, p *syntax.Reporter) {
 	for _, f := range section.Fields {
 		with := f.Value.Get("with")
@@ -72,18 +72,6 @@ func checkStreams(section *syntax.Node, p *syntax.Reporter) {
 		}
 		if !operator.OfStep(f.Value).BuiltInLoop() {
 			p.Report(with.Get("data").At, "data: only a train step can read a stream; use a split without 'follow'")
-			continue
-		}
-		for _, setting := range []string{"epochs", "order", "validation", "model_parallel", "catalog", "negatives"} {
-			if n := with.Get(setting); n != nil {
-				p.Report(n.At, "%s: not supported with a stream, whose records are used once and in order of arrival; remove it", setting)
-			}
-		}
-		if n := with.Get("model").Get("trees"); n != nil {
-			p.Report(n.At, "trees: cannot be trained on a stream; use a split without 'follow'")
-		}
-		if n := with.Get("mode"); n != nil && n.Text != ModeSync && !strings.Contains(n.Text, "${") {
-			p.Report(n.At, "mode: a stream requires 'sync'; remove the setting")
 		}
 	}
 }

@@ -48,12 +48,12 @@ func TestDefaultsOfTrees(t *testing.T) {
 func TestSettingsThatTreesReject(t *testing.T) {
 	const trees = "model: {trees: {}}, "
 	for with, want := range map[string]string{
-		trees + "optimizer: {name: sgd, rate: 1}":                                "'optimizer' does not apply to trees",
+		trees + "optimizer: {name: sgd, rate: 1}":                                "'optimizer' is not supported with a model of trees",
 		trees + "epochs: 10":                                                     "set rounds under model.trees",
-		trees + "codec: none":                                                    "'codec' does not apply to trees",
-		trees + "speculate_after: 2":                                             "'speculate_after' does not apply to trees",
-		trees + "mode: async":                                                    "trees require mode 'sync'",
-		trees + "patience: 5":                                                    "patience requires a validation set",
+		trees + "codec: none":                                                    "'codec' is not supported with a model of trees",
+		trees + "speculate_after: 2":                                             "'speculate_after' is not supported with a model of trees",
+		trees + "mode: async":                                                    "mode 'async' is not supported with a model of trees",
+		trees + "patience: 5":                                                    "'patience' requires a validation set",
 		trees + "workers: 4, replicas: 2":                                        "4 workers for 2 replicas",
 		"model: {trees: {}, factors: 4}":                                         "'factors' does not apply to trees",
 		"model: {trees: {}, loss: ranking}":                                      `loss "ranking" does not apply to trees`,

@@ -20,8 +20,8 @@ func markUnlabeled(section *syntax.Node) *syntax.Node {
 	return section
 }
 
-// checkUnlabeled reports the steps of a section that cannot use unlabeled data, or a model that is trained on it. Tasks
-// check the data and the models that come from elsewhere.
+// checkUnlabeled reports the steps of a section that need predictions from a model that is trained without a label. Tasks
+// check the models that come from elsewhere.
 func checkUnlabeled(section *syntax.Node, p *syntax.Reporter) {
 	trainsUnlabeled := func(step *syntax.Node) bool {
 		split := sourceOf(section, step, "data")
@@ -30,14 +30,6 @@ func checkUnlabeled(section *syntax.Node, p *syntax.Reporter) {
 	}
 	for _, f := range section.Fields {
 		with := f.Value.Get("with")
-		if trainsUnlabeled(f.Value) {
-			if spec := with.Get("model"); spec.StringValue() == "" && spec.Get("class") == nil || with.Get("catalog") != nil {
-				p.Report(with.Get("data").At, "data: %v", model.ErrUnlabeled)
-			}
-			if score := with.Get("score"); score != nil {
-				p.Report(score.At, "score: a model without a label is scored by its loss; remove the setting")
-			}
-		}
 		source := sourceOf(section, f.Value, "model")
 		if operator.OfStep(source).Exports {
 			source = sourceOf(section, source, "model")

@@ -44,7 +44,7 @@ func (w *Workflow) Warnings() []Problem {
 	w.checkHandlers(p)
 	checkSpelling(w.document.root, p)
 	found, _ := p.Err().(Problems)
-	return found
+	return append(found, w.trainingWarnings...)
 }
 
 // checkTemplates warns of the templates of Airflow and Argo within n, which may be nil.

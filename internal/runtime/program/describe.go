@@ -102,14 +102,8 @@ type description struct {
 }
 
 // newDescribeRequest returns what a program needs to build its model.
-func (p *Program) newDescribeRequest() (*describeRequest, error) {
+func (p *Program) newDescribeRequest() *describeRequest {
 	schema := &p.cfg.Schema
-	if schema.Weight != "" && p.cfg.Program.Class == "" {
-		return nil, p.faultf("the data has weights, which only built-in models and PyTorch modules support; remove 'weight' from the split step")
-	}
-	if schema.Tasks != nil && p.cfg.Program.Class == "" {
-		return nil, p.faultf("the data has several labels, which only built-in models and PyTorch modules support; list one in the split step")
-	}
 	r := &describeRequest{
 		Verb: "describe", Class: p.cfg.Program.Class, Arguments: p.cfg.Program.Arguments,
 		Features: len(schema.Features), Outputs: max(len(schema.Classes), schema.NumTargets()), Label: schema.Label, Classes: len(schema.Classes),
@@ -143,7 +137,7 @@ func (p *Program) newDescribeRequest() (*describeRequest, error) {
 		r.Batches, r.Labels, r.Groups = schema.Edition.Has(edition.SeveralLabels), labelsOf(schema, p.cfg.LabelWeights), schema.Group != ""
 		r.Processing, r.Raw = schema.Edition.Has(edition.RawRecords), schema.Raw
 	}
-	return r, nil
+	return r
 }
 
 // startOffset is the position of a module's initial parameters in its memory, between the regions of requests and the
@@ -157,10 +151,10 @@ func (p *Program) isPlainModule() bool { return p.cfg.Program.Class != "" && p.c
 // measured: isBuilt is false, and the program must be closed. 0 means no limit. Other programs are built by Describe,
 // and have the size 0.
 func (p *Program) Build(ctx context.Context, limit int64) (size Size, isBuilt bool, err error) {
-	r, err := p.newDescribeRequest()
-	if err != nil || !p.isPlainModule() {
-		return size, true, err
+	if !p.isPlainModule() {
+		return size, true, nil
 	}
+	r := p.newDescribeRequest()
 	r.Verb, r.Limit = "build", limit
 	defer context.AfterFunc(ctx, p.process.Kill)()
 	var reply struct {
@@ -188,10 +182,7 @@ func (p *Program) Join(ctx context.Context, findings json.RawMessage) (*Descript
 
 func (p *Program) describe(ctx context.Context, withStart bool, findings json.RawMessage) (*Description, error) {
 	schema := &p.cfg.Schema
-	r, err := p.newDescribeRequest()
-	if err != nil {
-		return nil, err
-	}
+	r := p.newDescribeRequest()
 	if r.Findings = findings; withStart && p.isPlainModule() {
 		r.Start = startOffset
 	}

@@ -125,7 +125,7 @@ var lateConflicts = []Rule{
 // mistakes are the rules of severity Mistake.
 var mistakes = []Rule{
 	// Trees.
-	{Stated("optimizer"), excludes(Trees), noDescent, "set learning_rate under model.trees instead"},
+	{Stated("optimizer"), excludes(Trees), noDescent, "set the learning rate under model.trees instead"},
 	{Stated("batch"), excludes(Trees), noSteps, "set row_fraction under model.trees instead"},
 	{Stated("epochs"), excludes(Trees), "trees are trained in rounds", "set rounds under model.trees instead"},
 	{Stated("from"), excludes(Trees), noWarmTrees, "remove it, and train on all the data"},
@@ -166,6 +166,7 @@ var mistakes = []Rule{
 	// The data.
 	{Stated("epochs"), excludes(Stream), "its records are used once", "remove it"},
 	{Stated("order"), excludes(Stream), "its records are used in order of arrival", "remove it"},
+	{Stated("model_parallel"), excludes(Stream), "new records are scored with the whole model", "remove it"},
 	{Stated("score"), excludes(Unlabeled), "such a model is scored by its loss", "remove it"},
 }
 

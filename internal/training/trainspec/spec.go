@@ -3,12 +3,11 @@
 package trainspec
 
 import (
-	"cmp"
-	"errors"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/model/boost"
+	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
@@ -75,6 +74,9 @@ func New(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 	if s.Model, err = model.New(config.Model, s.Config.Data.Schema); err != nil {
 		return nil, err
 	}
+	if err := CheckModel(&config, s.Model); err != nil {
+		return nil, err
+	}
 	if s.Division, err = s.Model.Divide(config.ModelParallel, config.Model); err != nil {
 		return nil, err
 	}
@@ -84,7 +86,7 @@ func New(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 	if s.Codec, err = codec.Parse(config.Codec); err != nil {
 		return nil, err
 	}
-	if s.Precision, err = PrecisionOf(&config); err != nil {
+	if s.Precision, err = codec.ParsePrecision(config.TransferPrecision); err != nil {
 		return nil, err
 	}
 	s.Averages = s.Model.NumAverages()
@@ -118,14 +120,11 @@ func New(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 	return s, nil
 }
 
-// PrecisionOf returns the transfer precision of a job, or an error if its other settings rule that out.
-func PrecisionOf(c *workflow.TrainConfig) (codec.Precision, error) {
-	precision, err := codec.ParsePrecision(c.TransferPrecision)
-	isPlain := cmp.Or(c.Mode, workflow.ModeSync) == workflow.ModeSync && cmp.Or(c.Codec, "none") == "none" && c.ModelParallel.Shards <= 1
-	if precision != codec.Bits32 && !isPlain {
-		return 0, errors.New("transfer_precision requires 'mode: sync', and cannot be used with 'codec' or 'model_parallel'")
-	}
-	return precision, err
+// CheckModel returns an error if a job's settings conflict with each other, or with the model that was built from them.
+func CheckModel(c *workflow.TrainConfig, m *model.Model) error {
+	known := settings.OfTask(c, &c.Data)
+	known.LearnModel(m, c.Model)
+	return known.Conflict()
 }
 
 // GuardOf returns how a job clips gradients, and handles those that are not finite.
@@ -171,18 +170,4 @@ func (s *Spec) Shard(a *weirv1.Assignment, p int) shard.Config {
 		cfg.Reducer, cfg.Merger, cfg.Averages = s.Trees.search, boost.Merge, 0
 	}
 	return cfg
-}
-
-// Validate returns an error for settings that cannot be combined.
-func (s *Spec) Validate() error {
-	switch {
-	case s.Division.NumShards() > 1 && (s.Mode != Sync || s.Config.DoubleAfter > 0):
-		return errors.New("model_parallel requires 'mode: sync' and cannot be used with speculate_after")
-	case s.Codec == codec.TopK && s.Mode != Async:
-		return errors.New("the topk codec requires mode 'ssp' or 'async', " +
-			"because its residuals are lost when a worker fails, so the result would not be reproducible")
-	case s.Codec == codec.TopK && s.Model.NumAverages() > 0:
-		return errors.New("the topk codec cannot be used with running averages; use layer_norm instead of batch_norm, or another codec")
-	}
-	return nil
 }

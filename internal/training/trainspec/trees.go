@@ -1,7 +1,6 @@
 package trainspec
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
@@ -28,9 +27,6 @@ type Trees struct {
 // NewTrees validates the settings of a job whose model has trees. It also makes the job's schema unscaled: trees split
 // raw numbers, and learn where missing values belong.
 func NewTrees(c *workflow.TrainConfig, seed uint64) (*Trees, error) {
-	if c.Optimizer.Name != "" { // Only a model that is the output of another step escapes the compiler's check.
-		return nil, errors.New("trees take no optimizer; write 'model: {trees: …}' in the train step itself, and remove 'optimizer'")
-	}
 	c.Data.Schema = c.Data.Schema.Unscaled()
 	schema := &c.Data.Schema
 	monotone, offset, err := treeConstraints(c.Model, *schema)

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -138,11 +139,11 @@ func (w *Model) resolve(ctx context.Context, value json.RawMessage) error {
 
 // adaptConfig adapts config to the base model and decides whether to inherit the optimizer state.
 func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
-	if w.base.Spec.Trees != nil {
-		return errors.New("the earlier model consists of trees, from which training cannot continue; remove 'from'")
-	}
-	if w.base.Spec.Program.IsPipeline() {
-		return errors.New("the earlier model was trained as a pipeline; remove 'from', and load its weights in the constructor")
+	known := settings.Features{}
+	known.Learn(settings.EarlierTrees, w.base.Spec.Trees != nil)
+	known.Learn(settings.EarlierPipeline, w.base.Spec.Program.IsPipeline())
+	if err := known.Allow(settings.WarmStart); err != nil {
+		return err
 	}
 	if w.model, err = model.New(w.base.Spec, w.base.Schema); err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -71,11 +72,11 @@ func (c *ReplicateConfig) Training(l Loop, layout *model.Layout, by edition.Edit
 		CheckpointEveryWritten: c.CheckpointEveryWritten, CheckpointIntervalMS: c.CheckpointIntervalMS, TransferPrecision: c.TransferPrecision,
 	}
 	config.Optimizer.Schedule = config.Optimizer.Schedule.Over(uint64(l.Steps))
+	if err := settings.OfTask(c, &config.Data).Conflict(); err != nil {
+		return config, err
+	}
 	if c.Fork == nil {
 		return config, nil
-	}
-	if len(c.Fork.Records) > 0 {
-		return config, errors.New("fork: a custom loop loads its own records, so they cannot be skipped; skip their steps instead")
 	}
 	config.Fork = &Fork{Earlier: c.Fork.Earlier, Inspect: c.Fork.Inspect}
 	return config, c.Fork.normalize()
@@ -111,5 +112,8 @@ var _ = register(Operator{
 })
 
 func replicateRule(config map[string]any, with *syntax.Node) (setting, problem string) {
+	if setting, problem := combinationRule(config, with); problem != "" {
+		return setting, problem
+	}
 	return gangRule(config, with, syntax.ToUint64(config["replicas"]), "replicas")
 }

@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"fmt"
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -87,10 +86,10 @@ var _ = register(Operator{
 
 // trainRule validates the settings of train, and fills in those that depend on the mode and the optimizer.
 func trainRule(config map[string]any, with *syntax.Node) (setting, problem string) {
-	if setting, problem := catalogRule(config, with); problem != "" {
+	if setting, problem := combinationRule(config, with); problem != "" {
 		return setting, problem
 	}
-	if setting, problem := moduleRule(config); problem != "" {
+	if setting, problem := catalogRule(config); problem != "" {
 		return setting, problem
 	}
 	if hasTrees(config, with) {
@@ -112,96 +111,15 @@ func trainRule(config map[string]any, with *syntax.Node) (setting, problem strin
 	if setting, problem := trainEnvironmentRule(config); problem != "" {
 		return setting, problem
 	}
-	optimizer, ok := config["optimizer"].(map[string]any)
-	if setting, problem := modeRule(config, optimizer); problem != "" {
-		return setting, problem
-	}
-	if problem := precisionRule(config); problem != "" {
-		return "transfer_precision", problem
-	}
-	if setting, problem := scoreRule(config); problem != "" {
-		return setting, problem
-	}
-	if setting, problem := warmStartRule(config, with); problem != "" {
-		return setting, problem
-	}
+	setModeDefaults(config)
 	if setting, problem := tableRule(config["table"]); problem != "" {
 		return setting, problem
 	}
+	optimizer, ok := config["optimizer"].(map[string]any)
 	if !ok {
 		return "", "" // The optimizer comes from another step.
 	}
 	return optimizerRule(optimizer)
-}
-
-// moduleRule rejects the settings that only a PyTorch module supports for any other model. The task checks a model that
-// comes from another step.
-func moduleRule(config map[string]any) (setting, problem string) {
-	model, isKnown := config["model"].(map[string]any)
-	for _, setting := range []string{"accumulate", "no_decay"} {
-		if config[setting] != nil && (isKnown && model["class"] == nil || config["catalog"] != nil) {
-			return setting, fmt.Sprintf("'%s' applies only to a PyTorch module without a catalog; remove it", setting)
-		}
-	}
-	return "", ""
-}
-
-// precisionRule rejects the settings that transfer_precision cannot be combined with. The task checks those that come from
-// another step.
-func precisionRule(config map[string]any) (problem string) {
-	if precision := config["transfer_precision"]; precision != "bf16" && precision != "int8" {
-		return ""
-	}
-	switch mode, codec := config["mode"], config["codec"]; {
-	case mode == ModeLocal || mode == ModeSSP || mode == ModeAsync:
-		return fmt.Sprintf("transfer_precision is not supported in mode '%s'; use mode 'sync', or compress the gradients with 'codec' instead", mode)
-	case slices.Contains([]any{"fp16", "bf16", "int8", "topk"}, codec):
-		return "transfer_precision already rounds the gradients; remove 'codec'"
-	case syntax.ToUint64(config["model_parallel"].(map[string]any)["shards"]) > 1:
-		return "transfer_precision is not supported with model_parallel; compress the gradients with 'codec' instead"
-	}
-	return ""
-}
-
-// scoreRule rejects validation settings without a validation set, and a validation set where it is not supported.
-func scoreRule(config map[string]any) (setting, problem string) {
-	if config["validation"] == nil {
-		for _, setting := range []string{"validate_every", "patience", "score"} {
-			if config[setting] != nil {
-				return setting, setting + " requires a validation set; " +
-					"for example, set 'validation: 0.1' in the split step and add 'validation: ${steps.split.validation}' here"
-			}
-		}
-		return "", ""
-	}
-	if mode := config["mode"]; mode == ModeSSP || mode == ModeAsync {
-		return "validation", fmt.Sprintf("validation is not supported in mode '%s', where the best model would depend on timing; "+
-			"use mode 'sync' or 'local', or add an evaluate step", mode)
-	}
-	if syntax.ToUint64(config["model_parallel"].(map[string]any)["shards"]) > 1 {
-		return "validation", "validation is not supported with model_parallel, because no worker holds the whole model; add an evaluate step instead"
-	}
-	return "", ""
-}
-
-// warmStartRule rejects warm start settings without "from", and a warm start where it is not supported.
-func warmStartRule(config map[string]any, with *syntax.Node) (setting, problem string) {
-	for _, setting := range []string{"optimizer_state", "again"} {
-		if config[setting] != nil && with.Get("from") == nil {
-			return setting, setting + " applies only to a warm start; set 'from' to the earlier model"
-		}
-	}
-	switch {
-	case config["from"] == nil:
-		return "", ""
-	case syntax.ToUint64(config["model_parallel"].(map[string]any)["shards"]) > 1:
-		return "from", "a warm start ('from') is not supported with model_parallel, because the servers would need the whole earlier model; " +
-			"remove model_parallel"
-	case config["optimizer_state"] == true && config["mode"] != ModeSync:
-		return "optimizer_state", fmt.Sprintf(
-			"optimizer_state is not supported in mode '%v', which has no shared step count; use mode 'sync', or remove optimizer_state", config["mode"])
-	}
-	return "", ""
 }
 
 // Defaults of the settings that are specific to a mode.
@@ -210,51 +128,14 @@ const (
 	defaultStaleness    = 4
 )
 
-// modeRule fills in the settings of the training mode, and rejects settings that the mode does not support. optimizer
-// is nil if it comes from another step.
-func modeRule(config, optimizer map[string]any) (setting, problem string) {
-	mode, _ := config["mode"].(string)
-	for _, specific := range []struct {
-		setting, mode string
-		fallback      int
-	}{{"average_every", ModeLocal, defaultAverageEvery}, {"staleness", ModeSSP, defaultStaleness}} {
-		_, isSet := config[specific.setting]
-		switch {
-		case isSet && mode != specific.mode:
-			return specific.setting, "'" + specific.setting + "' applies only to mode '" + specific.mode + "'"
-		case !isSet && mode == specific.mode:
-			config[specific.setting] = specific.fallback
-		}
+// setModeDefaults fills in the settings of the training mode.
+func setModeDefaults(config map[string]any) {
+	if config["mode"] == ModeLocal && config["average_every"] == nil {
+		config["average_every"] = defaultAverageEvery
 	}
-	if config["codec"] == "topk" && mode != ModeSSP && mode != ModeAsync {
-		return "codec", "codec 'topk' requires mode 'ssp' or 'async', because it delays part of each gradient and a failure would change the result; " +
-			"change the mode, or use codec 'fp16', 'bf16' or 'int8'"
+	if config["mode"] == ModeSSP && config["staleness"] == nil {
+		config["staleness"] = defaultStaleness
 	}
-	_, hasClipNorm := config["clip_norm"]
-	switch mode {
-	case ModeLocal:
-		if hasClipNorm {
-			return "clip_norm", "clip_norm is not supported in mode 'local', which has no global gradient"
-		}
-		switch name := optimizer["name"]; name {
-		case "adagrad", "ftrl":
-			return "optimizer.name", name.(string) + " accumulates state over the whole training job, " +
-				"but mode 'local' resets the optimizer after every average; use sgd, momentum or adam"
-		}
-	case ModeSSP, ModeAsync:
-		_, hasDoubleAfter := config["double_after"]
-		switch {
-		case hasDoubleAfter:
-			return "double_after", "speculate_after has no effect in mode '" + mode + "', where workers do not wait for each other"
-		case hasClipNorm:
-			return "clip_norm", "clip_norm is not supported in mode '" + mode + "', which has no global gradient"
-		case config["non_finite"] == "skip":
-			return "non_finite", "'non_finite: skip' is not supported in mode '" + mode + "', where the partitions are updated independently"
-		case config["verify_versions"] == true:
-			return "verify_versions", "verify_versions is not supported in mode '" + mode + "', which is not deterministic"
-		}
-	}
-	return "", ""
 }
 
 // UnusedGPUs is the warning for a train step that reserves GPUs and cannot use them.

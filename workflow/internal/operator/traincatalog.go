@@ -3,7 +3,6 @@ package operator
 import (
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/training"
@@ -37,24 +36,12 @@ var negativesSetting = Setting{
 }
 
 // catalogRule validates the settings of a retrieval model.
-func catalogRule(config map[string]any, with *syntax.Node) (setting, problem string) {
+func catalogRule(config map[string]any) (setting, problem string) {
 	catalog, _ := config["catalog"].(map[string]any)
 	negatives, _ := config["negatives"].(map[string]any)
-	parallel, _ := config["model_parallel"].(map[string]any)
-	score, _ := config["score"].(string)
-	switch isRankScore := slices.Contains(rankScores, score); {
-	case config["catalog"] == nil && config["negatives"] != nil:
-		return "negatives", "'negatives' requires 'catalog'; name the item's column, as in 'catalog: {by: item}'"
-	case config["catalog"] == nil && isRankScore:
-		return "score", fmt.Sprintf("score '%s' requires 'catalog'; use auc or group_auc", score)
+	switch {
 	case config["catalog"] == nil:
 		return "", ""
-	case slices.Contains(labelScores, score):
-		return "score", fmt.Sprintf("score '%s' needs a label, which a model with a catalog lacks; use ndcg@10, recall@10 or mrr", score)
-	case hasTrees(config, with):
-		return "catalog", "trees cannot be used with a catalog; remove 'trees', and set 'factors'"
-	case config["mode"] == ModeLocal || syntax.ToUint64(parallel["shards"]) > 1:
-		return "catalog", "a model with a catalog has an embedding table, which mode 'local' and model_parallel do not support; remove them"
 	case catalog["data"] == nil && (catalog["categories"] != nil || catalog["numbers"] != nil):
 		return "catalog", "item features require catalog.data; name a table with one record per item"
 	case negatives["batch"] == true && len(negatives) > 1:

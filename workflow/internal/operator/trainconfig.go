@@ -2,11 +2,11 @@ package operator
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
@@ -106,10 +106,11 @@ type TrainConfig struct {
 	Environment map[string]string `json:"environment,omitempty"`
 }
 
-// DecodeTrain decodes the settings of a training job, and fits its learning rate schedules to the length of the job.
-func DecodeTrain(settings string) (TrainConfig, error) {
+// DecodeTrain decodes the settings of a training job, and fits its learning rate schedules to the length of the job. It
+// returns an error for settings that cannot be combined.
+func DecodeTrain(encoded string) (TrainConfig, error) {
 	var c TrainConfig
-	if err := json.Unmarshal([]byte(settings), &c); err != nil {
+	if err := json.Unmarshal([]byte(encoded), &c); err != nil {
 		return c, fmt.Errorf("decode the training settings: %w", err)
 	}
 	if c.Catalog != nil {
@@ -119,11 +120,8 @@ func DecodeTrain(settings string) (TrainConfig, error) {
 	if v := c.Validation; v != nil {
 		v.Schema.Group = c.Model.GroupColumn(c.Data.Schema, v.Schema.Group)
 	}
-	if p := c.Model.Program; p != nil && p.Class == "" && c.Data.Selection.Downsamples() {
-		return c, fmt.Errorf("model: downsampled records have weights, which %s cannot receive; remove 'downsample' from the split step", p.Title())
-	}
-	if p := c.Model.Program; (c.Accumulate > 1 || len(c.NoDecay) > 0) && (p == nil || p.Class == "" || c.Catalog != nil) {
-		return c, errors.New("'accumulate' and 'no_decay' apply only to a PyTorch module without a catalog; remove them")
+	if err := settings.OfTask(&c, &c.Data).Conflict(); err != nil {
+		return c, err
 	}
 	if c.Refit != nil {
 		if err := c.applyRefit(); err != nil {

@@ -86,7 +86,7 @@ var parallelType = ObjectOf(
 	Setting{Name: "micro_batches", Type: Type{Kind: Integer, Range: Between(1, model.MaxMicroBatches)}, Doc: "For 'split: pipeline': number of micro-batches per batch, which lets the shards work concurrently. For a PyTorch module it affects rounding and random numbers, also with one shard. Default: 4."},
 )
 
-// parallelRule fills in the defaults of model parallelism, and rejects settings that conflict with it.
+// parallelRule fills in the defaults of model parallelism, and checks the number of shards.
 func parallelRule(config map[string]any, with *syntax.Node) (setting, problem string) {
 	parallel := config["model_parallel"].(map[string]any)
 	shards := syntax.ToUint64(parallel["shards"])
@@ -102,14 +102,8 @@ func parallelRule(config map[string]any, with *syntax.Node) (setting, problem st
 	if parallel["split"] == model.SplitPipeline && parallel["micro_batches"] == nil {
 		parallel["micro_batches"] = model.DefaultMicroBatches
 	}
-	_, hasDoubleAfter := config["double_after"]
-	switch mode, replicas, partitions := config["mode"], syntax.ToUint64(config["replicas"]), syntax.ToUint64(config["partitions"]); {
-	case mode != ModeSync:
-		return "model_parallel.shards", fmt.Sprintf(
-			"model_parallel requires mode 'sync', because the shards compute each training step together; got mode '%v'", mode)
-	case hasDoubleAfter:
-		return "double_after", "speculate_after is not supported with model_parallel, because another worker cannot compute a sharded replica; " +
-			"remove speculate_after"
+	replicas, partitions := syntax.ToUint64(config["replicas"]), syntax.ToUint64(config["partitions"])
+	switch {
 	case replicas*shards > MaxGang:
 		return "model_parallel.shards", fmt.Sprintf("%d replicas with %d shards each exceed the limit of %d", replicas, shards, MaxGang)
 	case partitions < shards:

@@ -1,10 +1,11 @@
 package operator
 
 import (
-	"fmt"
+	"maps"
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/boost"
+	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -34,35 +35,15 @@ func hasTrees(config map[string]any, with *syntax.Node) bool {
 	return model["trees"] != nil || with.Get("model").Get("trees") != nil
 }
 
-// notForTrees lists the settings of train that trees cannot honor, with advice.
-var notForTrees = []struct{ setting, advice string }{
-	{"optimizer", "set learning_rate under model.trees instead"},
-	{"batch", "set row_fraction under model.trees instead"},
-	{"epochs", "set rounds under model.trees instead"},
-	{"from", "trees cannot be warm started, so train on all the data"},
-	{"validate_every", "every round is validated"},
-	{"score", "the best round is the one with the lowest validation loss"},
-	{"order", ""},
-	{"table", ""},
-	{"codec", ""},
-	{"transfer_precision", ""},
-	{"model_parallel", ""},
-	{"clip_norm", ""},
-	{"non_finite", ""},
-	{"double_after", ""},
-	{"average_every", ""},
-	{"staleness", ""},
-	{"optimizer_state", ""},
-	{"again", ""},
+// suitsTrees reports whether a step with trees can state a setting with the given value.
+func suitsTrees(name string, value any) bool {
+	job := settings.Job{Settings: map[string]any{name: value}, Stated: []string{name}}
+	return settings.Of(job).Allow(settings.Trees) == nil
 }
 
 // SuitsTrees reports whether a train step can keep its trees if the setting at path gets the given value.
 func SuitsTrees(path []string, value any) bool {
 	switch {
-	case path[0] == "accumulate" || path[0] == "no_decay":
-		return false
-	case path[0] == "mode":
-		return value == ModeSync
 	case path[0] == "model" && len(path) == 1:
 		model, _ := value.(map[string]any)
 		return model["trees"] != nil
@@ -71,12 +52,8 @@ func SuitsTrees(path []string, value any) bool {
 	case path[0] == "model":
 		return path[1] == "trees" || path[1] == "monotone" || path[1] == "offset"
 	}
-	for _, s := range notForTrees {
-		if s.setting == path[0] || Named("train").Settings.SettingNamed(s.setting).PreferredName() == path[0] {
-			return false
-		}
-	}
-	return true
+	setting := Named("train").Settings.lookup(path[0])
+	return setting == nil || suitsTrees(setting.Name, value)
 }
 
 // Defaults of a job that trains trees. One worker and one server are fastest for a small table, because the histograms
@@ -90,30 +67,16 @@ const (
 
 // treesRule is trainRule for trees. It removes the defaults of the settings that do not apply.
 func treesRule(config map[string]any, with *syntax.Node) (setting, problem string) {
-	for _, s := range notForTrees {
-		if with.Get(s.setting) != nil {
-			name := Named("train").Settings.SettingNamed(s.setting).PreferredName()
-			if s.advice == "" {
-				return s.setting, fmt.Sprintf("'%s' does not apply to trees; remove it", name)
-			}
-			return s.setting, fmt.Sprintf("'%s' does not apply to trees; remove it: %s", name, s.advice)
-		}
-		delete(config, s.setting)
-	}
-	if mode := config["mode"]; mode != ModeSync {
-		return "mode", fmt.Sprintf("trees require mode 'sync', got '%v'; remove 'mode'", mode)
-	}
+	maps.DeleteFunc(config, func(name string, _ any) bool {
+		return settings.Features{settings.Trees: settings.Present}.Allow(settings.Stated(name)) != nil
+	})
 	if setting, problem := modelRule(config["model"]); problem != "" {
 		return setting, problem
 	}
 	if setting, problem := trainEnvironmentRule(config); problem != "" {
 		return setting, problem
 	}
-	if config["validation"] == nil {
-		if setting, problem := scoreRule(config); problem != "" {
-			return setting, problem
-		}
-	} else if config["patience"] == nil {
+	if config["validation"] != nil && config["patience"] == nil {
 		config["patience"] = defaultTreePatience
 	}
 	setDefault := func(setting string, value uint64) {

@@ -30,12 +30,9 @@ var trainEnvironmentSetting = Setting{
 	Doc: "Environment variables for a PyTorch module or model plugin while it trains, such as {HF_HUB_OFFLINE: 1}. They are not stored with the model.",
 }
 
-// trainEnvironmentRule rejects variables that no program would receive, or that would disconnect it from its worker.
+// trainEnvironmentRule rejects variables that would disconnect a program from its worker.
 func trainEnvironmentRule(config map[string]any) (setting, problem string) {
 	environment, _ := config["environment"].(map[string]any)
-	if model, isKnown := config["model"].(map[string]any); len(environment) > 0 && isKnown && model["class"] == nil && model["command"] == nil {
-		return "environment", "environment applies only to a model with 'class' or 'command'; remove it"
-	}
 	for _, name := range slices.Sorted(maps.Keys(environment)) {
 		if name == "" || strings.ContainsAny(name, "=\x00") || strings.HasPrefix(name, "WEIR_") {
 			return "environment", "environment: the name '" + name + "' is invalid or reserved; choose another one"

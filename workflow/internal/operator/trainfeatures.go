@@ -1,0 +1,25 @@
+package operator
+
+import (
+	"github.com/weir-ml/weir/internal/training/settings"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
+)
+
+// TrainingJob describes a training step to the table of settings. with is its section without aliases, and may be nil.
+func TrainingJob(config map[string]any, with *syntax.Node) settings.Job {
+	job := settings.Job{Settings: config, Stated: []string{}}
+	for _, f := range with.FieldsOrNil() {
+		job.Stated = append(job.Stated, f.Name)
+	}
+	return job
+}
+
+// combinationRule rejects the settings of one training step that do not work together. The compiler asks the table again
+// when it also knows the other steps.
+func combinationRule(config map[string]any, with *syntax.Node) (setting, problem string) {
+	violations := settings.Check(settings.Of(TrainingJob(config, with)), settings.Mistake, settings.Conflict)
+	if len(violations) == 0 {
+		return "", ""
+	}
+	return violations[0].Feature.Setting, violations[0].Error()
+}

@@ -1,0 +1,129 @@
+package workflow
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/model"
+)
+
+// jobSpec returns a workflow whose train step precedes its split. fields are further fields of the train step.
+func jobSpec(split, train, fields string) string {
+	if !strings.Contains(train, "trees") && !strings.Contains(train, "optimizer") {
+		train += ", optimizer: {name: sgd, learning_rate: 0.1}"
+	}
+	return fmt.Sprintf(`apiVersion: weir/v1
+kind: Workflow
+name: job
+inputs: {data: {type: file, default: /data.csv}}
+steps:
+  train:
+    operator: train
+    with: {data: "${steps.split.train}", %s}
+    %s
+  split: {operator: split, with: {data: "${inputs.data}", %s}}
+  choose: {operator: command, with: {command: [choose]}}
+`, train, fields, split)
+}
+
+// outcomeOfJob compiles a spec, and describes its first problem or warning.
+func outcomeOfJob(spec string) string {
+	w, err := Compile("job.yaml", spec, Options{})
+	if problems, ok := err.(Problems); ok {
+		return "refused: " + problems[0].Message
+	}
+	if warnings := w.Warnings(); len(warnings) > 0 {
+		return "warning: " + warnings[0].Message
+	}
+	return "accepted"
+}
+
+func TestCompilerKnowsWhatTasksRefuse(t *testing.T) {
+	const (
+		plain       = "label: y"
+		categorical = "label: y, categories: [c]"
+		stream      = "label: y, follow: true"
+		validated   = `validation: "${steps.split.validation}", `
+		modes       = "each: {mode: [sync, local]}"
+	)
+	for _, test := range []struct{ split, train, fields, want string }{
+		{categorical, "mode: local", "", "refused: mode 'local' is not supported with an embedding table"},
+		{categorical, "model_parallel: {shards: 2}", "", "refused: model_parallel is not supported with an embedding table"},
+		{plain, "mode: local, stop_after: 5", "", "refused: stop_after is not supported with mode 'local'"},
+		{plain, "mode: async, stop_after: 5", "", "refused: stop_after is not supported with mode 'async'"},
+		{plain, "model: {trees: {}}, stop_after: 5", "", "refused: stop_after is not supported with a model of trees"},
+		{plain, "mode: ssp, codec: topk, model: {layers: [{type: batch_norm}]}", "", "refused: codec 'topk' is not supported with running"},
+		{plain, "model: {class: 'net:Net'}, model_parallel: {shards: 1, split: pipeline}, from: old@1", "", "refused: a warm start"},
+		{plain + ", validation: 0.1", validated + "score: rmse", "", "refused: score 'rmse'"},
+		{plain + ", validation: 0.1", validated + "score: group_auc", "", "refused: score 'group_auc' requires"},
+		{plain + ", weight: w", "model: {command: [plugin]}", "", "refused: a model plugin is not supported with record weights"},
+		{plain + ", missing: {x: keep}", "epochs: 1", "", "refused: 'missing: keep' requires"},
+		{"categories: [user]", "catalog: {by: item}, model: {factors: 4}", "", "refused: a catalog requires a category"},
+		{stream, "stop_after: 5", "", "refused: stop_after is not supported with a stream"},
+		{stream, "optimizer: {name: sgd, learning_rate: 1, schedule: {name: cosine}}", "", "refused: a cosine schedule"},
+		{stream + ", window: 8, group: g", "model: {loss: ranking}", "", "refused: a stream's 'window'"},
+		{categorical, `mode: "${each.mode}"`, modes, "refused: mode 'local'"},
+
+		{plain, "table: {admit_after: 2}", "", "warning: 'table' has no effect without an embedding table"},
+		{categorical, "table: {admit_after: 2}", "", "accepted"},
+
+		// These workflows can succeed.
+		{categorical, "mode: local, model: {class: 'net:Net'}", "", "accepted"},
+		{categorical, `mode: "${steps.choose.mode}"`, "", "accepted"},
+		{`label: y, categories: "${steps.choose.columns}"`, "mode: local", "", "accepted"},
+		{plain + ", missing: keep", "epochs: 1", "", "accepted"},
+		{categorical, "mode: local", "when: steps.split.records > 9", "warning: this job fails if it runs: mode 'local'"},
+		{categorical, `mode: "${each.mode}"`, modes + "\n    best: lowest loss", "warning: this job fails if it runs: mode 'local'"},
+		{stream, `epochs: "${each}"`, "each: [1, 2]", "warning: 'epochs' is not supported with a stream"},
+	} {
+		if got := outcomeOfJob(jobSpec(test.split, test.train, test.fields)); !strings.HasPrefix(got, test.want) {
+			t.Errorf("split {%s}, train {%s} %s:\n got %s\nwant %s", test.split, test.train, test.fields, got, test.want)
+		}
+	}
+}
+
+func TestRunThatAnEarlierReleaseAcceptedStillCompiles(t *testing.T) {
+	run := &weirv1.Run{Spec: jobSpec("label: y, categories: [c]", "mode: local", "")}
+	if _, err := CompileRun(run, run, nil); err != nil {
+		t.Error(err)
+	}
+}
+
+// Package model checks a model against its data for every caller. The table must predict these checks exactly.
+func TestCompilerAgreesWithPackageModel(t *testing.T) {
+	number := &model.Feature{Name: "y", Scale: 1}
+	labels := map[string]model.Schema{
+		"label: y, classes: [a, b]":      {Classes: []string{"a", "b"}},
+		"label: y, classes: [a, b, c]":   {Classes: []string{"a", "b", "c"}},
+		"label: y, predict: number":      {Target: number},
+		"label: [y, z], predict: number": {Target: number, Tasks: model.Tasks{{Name: "y", Scale: 1}, {Name: "z", Scale: 1}}},
+	}
+	const layers = `"layers": [{"type": "dense", "units": 2}]`
+	specs := []string{
+		"", layers, `"factors": 2`, `"factors": 2, ` + layers, `"factors": 2, "pairs": true, ` + layers,
+		`"label_weights": {"y": 2}`, `"trees": {}`, `"trees": {}, "loss": "poisson"`,
+	}
+	for _, loss := range model.LossNames() {
+		specs = append(specs, fmt.Sprintf(`"loss": %q`, loss))
+	}
+	for label, schema := range labels {
+		for _, categories := range [][]string{nil, {"c"}, {"each(c)"}, {"c", "(d) as c"}} {
+			schema.Label, schema.Features, schema.Categories = "y", []model.Feature{{Name: "x", Scale: 1}}, categories
+			split := label + ", categories: [" + strings.Join(categories, ", ") + "]"
+			for _, spec := range specs {
+				var decoded model.Spec
+				if err := json.Unmarshal([]byte("{"+spec+"}"), &decoded); err != nil {
+					t.Fatal(err)
+				}
+				_, err := model.New(decoded, schema)
+				got := outcomeOfJob(jobSpec(split, "model: {"+spec+"}", ""))
+				if (got == "accepted") != (err == nil) {
+					t.Errorf("split {%s}, model {%s}: %s, but model.New returns %v", split, spec, got, err)
+				}
+			}
+		}
+	}
+}
