@@ -26,13 +26,7 @@ type Location struct {
 // Locate returns the locations of the records with the given indexes. It reads only the files that hold them, and fails
 // if one has changed.
 func Locate(ctx context.Context, open Opener, d Dataset, records []int) (map[int]Location, error) {
-	d, err := d.assigned(ctx, func(ctx context.Context, name string) (Input, error) {
-		if len(d.Files) > 0 && d.Files[0].IsRecord() {
-			empty, _ := withoutContent(open, File{Bytes: 1, Options: d.Files[0].Options})
-			return empty(ctx, name)
-		}
-		return open(ctx, name)
-	})
+	d, err := d.assignedByName(ctx, open)
 	if err != nil {
 		return nil, err
 	}
@@ -73,6 +67,17 @@ func Locate(ctx context.Context, open Opener, d Dataset, records []int) (map[int
 		return nil, fmt.Errorf("dataset: there is no record %d, because the files have %d", wanted[0]+1, selected)
 	}
 	return found, nil
+}
+
+// assignedByName is like assigned, but does not read the content of files that are one record each.
+func (d Dataset) assignedByName(ctx context.Context, open Opener) (Dataset, error) {
+	return d.assigned(ctx, func(ctx context.Context, name string) (Input, error) {
+		if len(d.Files) > 0 && d.Files[0].IsRecord() {
+			empty, _ := withoutContent(open, File{Bytes: 1, Options: d.Files[0].Options})
+			return empty(ctx, name)
+		}
+		return open(ctx, name)
+	})
 }
 
 // linePosition matches the position with which the readers of line-based formats begin an error.

@@ -11,6 +11,9 @@ type Skips struct {
 	Steps []StepRange `json:"skip_steps,omitempty"`
 	// Records leave gaps in their batches, so that all others stay in their places.
 	Records []SkippedRecord `json:"skip_records,omitempty"`
+	// Omitted are the indexes, ascending and from 0, of further records that no step uses. A refit derives them from the
+	// skips of the job that it repeats.
+	Omitted []int `json:"-"`
 }
 
 // StepRange holds the training steps from First to Last of a job that skips nothing, counted from 1.
@@ -86,7 +89,7 @@ func (s *Skips) remaining(steps uint64) uint64 {
 	return left
 }
 
-func (s *Skips) hasRecords() bool { return s != nil && len(s.Records) > 0 }
+func (s *Skips) hasRecords() bool { return s != nil && len(s.Records)+len(s.Omitted) > 0 }
 
 // without removes the skipped records from those of training step t. s may be nil.
 func (s *Skips) without(records []int, t uint64) []int {
@@ -95,6 +98,9 @@ func (s *Skips) without(records []int, t uint64) []int {
 	}
 	t = s.Position(t)
 	return slices.DeleteFunc(records, func(index int) bool {
+		if _, isOmitted := slices.BinarySearch(s.Omitted, index); isOmitted {
+			return true
+		}
 		return slices.ContainsFunc(s.Records, func(r SkippedRecord) bool { return r.Record == index+1 && t >= r.After })
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/kernel"
@@ -168,7 +169,34 @@ func (e *examiner) rank(ctx context.Context, records []inspection.Record) error 
 		return err
 	}
 	inspection.Rank(records, controls)
+	var outliers []int
+	for _, r := range inspection.Outliers(records) {
+		outliers = append(outliers, r.Record)
+	}
+	first := e.firstUses(outliers, e.version)
+	for i := range records {
+		records[i].FirstStep = first[records[i].Record]
+	}
 	return nil
+}
+
+// firstUses returns the first training step of each given record that the steps up to last have used. Records and steps
+// count from 1. Every epoch has all records, so the search usually ends within the first.
+func (o *objective) firstUses(records []int, last uint64) map[int]uint64 {
+	wanted := make(map[int]bool)
+	for _, record := range records {
+		wanted[record] = true
+	}
+	first := make(map[int]uint64)
+	for step := uint64(1); step <= last && len(wanted) > 0; step++ {
+		for _, index := range o.recordsOfStep(step - 1) {
+			if wanted[index+1] {
+				first[index+1] = step
+				delete(wanted, index+1)
+			}
+		}
+	}
+	return first
 }
 
 // locate adds their files and lines to records. Without the files, which a cached table outlives, they keep only numbers.
@@ -189,19 +217,56 @@ func (t *trainer) locate(ctx context.Context, records []inspection.Record) {
 	}
 }
 
-// noteSkipped names the records that a fork leaves out, so that a wrong number is noticed.
+// noteSkipped names the records that a fork or its refit leaves out, so that a wrong number is noticed.
 func (t *trainer) noteSkipped(ctx context.Context) {
-	fork := t.config.Fork
-	if fork == nil || len(fork.Records) == 0 || fork.Inspect > 0 || t.notedSkipped {
+	skips := t.plan.Skips
+	if skips == nil || len(skips.Records)+len(skips.Omitted) == 0 || t.config.Fork.Inspect > 0 || t.notedSkipped {
 		return
 	}
 	var records []inspection.Record
-	for _, r := range slices.Backward(fork.Records) { // The latest fork's come first.
+	for _, r := range slices.Backward(skips.Records) { // The latest fork's come first.
 		records = append(records, inspection.Record{Record: r.Record})
 	}
-	if t.locate(ctx, records); ctx.Err() == nil {
-		t.notedSkipped = true
-		t.step.Notes.Notef("the fork skips %s", inspection.Name(records))
+	for _, index := range skips.Omitted[:min(len(skips.Omitted), inspection.MaxNamed)] {
+		records = append(records, inspection.Record{Record: index + 1})
+	}
+	t.locate(ctx, records)
+	if ctx.Err() != nil {
+		return
+	}
+	t.notedSkipped = true
+	own, inherited := records[:len(skips.Records)], records[len(skips.Records):]
+	if len(own) > 0 {
+		t.step.Notes.Notef("the fork skips %s", inspection.Name(own))
+		t.noteEarlierUses(own)
+	}
+	switch {
+	case len(skips.Omitted) > len(inherited):
+		t.step.Notes.Notef("the refit leaves out %d records that the fork skips, such as %s", len(skips.Omitted), inspection.Name(inherited))
+	case len(inherited) > 0:
+		t.step.Notes.Notef("the refit leaves out %s, which the fork skips", inspection.Name(inherited))
+	}
+}
+
+// noteEarlierUses warns if the steps that a fork keeps have trained on some of the records that it skips.
+func (t *trainer) noteEarlierUses(skipped []inspection.Record) {
+	var numbers []int
+	var last uint64
+	for _, r := range t.plan.Skips.Records {
+		numbers = append(numbers, r.Record)
+		last = max(last, r.After)
+	}
+	first := t.firstUses(numbers, min(last, t.versions()))
+	var used []inspection.Record
+	for _, r := range skipped {
+		r.FirstStep = first[r.Record]
+		if r.FirstStep > 0 {
+			used = append(used, r)
+		}
+	}
+	if len(used) > 0 {
+		t.step.Notes.Notef("the steps before the fork have already used %s; to undo that, fork this run with --step %s %s",
+			inspection.Name(used), t.stepName(), inspection.SkipFlags(last, used))
 	}
 }
 
@@ -240,7 +305,11 @@ func (g gradientLoop) checkFinite(ctx context.Context, step *trainingStep) error
 			if problem += " because of " + inspection.Name(blamed); reason != "" {
 				problem += ": " + reason
 			}
-			return Permanent(fmt.Errorf("%s; correct the data, or fork the run with %s", problem, inspection.SkipFlags(number, blamed)))
+			flags := inspection.SkipFlags(number, blamed)
+			if g.config.Refit != nil { // Without its name, the numbers would apply to the step that it repeats.
+				flags = "--step " + g.stepName() + " " + flags
+			}
+			return Permanent(fmt.Errorf("%s; correct the data, or fork the run with %s", problem, flags))
 		case err == nil:
 			return Permanent(fmt.Errorf("%s, and %s; %s", problem, inspection.NoRecordToBlame, cmp.Or(reason, "the learning rate may be too high")))
 		case !IsPermanent(err):
@@ -291,4 +360,10 @@ func (e *examiner) blame(ctx context.Context) ([]inspection.Record, error) {
 	records = slices.DeleteFunc(inspection.Outliers(records), inspection.Record.IsFinite)
 	e.locate(ctx, records)
 	return records, nil
+}
+
+// stepName returns the name of the job's step in its workflow.
+func (t *trainer) stepName() string {
+	_, name, _ := strings.Cut(t.assignment.GetTraining(), "/")
+	return name
 }

@@ -139,6 +139,9 @@ func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 		o.table, o.release, err = operator.OpenTable(ctx, step, first)
 		return o, err
 	}
+	if err := o.inheritSkips(ctx, step, config); err != nil {
+		return o, err
+	}
 	if o.table, o.release, err = operator.OpenTable(ctx, step, config.Data); err != nil {
 		return o, err
 	}

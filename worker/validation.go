@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
@@ -97,11 +98,11 @@ func (j *validatedJob) finish(ctx context.Context) (map[string]any, error) {
 			return nil, err
 		}
 	}
-	outputs, err := j.job.finish(ctx)
+	best, rows, err := j.bestModel(ctx) // It may start a replay, so it precedes the final reports.
 	if err != nil {
 		return nil, err
 	}
-	best, rows, err := j.bestModel(ctx)
+	outputs, err := j.job.finish(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -250,9 +251,10 @@ func (j *validatedJob) scoreVersion(ctx context.Context, version uint64) (stop b
 
 // bestModel returns the best scored version and its number of embedding rows.
 func (j *validatedJob) bestModel(ctx context.Context) (trained model.Trained, rows int, err error) {
-	manifest, err := checkpoint.Find(ctx, j.cfg.Store, j.assignment.GetTraining(), j.validator.best)
-	if inherited := j.step.Spec.GetInheritedBest(); errors.Is(err, blob.ErrNotFound) && inherited.GetVersion() == j.validator.best {
-		manifest, err = checkpoint.Read(ctx, j.cfg.Store, inherited.GetManifest())
+	manifest, err := j.bestCheckpoint(ctx)
+	inherited := j.step.Spec.GetInheritedStep()
+	if errors.Is(err, blob.ErrNotFound) && inherited > 0 && j.validator.best <= inherited {
+		return trained, 0, j.requestReplay(ctx)
 	}
 	if err != nil {
 		return trained, 0, operator.CheckpointError(fmt.Errorf("best checkpoint: %w", err))
@@ -260,4 +262,34 @@ func (j *validatedJob) bestModel(ctx context.Context) (trained model.Trained, ro
 	trained = model.Trained{Checkpoint: manifest.Key(), Version: manifest.Version, Digest: manifest.ModelDigest, History: j.history(manifest.Version)}
 	epochs := j.plan.Epoch(max(j.stepOf(manifest.Version), 1)-1) + 1
 	return j.output(trained, epochs), int(reader.NumRows(manifest)), nil
+}
+
+// bestCheckpoint returns the manifest of the best scored version. In a fork, that may belong to the parent: it is the parent's
+// best checkpoint, or the one from which the fork has started and with which it ends.
+func (j *validatedJob) bestCheckpoint(ctx context.Context) (*checkpoint.Manifest, error) {
+	best := j.validator.best
+	manifest, err := checkpoint.Find(ctx, j.cfg.Store, j.assignment.GetTraining(), best)
+	if !errors.Is(err, blob.ErrNotFound) {
+		return manifest, err
+	}
+	if inherited := j.step.Spec.GetInheritedBest(); inherited != nil && inherited.GetVersion() == best {
+		return checkpoint.Read(ctx, j.cfg.Store, inherited.GetManifest())
+	}
+	if restored := j.assignment.GetRestore(); restored != nil && restored.GetVersion() == best && best == j.last {
+		return checkpoint.Read(ctx, j.cfg.Store, restored.GetManifest())
+	}
+	return nil, err
+}
+
+// requestReplay asks the leader to return a fork to step 0, and waits until the assignment of the new lineage cancels ctx.
+func (j *validatedJob) requestReplay(ctx context.Context) error {
+	request := &weirv1.CheckpointDamage{
+		Training: j.assignment.GetTraining(), ReplayLineage: new(j.assignment.GetLineage()),
+		Reason: fmt.Sprintf("replays from step 0, because step %d has the best validation score and its checkpoint was not kept", j.validator.best),
+	}
+	if err := j.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Damage{Damage: request}}); err != nil {
+		return err
+	}
+	<-ctx.Done()
+	return context.Cause(ctx)
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 // Upstream returns the names of the steps on which a step depends, directly or not.
@@ -45,4 +46,28 @@ func OmitSteps(run *weirv1.Run, omit func(*weirv1.Step) bool) {
 			}
 		}
 	}
+}
+
+// OverriddenSettings returns the settings of a step, such as "optimizer.learning_rate", to which some overrides give a value,
+// even if it is the one that they have. settings are named as for WriteSettings, and inputs are names of inputs.
+func OverriddenSettings(source, step string, settings, inputs []string) []string {
+	var paths []string
+	for _, name := range settings {
+		if path, isOfStep := strings.CutPrefix(name, step+"."); isOfStep {
+			paths = append(paths, path)
+		}
+	}
+	var visit func(n *syntax.Node, prefix string)
+	visit = func(n *syntax.Node, prefix string) {
+		for _, f := range n.FieldsOrNil() {
+			if f.Value.Form == syntax.FormMapping {
+				visit(f.Value, prefix+f.Name+".")
+			} else if slices.ContainsFunc(inputs, func(name string) bool { return f.Value.Mentions("inputs." + name) }) {
+				paths = append(paths, prefix+f.Name)
+			}
+		}
+	}
+	root := syntax.Parse(syntax.NewReporter("", source))
+	visit(root.Get("steps").Get(step).Get("with"), "")
+	return paths
 }

@@ -15,9 +15,11 @@ import (
 
 var (
 	// refitSettings are the only settings that a refit states itself.
-	refitSettings = []string{"refit", "data"}
+	refitSettings = []string{"refit", "data", "fork"}
 	// validationSettings are not copied, because a refit has no records left to validate on.
 	validationSettings = []string{"validation", "validate_every", "patience", "score"}
+	// ownForkFields are the fields of the setting fork that count the steps and records of one job, and are not copied.
+	ownForkFields = []string{"skip_steps", "skip_records", "inspect"}
 	// ownFields are the fields of a step that are not copied.
 	ownFields = []string{"with", "description", "when", "after"}
 )
@@ -35,6 +37,7 @@ func (c *compiler) expandRefits(section *syntax.Node) *syntax.Node {
 		if with := f.Value.Get("with"); operator.OfStep(f.Value).BuiltInLoop() && with.Get("refit") != nil {
 			if original := c.originalOf(section, with); original != nil {
 				settings := inherit(with, original.Get("with"), validationSettings)
+				settings = settings.WithField("fork", c.forkOfRefit(with.Get("fork"), original.Get("with").Get("fork")))
 				section = section.WithField(f.Name, inherit(f.Value, original, ownFields).WithField("with", settings))
 			} else {
 				c.signatures[f.Name] = &signature{name: f.Name} // Its missing settings are not separate mistakes.
@@ -42,6 +45,36 @@ func (c *compiler) expandRefits(section *syntax.Node) *syntax.Node {
 		}
 	}
 	return section
+}
+
+// forkOfRefit returns the setting fork of a refit, given its own and that of the step that it repeats. Either may be nil. The
+// refit has the earlier settings of that step, and receives its skips in the field original, for the workers to renumber.
+func (c *compiler) forkOfRefit(own, original *syntax.Node) *syntax.Node {
+	var skips []syntax.Field
+	for _, f := range original.FieldsOrNil() {
+		if f.Name == "skip_steps" || f.Name == "skip_records" {
+			skips = append(skips, f)
+		}
+	}
+	if own == nil && len(skips) == 0 {
+		return original
+	}
+	if own == nil {
+		own = &syntax.Node{Form: syntax.FormMapping, At: original.At}
+	}
+	if own.Form != syntax.FormMapping || (original != nil && original.Form != syntax.FormMapping) {
+		c.Report(own.At, "'fork' must be written as a mapping, both in a refit and in the step that it repeats")
+		return own
+	}
+	for _, f := range own.Fields {
+		if !slices.Contains(ownForkFields, f.Name) {
+			c.Report(f.At, "a refit gets '%s' from the step that it repeats; its own fork can only skip steps and records", f.Name)
+		}
+	}
+	merged := inherit(own, original, slices.Concat(ownForkFields, []string{"original"}))
+	inherited := &syntax.Node{Form: syntax.FormMapping, Fields: skips, At: own.At}
+	merged.Fields = append(merged.Fields, syntax.Field{Name: "original", At: own.At, Value: inherited})
+	return merged
 }
 
 // originalOf returns the train step that a refit with the given settings repeats. It reports a problem if there is none.

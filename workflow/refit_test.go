@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -52,6 +53,7 @@ func TestRefitFollowsOverridesOfItsOriginal(t *testing.T) {
 func TestRefitMistakes(t *testing.T) {
 	for _, c := range []struct{ old, new, want string }{
 		{`data: "${steps.split.all}"`, `data: "${steps.split.all}", epochs: 3`, "set 'epochs' in step train instead"},
+		{`data: "${steps.split.all}"`, `data: "${steps.split.all}", fork: {scored: [3]}`, "its own fork can only skip"},
 		{`, data: "${steps.split.all}"`, ``, "'refit' requires 'data'"},
 		{`refit: "${steps.train.model}"`, `refit: clicks@latest`, "must be the model of a train step"},
 		{`refit: "${steps.train.model}"`, `refit: "${steps.refit.model}"`, "must be the model of a train step"},
@@ -62,5 +64,20 @@ func TestRefitMistakes(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "optimizer\"") {
 			t.Errorf("%s: %v", c.new, err)
 		}
+	}
+}
+
+// Workers of edition 5 cannot renumber skipped records, and its compiler gave a refit the numbers of the other step.
+func TestRefitWithSkipsIsRefusedInEditionFive(t *testing.T) {
+	w, err := workflow.Compile("refit.yaml", edit.First(refitSpec, "patience: 2", "fork: {skip_records: [{record: 7}]}"), workflow.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if w.Edition() != edition.RefitSkips {
+		t.Errorf("the workflow needs edition %d, want %d", w.Edition(), edition.RefitSkips)
+	}
+	_, err = workflow.DecodeTrain(`{"data": {"records": 10}, "refit": {}, "fork": {"skip_records": [{"record": 7}]}}`)
+	if err == nil || !strings.Contains(err.Error(), "would leave out the wrong ones") {
+		t.Errorf("the settings that edition 5 compiled: got %v", err)
 	}
 }

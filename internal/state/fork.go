@@ -1,6 +1,8 @@
 package state
 
 import (
+	"slices"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state/proc"
@@ -37,5 +39,21 @@ func (c change) dropInherited(run *weirv1.Run, step *weirv1.Step, reason string)
 			return c.rollBack(run, step)
 		}
 		return nil
+	})
+}
+
+// replayFork returns a fork to step 0, because its best model is one that its parent has not kept. It ignores a request from
+// an earlier lineage, whose sender has received a new assignment since.
+func (c change) replayFork(run *weirv1.Run, step *weirv1.Step, request *weirv1.CheckpointDamage) error {
+	isCurrent := proc.IsActive(step) && step.Assignment != nil && step.Assignment.Lineage == request.GetReplayLineage()
+	if !isCurrent || run.Fork.GetStep() != step.Name {
+		return nil
+	}
+	c.state.Checkpoints = slices.DeleteFunc(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == request.Training })
+	return c.update(run, func() error {
+		step.Checkpoint = nil
+		run.Fork.Checkpoint, run.Fork.Best = nil, nil
+		c.emitStep(run, step, c.phrase(wording.StepNote, step.Name, request.Reason))
+		return c.rollBack(run, step)
 	})
 }

@@ -234,11 +234,16 @@ func (m *Machine) namesOf(run *weirv1.Run) (uses []*weirv1.NameUse) {
 // run was submitted.
 func (m *Machine) RunMayUseModel(runID, name string) bool {
 	o := m.lookup.runs[runID]
-	if o == nil || name == "" {
+	return o != nil && m.MayUseModel(o.run, name)
+}
+
+// MayUseModel is RunMayUseModel for a run that need not be in the state.
+func (m *Machine) MayUseModel(run *weirv1.Run, name string) bool {
+	if name == "" {
 		return false
 	}
 	isModel := func(use *weirv1.NameUse) bool { return use.Kind == access.KindModel && use.Name == name }
-	return slices.ContainsFunc(m.namesOf(o.run), isModel) || m.mayUse(access.KindModel, name, rbac.Teams{access.TeamName(o.run.Team)})
+	return slices.ContainsFunc(m.namesOf(run), isModel) || m.mayUse(access.KindModel, name, rbac.Teams{access.TeamName(run.Team)})
 }
 
 // CheckDeployedModel rejects a deploy whose files do not belong to a model that the run may use or, without a run, that

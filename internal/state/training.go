@@ -75,6 +75,9 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 	if err != nil {
 		return err
 	}
+	if damage.ReplayLineage != nil && c.Has(rules.ForkReplays) {
+		return c.replayFork(run, step, damage)
+	}
 	isDamaged := func(c *weirv1.Checkpoint) bool { return c.GetManifest() == damage.Manifest }
 	if run.Fork != nil && step.Checkpoint != nil && isDamaged(step.Checkpoint) && step.Checkpoint.Training != damage.Training {
 		return c.dropInherited(run, step, damage.Reason)

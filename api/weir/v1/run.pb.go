@@ -3752,7 +3752,7 @@ type Fork struct {
 	At uint64 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`
 	// The checkpoint from which the run replays the steps up to at; unset if it starts at step 0.
 	Checkpoint *Checkpoint `protobuf:"bytes,5,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
-	// The checkpoint with the best validation score up to that one, if any.
+	// The checkpoint with the best validation score up to that one or, if the parent has improved since, the last scored one.
 	Best *Checkpoint `protobuf:"bytes,6,opt,name=best,proto3" json:"best,omitempty"`
 	// Whether the run has its export, deploy and alias steps, and triggers other runs.
 	Publishes bool `protobuf:"varint,7,opt,name=publishes,proto3" json:"publishes,omitempty"`

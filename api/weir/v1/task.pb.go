@@ -990,6 +990,8 @@ type TaskSpec struct {
 	ReportsSpikes bool `protobuf:"varint,1210,opt,name=reports_spikes,json=reportsSpikes,proto3" json:"reports_spikes,omitempty"`
 	// For a fork, the best checkpoint by validation among the steps that it has from its parent; see Fork.best.
 	InheritedBest *Checkpoint `protobuf:"bytes,1200,opt,name=inherited_best,json=inheritedBest,proto3" json:"inherited_best,omitempty"`
+	// The training step of the checkpoint that a fork has inherited, or 0. Since log format 9.
+	InheritedStep uint64 `protobuf:"varint,1207,opt,name=inherited_step,json=inheritedStep,proto3" json:"inherited_step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1344,6 +1346,13 @@ func (x *TaskSpec) GetInheritedBest() *Checkpoint {
 		return x.InheritedBest
 	}
 	return nil
+}
+
+func (x *TaskSpec) GetInheritedStep() uint64 {
+	if x != nil {
+		return x.InheritedStep
+	}
+	return 0
 }
 
 // TaskFolder describes the work directory of a command.
@@ -2120,7 +2129,10 @@ type CheckpointDamage struct {
 	// Key of the corrupt or missing chunk; empty if the manifest is affected.
 	Chunk string `protobuf:"bytes,3,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	// Human-readable description of the damage.
-	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Replaces the fields manifest and chunk if a fork has ended in this lineage without the checkpoint of its best model.
+	// The fork then returns to step 0. Since log format 9.
+	ReplayLineage *uint32 `protobuf:"varint,5,opt,name=replay_lineage,json=replayLineage,proto3,oneof" json:"replay_lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2181,6 +2193,13 @@ func (x *CheckpointDamage) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *CheckpointDamage) GetReplayLineage() uint32 {
+	if x != nil && x.ReplayLineage != nil {
+		return *x.ReplayLineage
+	}
+	return 0
 }
 
 // CheckpointDigest completes a checkpoint with the digest of the whole model at that training step.
@@ -2964,7 +2983,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05fault\x18\xed\x04 \x01(\v2\x15.weir.v1.CommandFaultR\x05fault\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\x9a\x0e\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xc2\x0e\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -3017,7 +3036,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x0ereports_timing\x18\xe8\a \x01(\bR\rreportsTiming\x12,\n" +
 	"\x11reports_footprint\x18\xe9\a \x01(\bR\x10reportsFootprint\x12&\n" +
 	"\x0ereports_spikes\x18\xba\t \x01(\bR\rreportsSpikes\x12;\n" +
-	"\x0einherited_best\x18\xb0\t \x01(\v2\x13.weir.v1.CheckpointR\rinheritedBest\x1a>\n" +
+	"\x0einherited_best\x18\xb0\t \x01(\v2\x13.weir.v1.CheckpointR\rinheritedBest\x12&\n" +
+	"\x0einherited_step\x18\xb7\t \x01(\x04R\rinheritedStep\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
@@ -3079,12 +3099,14 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\alineage\x18\x02 \x01(\rR\alineage\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1c\n" +
 	"\tpartition\x18\x04 \x01(\rR\tpartition\x12\x12\n" +
-	"\x04part\x18\x05 \x01(\fR\x04part\"x\n" +
+	"\x04part\x18\x05 \x01(\fR\x04part\"\xb7\x01\n" +
 	"\x10CheckpointDamage\x12\x1a\n" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12\x1a\n" +
 	"\bmanifest\x18\x02 \x01(\tR\bmanifest\x12\x14\n" +
 	"\x05chunk\x18\x03 \x01(\tR\x05chunk\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xca\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12*\n" +
+	"\x0ereplay_lineage\x18\x05 \x01(\rH\x00R\rreplayLineage\x88\x01\x01B\x11\n" +
+	"\x0f_replay_lineage\"\xca\x01\n" +
 	"\x10CheckpointDigest\x12\x1a\n" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\rR\alineage\x12\x18\n" +
@@ -3383,6 +3405,7 @@ func file_weir_v1_task_proto_init() {
 		(*TaskReport_Spikes)(nil),
 		(*TaskReport_ConfirmLease)(nil),
 	}
+	file_weir_v1_task_proto_msgTypes[16].OneofWrappers = []any{}
 	file_weir_v1_task_proto_msgTypes[19].OneofWrappers = []any{}
 	file_weir_v1_task_proto_msgTypes[23].OneofWrappers = []any{
 		(*TaskOrder_Spec)(nil),

@@ -259,6 +259,9 @@ func ReportDamage(ctx context.Context, t *leader.Term, damage *weirv1.Checkpoint
 	if !t.Has(rules.Damage) {
 		return nil
 	}
+	if damage.ReplayLineage != nil && t.Has(rules.ForkReplays) { // It names no checkpoint that could be checked.
+		return t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Damage{Damage: damage}})
+	}
 	if err := checkpoint.Confirm(ctx, t.Blobs(), damage.GetManifest(), damage.GetChunk()); !errors.Is(err, checkpoint.ErrDamaged) {
 		t.Logger().Warn("a parameter server reported a damaged checkpoint, but the coordinator cannot confirm it",
 			"manifest", damage.GetManifest(), "reason", damage.GetReason(), "error", err)

@@ -31,7 +31,8 @@ func (f Facts) adviseNonFinite(c *weirv1.Cause, step *weirv1.Step) (list []*weir
 		for _, r := range blamed {
 			numbers = append(numbers, r.Record)
 		}
-		body, err := json.Marshal(map[string]any{"fork": map[string]any{"run": fmt.Sprint(run), "step": c.Step, "at": at - 1, "skip_records": numbers}})
+		kept := inspection.LastStepWithout(at, blamed)
+		body, err := json.Marshal(map[string]any{"fork": map[string]any{"run": fmt.Sprint(run), "step": c.Step, "at": kept, "skip_records": numbers}})
 		if err != nil {
 			panic("cause: " + err.Error()) // Numbers and strings always marshal.
 		}
@@ -47,9 +48,24 @@ func (f Facts) adviseNonFinite(c *weirv1.Cause, step *weirv1.Step) (list []*weir
 	}
 	if rate, ok := rateOf(step); ok {
 		lowerRate := json.Number(strconv.FormatFloat(rate/10, 'g', 3, 64))
-		list = append(list, f.retryWith(c, "optimizer.learning_rate", lowerRate, "Retry with a learning rate of "+lowerRate.String()))
+		owner := &weirv1.Cause{Step: ownerOfSettings(f.Failed, step)}
+		list = append(list, f.retryWith(owner, "optimizer.learning_rate", lowerRate, "Retry with a learning rate of "+lowerRate.String()))
 	}
 	return list
+}
+
+// ownerOfSettings returns the name of the step in which the settings of a training step are written. For a refit, that is
+// the nearest training step on which it depends.
+func ownerOfSettings(run *weirv1.Run, step *weirv1.Step) string {
+	if workflow.IsRefit(step) {
+		upstream := workflow.Upstream(run.GetSteps(), step.GetName())
+		for _, other := range slices.Backward(run.GetSteps()) {
+			if upstream[other.Name] && workflow.TraitsOf(other.Operator).BuiltInLoop() && !workflow.IsRefit(other) {
+				return other.Name
+			}
+		}
+	}
+	return step.GetName()
 }
 
 // StepFlag returns the flag, after a space, with which a command selects a training step, or "" if the run has no other.

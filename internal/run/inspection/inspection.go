@@ -45,6 +45,8 @@ type Record struct {
 	Loss         *Number `json:"loss,omitempty"`
 	GradientNorm *Number `json:"gradient_norm,omitempty"`
 	StandsOut    bool    `json:"stands_out,omitempty"`
+	// FirstStep is set if the record stands out and an earlier training step has used it. It is the first such step.
+	FirstStep uint64 `json:"first_step,omitempty"`
 }
 
 // Replica has the mean loss and the norm of the mean gradient of one replica's batch.
@@ -107,19 +109,21 @@ func (r Record) Position() string {
 	return fmt.Sprintf("%s:%d", r.File, r.Line)
 }
 
+// MaxNamed is the number of records that Name lists.
+const MaxNamed = 5
+
 // Name names the first few records with their positions, as in "record 7 (a.csv:8)".
 func Name(records []Record) string {
-	const maxNamed = 5
 	var names []string
-	for _, r := range records[:min(len(records), maxNamed)] {
+	for _, r := range records[:min(len(records), MaxNamed)] {
 		name := strconv.Itoa(r.Record)
 		if position := r.Position(); position != "" {
 			name += " (" + position + ")"
 		}
 		names = append(names, name)
 	}
-	if len(records) > maxNamed {
-		names = append(names, fmt.Sprintf("%d more", len(records)-maxNamed))
+	if len(records) > MaxNamed {
+		names = append(names, fmt.Sprintf("%d more", len(records)-MaxNamed))
 	}
 	if len(records) == 1 {
 		return "record " + names[0]
@@ -127,13 +131,23 @@ func Name(records []Record) string {
 	return "records " + humanize.List(names, "and")
 }
 
-// SkipFlags returns the flags of the fork that leaves records out from a training step on.
+// LastStepWithout returns the last training step before any use of some records of a step.
+func LastStepWithout(step uint64, records []Record) uint64 {
+	for _, r := range records {
+		if r.FirstStep > 0 {
+			step = min(step, r.FirstStep)
+		}
+	}
+	return step - 1
+}
+
+// SkipFlags returns the flags of the fork that never trains on some records of a step.
 func SkipFlags(step uint64, records []Record) string {
 	numbers := make([]string, len(records))
 	for i, r := range records {
 		numbers[i] = strconv.Itoa(r.Record)
 	}
-	return fmt.Sprintf("--at %d --skip-records %s", step-1, strings.Join(numbers, ","))
+	return fmt.Sprintf("--at %d --skip-records %s", LastStepWithout(step, records), strings.Join(numbers, ","))
 }
 
 // NoRecordToBlame is part of the error of a step whose records have been examined in vain.
@@ -141,18 +155,23 @@ const NoRecordToBlame = "no record is to blame"
 
 var (
 	stepPattern = regexp.MustCompile(`\btraining step (\d+)\b`)
-	skipPattern = regexp.MustCompile(`--at \d+ --skip-records (\d+(?:,\d+)*)`)
+	skipPattern = regexp.MustCompile(`--at (\d+) --skip-records (\d+(?:,\d+)*)`)
 )
 
-// ParseFailure returns the training step that the error of a job names, or 0, and the records that it blames.
+// ParseFailure returns the training step that the error of a job names, or 0, and the records that it blames. All of
+// them have the earliest FirstStep of any.
 func ParseFailure(message string) (step uint64, blamed []Record) {
 	if found := stepPattern.FindStringSubmatch(message); found != nil {
 		step, _ = strconv.ParseUint(found[1], 10, 63) // A number out of range names no step of the job.
 	}
 	if found := skipPattern.FindStringSubmatch(message); found != nil && step > 0 {
-		for text := range strings.SplitSeq(found[1], ",") {
+		var first uint64
+		if kept, err := strconv.ParseUint(found[1], 10, 63); err == nil && kept+1 < step {
+			first = kept + 1
+		}
+		for text := range strings.SplitSeq(found[2], ",") {
 			if record, err := strconv.Atoi(text); err == nil {
-				blamed = append(blamed, Record{Record: record})
+				blamed = append(blamed, Record{Record: record, FirstStep: first})
 			}
 		}
 	}

@@ -283,3 +283,10 @@ const (
 	// many. See training.FavorSpareNodes.
 	SpareNodes Rule = 8
 )
+
+// Rules introduced by format 9.
+const (
+	// ForkReplays: a fork returns to step 0 if its best model precedes the checkpoint that it inherited, and was not kept. It
+	// added CheckpointDamage.replay_lineage.
+	ForkReplays Rule = 9
+)

@@ -166,6 +166,9 @@ func specOf(o proc.Ref) *weirv1.TaskSpec {
 	}
 	if o.Run.Fork.GetStep() == o.Step.Name {
 		spec.InheritedBest = proto.CloneOf(o.Run.Fork.Best)
+		if rules.Rule(o.Run.LogFormat) >= rules.ForkReplays {
+			spec.InheritedStep = o.Run.Fork.GetCheckpoint().GetVersion()
+		}
 	}
 	if traits := workflow.TraitsOf(o.Step.Operator); traits.RunsCommand || traits.CustomLoop {
 		spec.Environment = workflow.WithTimeVariables(spec.Environment, o.Run, o.Step)

@@ -5,6 +5,7 @@ package fork
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,40 +26,62 @@ type Settings struct {
 	Resolved string
 	// Before and After are as compiled for the parent and for the fork, with references to other steps.
 	Before, After string
+	// Overridden names the settings that the fork sets, such as "optimizer.learning_rate". They apply from the fork on even
+	// if Before has the same values, which a parent that is a fork itself may have adopted only later.
+	Overridden []string
+	// Data is the part of the training set on which a warm start trains. It is nil for other jobs.
+	Data *dataloader.Dataset
+	// Last and Best are the last and the best training step of a parent that has succeeded, or 0.
+	Last, Best uint64
+}
+
+// Branch describes the job of a fork.
+type Branch struct {
+	// Added are the settings, as JSON by name, that the fork needs besides its own changes.
+	Added map[string]string
+
+	config workflow.TrainConfig
+	at     uint64
 }
 
 // changeable are the settings that only affect the steps after a fork, besides those that do not affect the result.
-var changeable = []string{"optimizer", "clip_norm", "non_finite", "epochs", "stop_after"}
+var changeable = []string{"optimizer", "clip_norm", "non_finite", "epochs", "stop_after", "table", "patience"}
 
-const changeableText = "a fork can change the learning rate, its schedule, clip_norm, non_finite, epochs, stop_after and how the job is run"
+const changeableText = "a fork can change the learning rates, the schedule, clip_norm, non_finite, epochs, stop_after, patience and how the job is run"
 
-// Plan returns the settings, as JSON by name, that a fork needs besides its own changes. It refuses a change that would
-// alter the steps before the fork.
-func Plan(operator string, s Settings, request *weirv1.ForkRequest) (map[string]string, error) {
+// Plan returns the job of a fork. It refuses a change that would alter the steps before the fork, or that no step follows.
+func Plan(operator string, s Settings, request *weirv1.ForkRequest) (*Branch, error) {
 	resolved, err := s.resolveAfter()
 	if err != nil {
 		return nil, err
 	}
 	isLoop := workflow.TraitsOf(operator).CustomLoop
-	parent, err := decode(s.Resolved, isLoop)
+	parent, err := s.decode(s.Resolved, isLoop)
 	if err != nil {
 		return nil, err
 	}
 	if reason := parent.WhyNoFork(); reason != "" {
 		return nil, errors.New(reason)
 	}
-	child, err := decode(resolved, isLoop)
+	child, err := s.decode(resolved, isLoop)
 	if err != nil {
 		return nil, err
 	}
 	if err := checkOptimizer(&parent, &child); err != nil {
 		return nil, err
 	}
+	if child.Patience > 0 && (parent.Patience == 0 || child.Patience < parent.Patience) {
+		return nil, errors.New("a lower patience could end the job before the fork; a fork can only raise it, or end earlier with stop_after")
+	}
 	var history workflow.Fork
 	if child.Fork != nil {
 		history = *child.Fork
 	}
-	history.Earlier = phasesAfterFork(history.Earlier, request.GetAt(), &parent, &child)
+	changed := changesBetween(&parent, &child)
+	if slices.ContainsFunc(history.Earlier, func(p workflow.Phase) bool { return p.Until > request.GetAt() }) {
+		changed.addOverridden(s.Overridden, spansJob(resolved))
+	}
+	history.Earlier = phasesAfterFork(history.Earlier, request.GetAt(), changed, &parent, &child)
 	if err := addSkips(&history.Skips, request, &parent, isLoop); err != nil {
 		return nil, err
 	}
@@ -66,23 +89,31 @@ func Plan(operator string, s Settings, request *weirv1.ForkRequest) (map[string]
 		return nil, err
 	}
 	added := make(map[string]string)
-	if child.Fork = &history; !isLoop {
-		if err := checkLength(request, &parent, &child); err != nil {
+	child.Fork = &history
+	if !isLoop {
+		if err := s.checkLength(request, &parent, &child); err != nil {
+			return nil, err
+		}
+		if err := s.checkTrains(request, changed, &parent, &child); err != nil {
 			return nil, err
 		}
 		if every := parent.ScoreEvery(); every != child.ScoreEvery() { // The default interval depends on the length.
 			added["validate_every"] = strconv.FormatUint(every, 10)
+			child.ValidateEvery = int(every)
 		}
 		if last := parent.LastVersion(); parent.Validation != nil && last == request.GetAt() && child.LastVersion() > last {
 			history.Scored = append(history.Scored, last)
 		}
+	}
+	if parent.Refit != nil { // The compiler adds the rest from the step that the refit repeats.
+		history = workflow.Fork{Skips: history.Skips, Inspect: history.Inspect}
 	}
 	if encoded, err := json.Marshal(history); err != nil {
 		return nil, err
 	} else if string(encoded) != "{}" {
 		added["fork"] = string(encoded)
 	}
-	return added, nil
+	return &Branch{Added: added, config: child, at: request.GetAt()}, nil
 }
 
 // resolveAfter returns the settings with which the fork will run, before Plan's additions.
@@ -115,9 +146,13 @@ func errAltersPast(setting string) error {
 }
 
 // decode returns the settings of a job. Those of a custom loop lack all that its script declares.
-func decode(settings string, isLoop bool) (workflow.TrainConfig, error) {
+func (s Settings) decode(settings string, isLoop bool) (workflow.TrainConfig, error) {
 	if !isLoop {
-		return workflow.DecodeTrain(settings)
+		config, err := workflow.DecodeTrain(settings)
+		if err == nil && s.Data != nil {
+			config.SetData(*s.Data)
+		}
+		return config, err
 	}
 	var c workflow.ReplicateConfig
 	err := json.Unmarshal([]byte(settings), &c)
@@ -131,11 +166,20 @@ func checkOptimizer(parent, child *workflow.TrainConfig) error {
 		encoded, _ := json.Marshal(s) // Its numbers come from JSON, so they are finite.
 		return string(encoded)
 	}
+	restOfTable := func(t optim.TableSpec) string {
+		t.Optimizer.Rate, t.Optimizer.Schedule = 0, optim.Schedule{}
+		encoded, _ := json.Marshal(t) // Its numbers come from JSON, so they are finite.
+		return string(encoded)
+	}
 	varies := !isConstant(parent.Optimizer.Schedule) || !isConstant(parent.Table.Optimizer.Schedule)
 	isWarm := len(parent.From) > 0 && string(parent.From) != "null"
 	switch {
 	case rest(parent.Optimizer) != rest(child.Optimizer):
 		return errAltersPast("the optimizer, other than its learning rate and schedule,")
+	case restOfTable(parent.Table) != restOfTable(child.Table):
+		return errAltersPast("table, other than the learning rate of its optimizer,")
+	case parent.Table.Optimizer.Schedule != child.Table.Optimizer.Schedule && parent.Epochs == child.Epochs:
+		return errAltersPast("the schedule of table.optimizer")
 	case parent.Table.Optimizer.Schedule != child.Table.Optimizer.Schedule:
 		return errAltersPast("epochs, over which the schedule of table.optimizer decays,")
 	case isWarm && varies && (parent.Optimizer.Schedule != child.Optimizer.Schedule || parent.Epochs != child.Epochs):
@@ -145,54 +189,6 @@ func checkOptimizer(parent, child *workflow.TrainConfig) error {
 	return nil
 }
 
-// phasesAfterFork returns the phases of a fork at a step. What the fork changes applies to all later steps. What it does
-// not change stays as in the parent, which may itself have been forked after that step.
-func phasesAfterFork(phases []workflow.Phase, at uint64, parent, child *workflow.TrainConfig) []workflow.Phase {
-	old, now := phaseOf(parent), phaseOf(child)
-	newSchedule := parent.Optimizer.Schedule != child.Optimizer.Schedule
-	if old == now && !newSchedule {
-		return phases
-	}
-	phases = slices.Clone(phases)
-	i := slices.IndexFunc(phases, func(p workflow.Phase) bool { return p.Until >= at })
-	switch {
-	case at == 0:
-	case i < 0:
-		phases = append(phases, old)
-		phases[len(phases)-1].Until = at
-	case phases[i].Until > at:
-		phases = slices.Insert(phases, i, phases[i])
-		phases[i].Until = at
-	}
-	for i := range phases {
-		p := &phases[i]
-		if p.Until <= at {
-			if newSchedule && p.Schedule == nil {
-				p.Schedule = &parent.Optimizer.Schedule
-			}
-			continue
-		}
-		if newSchedule {
-			p.Schedule = nil
-		}
-		adopt(&p.Rate, old.Rate, now.Rate)
-		adopt(&p.ClipNorm, old.ClipNorm, now.ClipNorm)
-		adopt(&p.NonFinite, old.NonFinite, now.NonFinite)
-	}
-	return phases
-}
-
-func phaseOf(c *workflow.TrainConfig) workflow.Phase {
-	return workflow.Phase{Rate: c.Optimizer.Rate, ClipNorm: c.ClipNorm, NonFinite: c.NonFinite}
-}
-
-// adopt sets a value to now if that differs from old.
-func adopt[T comparable](value *T, old, now T) {
-	if old != now {
-		*value = now
-	}
-}
-
 // addSkips adds the steps and records that a request leaves out. Its steps are numbered as in the parent.
 func addSkips(skips *dataloader.Skips, request *weirv1.ForkRequest, parent *workflow.TrainConfig, isLoop bool) error {
 	at := request.GetAt()
@@ -200,7 +196,7 @@ func addSkips(skips *dataloader.Skips, request *weirv1.ForkRequest, parent *work
 	for _, r := range request.GetSkipSteps() {
 		first, last := r.GetFirst(), max(r.GetLast(), r.GetFirst())
 		switch {
-		case first == 0 || r.GetLast() != 0 && r.GetLast() < first:
+		case first == 0 || (r.GetLast() != 0 && r.GetLast() < first):
 			return fmt.Errorf("%d..%d is not a range of steps, which count from 1", first, r.GetLast())
 		case first <= at:
 			return fmt.Errorf("the fork keeps steps 1 to %d, so it cannot skip step %d; fork at step %d or earlier", at, first, first-1)
@@ -225,9 +221,9 @@ func addSkips(skips *dataloader.Skips, request *weirv1.ForkRequest, parent *work
 }
 
 // checkLength returns an error unless both jobs reach the step of the fork.
-func checkLength(request *weirv1.ForkRequest, parent, child *workflow.TrainConfig) error {
+func (s Settings) checkLength(request *weirv1.ForkRequest, parent, child *workflow.TrainConfig) error {
 	at := request.GetAt()
-	if last := parent.LastVersion(); at > last {
+	if last := cmp.Or(s.Last, parent.LastVersion()); at > last {
 		if request.GetInspect() {
 			at++ // the examined step
 		}
@@ -239,21 +235,83 @@ func checkLength(request *weirv1.ForkRequest, parent, child *workflow.TrainConfi
 	return nil
 }
 
-// Start selects the checkpoints that a fork inherits from those of its parent's job: the newest one up to a step, and
-// the best one by validation. Both are nil if the fork must start at step 0, as it must to find an earlier best one.
-func Start(checkpoints []*weirv1.Checkpoint, at uint64) (newest, best *weirv1.Checkpoint) {
+// checkTrains refuses a fork that ends where it begins, if it has changes that only further steps would show.
+func (s Settings) checkTrains(request *weirv1.ForkRequest, changed changes, parent, child *workflow.TrainConfig) error {
+	at := request.GetAt()
+	if request.GetInspect() {
+		return nil
+	}
+	if child.LastVersion() == at {
+		if child.Epochs < parent.Epochs { // Fewer epochs are a way to end here, although they also shorten the schedule.
+			changed.schedule = false
+		}
+		if changed != (changes{}) {
+			return fmt.Errorf("the fork would end with step %d, so its changes would apply to no step; fork earlier, or raise epochs or stop_after", at)
+		}
+		return nil
+	}
+	hasSkips := len(request.GetSkipSteps())+len(request.GetSkipRecords()) > 0
+	expectsSteps := changed != (changes{}) || hasSkips || child.LastVersion() > parent.LastVersion()
+	if expectsSteps && at == s.Last && child.Patience > 0 && s.scoresSinceBest(parent) >= child.Patience {
+		return fmt.Errorf("early stopping ends the job with step %d, so the fork would not train; raise patience above %d, or fork earlier",
+			at, child.Patience)
+	}
+	return nil
+}
+
+// scoresSinceBest returns how many validations followed the best one in a parent that has succeeded.
+func (s Settings) scoresSinceBest(parent *workflow.TrainConfig) (count int) {
+	for step := s.Best + 1; step <= s.Last; step++ {
+		if isScored(parent, step) || (parent.Validation != nil && step == s.Last) {
+			count++
+		}
+	}
+	return count
+}
+
+// isScored reports whether a job validates a training step even if that is not its last.
+func isScored(c *workflow.TrainConfig, step uint64) bool {
+	every := c.ScoreEvery()
+	if every == 0 {
+		return false
+	}
+	return step%every == 0 || (c.Fork != nil && slices.Contains(c.Fork.Scored, step))
+}
+
+// Start selects the checkpoints that the fork inherits from those of its parent's job: the newest one up to the fork, and
+// the best one by validation. Either may be nil.
+//
+// If the parent has improved after the fork, its best model until then is not marked, and may not have been kept. Start then
+// returns the last scored checkpoint, which is the likeliest, and relies on the fork to replay from step 0 if another one
+// wins in the end. A fork that cannot do so inherits nothing.
+func (b *Branch) Start(checkpoints []*weirv1.Checkpoint, canReplay bool) (newest, best *weirv1.Checkpoint) {
+	var lastScored *weirv1.Checkpoint
 	for _, c := range checkpoints {
 		if c.GetBest() {
 			best = c
 		}
-		if c.GetVersion() <= at && c.GetVersion() > newest.GetVersion() {
+		version := c.GetVersion()
+		if version > b.at {
+			continue
+		}
+		if version > newest.GetVersion() {
 			newest = c
 		}
+		if version > lastScored.GetVersion() && isScored(&b.config, version) {
+			lastScored = c
+		}
 	}
-	if best.GetVersion() > at {
-		return nil, nil
+	switch {
+	case b.config.Fork.Inspect > 0: // It outputs no model.
+		return newest, nil
+	case best == nil:
+		return newest, lastScored
+	case best.GetVersion() <= b.at:
+		return newest, best
+	case canReplay:
+		return newest, lastScored
 	}
-	return newest, best
+	return nil, nil
 }
 
 // ParseSteps parses a training step such as "103", or a range such as "103..110".

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,6 +17,8 @@ type Fork struct {
 	// Earlier ascends by Until. The steps after the last one have the job's own settings.
 	Earlier []Phase `json:"earlier,omitempty"`
 	dataloader.Skips
+	// Original is set in a refit. It has the skips of the job that the refit repeats, numbered as in that job.
+	Original *dataloader.Skips `json:"original,omitempty"`
 	// Scored are steps that were validated because a job ended with them.
 	Scored []uint64 `json:"scored,omitempty"`
 	// Inspect, if not 0, is the training step that the job examines instead of applying it. The job ends there.
@@ -30,6 +33,8 @@ type Phase struct {
 	Schedule  *optim.Schedule `json:"schedule,omitempty"`
 	ClipNorm  float64         `json:"clip_norm,omitempty"`
 	NonFinite string          `json:"non_finite,omitempty"`
+	// TableRate is the rate of table.optimizer, or 0 if it is the job's own.
+	TableRate float32 `json:"table_rate,omitempty"`
 }
 
 // MaxForkItems limits each list of a Fork.
@@ -38,6 +43,14 @@ const MaxForkItems = 1000
 var forkSetting = func() Setting {
 	step := Type{Kind: Integer, Range: Between(1, MaxLoopSteps)}
 	listOf := func(t Type) Type { return Type{Kind: List, Items: &t, AtMost: MaxForkItems} }
+	skipSteps := Setting{Name: "skip_steps", Doc: "Training steps whose records are left out, numbered as if none were.", Type: listOf(ObjectOf(
+		Setting{Name: "first", Required: true, Type: step, Doc: "First step."},
+		Setting{Name: "last", Required: true, Type: step, Doc: "Last step."},
+	))}
+	skipRecords := Setting{Name: "skip_records", Doc: "Records that are left out of their batches.", Type: listOf(ObjectOf(
+		Setting{Name: "record", Required: true, Type: Type{Kind: Integer, Range: AtLeast(1)}, Doc: "Number of the record in the training set."},
+		Setting{Name: "after", Type: Type{Kind: Integer, Range: Between(0, MaxLoopSteps)}, Doc: "Last training step that may use it, numbered as in skip_steps. Default: 0."},
+	))}
 	return Setting{
 		Name: "fork", Since: edition.Forks, Optional: true,
 		Doc: "The history of a forked job. 'weir run fork' writes it, so that the workflow alone reproduces the result.",
@@ -46,16 +59,14 @@ var forkSetting = func() Setting {
 				Setting{Name: "until", Required: true, Type: step, Doc: "Last training step with these settings."},
 				Setting{Name: "rate", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Learning rate."},
 				Setting{Name: "schedule", Optional: true, Type: scheduleType, Doc: "Learning rate schedule. Default: the job's own."},
+				Setting{Name: "table_rate", Since: edition.ForkedTableRate, Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Learning rate of table.optimizer. Default: the job's own."},
 				gangSetting("clip_norm"), gangSetting("non_finite"),
 			))},
-			Setting{Name: "skip_steps", Doc: "Training steps whose records are left out, numbered as if none were.", Type: listOf(ObjectOf(
-				Setting{Name: "first", Required: true, Type: step, Doc: "First step."},
-				Setting{Name: "last", Required: true, Type: step, Doc: "Last step."},
-			))},
-			Setting{Name: "skip_records", Doc: "Records that are left out of their batches.", Type: listOf(ObjectOf(
-				Setting{Name: "record", Required: true, Type: Type{Kind: Integer, Range: AtLeast(1)}, Doc: "Number of the record in the training set."},
-				Setting{Name: "after", Type: Type{Kind: Integer, Range: Between(0, MaxLoopSteps)}, Doc: "Last training step that may use it, numbered as in skip_steps. Default: 0."},
-			))},
+			skipSteps, skipRecords,
+			Setting{
+				Name: "original", Since: edition.RefitSkips, Optional: true, Type: ObjectOf(skipSteps, skipRecords),
+				Doc: "In a refit, what the step that it repeats has skipped. Weir fills it in, and the refit never uses those records.",
+			},
 			Setting{Name: "scored", Type: listOf(step), Doc: "Training steps to validate besides the regular ones."},
 			Setting{Name: "inspect", Type: step, Doc: "Training step to examine, as 'weir run records' does. The job ends before it, and its only output is 'inspection'."},
 		),
@@ -108,6 +119,10 @@ func (c *TrainConfig) applyFork() error {
 	if err := c.CheckInspection(); err != nil && c.Fork.Inspect > 0 {
 		return fmt.Errorf("fork: %w", err)
 	}
+	if c.Refit != nil && c.Fork.skips() != nil && c.Fork.Original == nil { // Release 1.0.0 copied the numbers unchanged.
+		return errors.New("refit: its skipped steps and records are numbered as in the step that it repeats, so it would leave out the wrong ones; " +
+			"write that step's 'fork' as a mapping, and submit the run again with 'weir submit --from-run'")
+	}
 	for _, r := range c.Fork.Records {
 		if r.Record > c.Data.Records {
 			return fmt.Errorf("fork: cannot skip record %d, because the training set has %d; see 'weir run records'", r.Record, c.Data.Records)
@@ -118,13 +133,34 @@ func (c *TrainConfig) applyFork() error {
 	}
 	for _, phase := range slices.Backward(c.Fork.Earlier) {
 		spec := c.Optimizer
-		if spec.Rate = phase.Rate; phase.Schedule != nil {
+		spec.Rate = phase.Rate
+		if phase.Schedule != nil {
 			spec.Schedule = *phase.Schedule
 		}
 		if _, err := optim.New(spec); err != nil {
 			return fmt.Errorf("fork: until step %d: %w", phase.Until, err)
 		}
 		c.Optimizer.Earlier = &optim.Earlier{Until: phase.Until, Rate: phase.Rate, Schedule: phase.Schedule, Next: c.Optimizer.Earlier}
+	}
+	return c.applyTableRates()
+}
+
+// applyTableRates gives the optimizer of the embedding table its earlier rates.
+func (c *TrainConfig) applyTableRates() error {
+	if !slices.ContainsFunc(c.Fork.Earlier, func(p Phase) bool { return p.TableRate > 0 }) {
+		return nil
+	}
+	rows := &c.Table.Optimizer
+	if rows.Name == "" {
+		return errors.New("fork: 'table_rate' requires table.optimizer; without it, 'rate' applies to the table too")
+	}
+	for _, phase := range slices.Backward(c.Fork.Earlier) {
+		spec := *rows
+		spec.Rate = cmp.Or(phase.TableRate, rows.Rate)
+		if _, err := optim.ForRows(spec); err != nil {
+			return fmt.Errorf("fork: until step %d: table: %w", phase.Until, err)
+		}
+		rows.Earlier = &optim.Earlier{Until: phase.Until, Rate: spec.Rate, Next: rows.Earlier}
 	}
 	return nil
 }

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/coordinator/internal/trainingset"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/runview"
@@ -40,8 +42,16 @@ func (c *call) beginFork(ctx context.Context, request *weirv1.SubmitRunRequest) 
 	return c.RequireFeature(ctx, "a fork", rules.Forks, edition.Forks)
 }
 
+// overrides names the settings and inputs that a caller has passed.
+type overrides struct{ settings, inputs []string }
+
+// overridesOf must be called before a request is merged with the run from which it derives.
+func overridesOf(request *weirv1.SubmitRunRequest) overrides {
+	return overrides{settings: slices.Sorted(maps.Keys(request.GetSettings())), inputs: slices.Sorted(maps.Keys(request.GetInputs()))}
+}
+
 // compileFork builds the run of a fork. request has the parent's spec with the caller's changes.
-func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest, parent *weirv1.Run) (*weirv1.Run, error) {
+func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest, parent *weirv1.Run, given overrides) (*weirv1.Run, error) {
 	trunk, err := forkedStep(parent, request.Fork.GetStep())
 	if err != nil {
 		return nil, err
@@ -49,8 +59,13 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err := c.checkNamesVisible(parent); err != nil {
 		return nil, err
 	}
-	if request.Settings, err = c.planFork(ctx, request, parent, trunk); err != nil {
+	plan, err := c.planFork(ctx, request, parent, trunk, given)
+	if err != nil {
 		return nil, fmt.Errorf("cannot fork step %s of run %d: %w", trunk.Name, parent.Number, err)
+	}
+	request.Settings = make(map[string]string)
+	for name, value := range plan.Added {
+		request.Settings[trunk.Name+"."+name] = value
 	}
 	if err := applySettings(request); err != nil {
 		return nil, err
@@ -75,7 +90,7 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 	if request.Fork.GetInspect() {
 		makeInspection(run, branch)
 	}
-	return run, c.inheritCheckpoint(ctx, run, branch, parent, trunk)
+	return run, c.inheritCheckpoint(ctx, plan, run, branch, parent, trunk)
 }
 
 // checkNamesVisible returns an error unless the team of the call may still use the versions that a run has resolved. A fork
@@ -94,33 +109,36 @@ func (c *call) checkNamesVisible(run *weirv1.Run) (err error) {
 	return err
 }
 
-// forkedStep returns the training step with the given name, or the only one.
+// forkedStep returns the training step with the given name, or the only one besides refits.
 func forkedStep(run *weirv1.Run, name string) (*weirv1.Step, error) {
-	var names []string
+	var names, originals []string
 	for _, step := range run.Steps {
 		if workflow.TraitsOf(step.Operator).Trains && step.Children == nil {
 			names = append(names, step.Name)
+			if !workflow.IsRefit(step) {
+				originals = append(originals, step.Name)
+			}
 		}
 	}
 	switch {
 	case len(names) == 0:
 		return nil, fmt.Errorf("run %d has no train or replicate step to fork; a command, such as a distributed script, "+
 			"keeps its own state, so Weir cannot reach one of its steps again", run.Number)
-	case name == "" && len(names) == 1:
-		name = names[0]
+	case name == "" && len(originals) == 1:
+		name = originals[0]
 	case !slices.Contains(names, name):
 		return nil, fmt.Errorf("specify the step of run %d to fork with --step: %s", run.Number, strings.Join(names, ", "))
 	}
 	step := runview.Step(run, name)
 	isRetryWaiting := step.CheckpointConfig != "" // Its checkpoints are from other settings.
-	if isRetryWaiting || step.Attempt == 0 && step.State != weirv1.StepState_STEP_STATE_SUCCEEDED {
+	if isRetryWaiting || (step.Attempt == 0 && step.State != weirv1.StepState_STEP_STATE_SUCCEEDED) {
 		return nil, fmt.Errorf("step %s of run %d has not started, so there is nothing to fork", name, run.Number)
 	}
 	return step, nil
 }
 
-// planFork returns the overrides that make the spec of a request describe the fork's whole history.
-func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, parent *weirv1.Run, trunk *weirv1.Step) (map[string]string, error) {
+// planFork returns the job of a fork, with the settings that make the spec of a request describe its whole history.
+func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, parent *weirv1.Run, trunk *weirv1.Step, given overrides) (*fork.Branch, error) {
 	changed, err := c.compile(ctx, request, parent.Names...)
 	if err != nil {
 		return nil, err
@@ -148,15 +166,27 @@ func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, p
 	}
 	compiled := runview.Step(&weirv1.Run{Steps: before.Steps()}, trunk.Name)
 	settings := fork.Settings{Before: compiled.GetConfig(), After: runview.Step(changed, trunk.Name).GetConfig()}
-	if settings.Resolved, err = cas.New(ownership.StoreOfRun(c.Term, parent)).Resolve(ctx, trunk.Config); err != nil {
+	settings.Overridden = workflow.OverriddenSettings(request.Spec, trunk.Name, given.settings, given.inputs)
+	return c.planBranch(ctx, parent, trunk, settings, request.Fork)
+}
+
+// planBranch completes the compiled settings with the facts of the parent's job, and plans the fork.
+func (c *call) planBranch(
+	ctx context.Context, parent *weirv1.Run, trunk *weirv1.Step, settings fork.Settings, request *weirv1.ForkRequest,
+) (plan *fork.Branch, err error) {
+	store := ownership.StoreOfRun(c.Term, parent)
+	if settings.Resolved, err = cas.New(store).Resolve(ctx, trunk.Config); err != nil {
 		return nil, err
 	}
-	added, err := fork.Plan(trunk.Operator, settings, request.Fork)
-	overrides := make(map[string]string)
-	for name, value := range added {
-		overrides[trunk.Name+"."+name] = value
+	if workflow.TraitsOf(trunk.Operator).BuiltInLoop() {
+		if settings.Data, err = trainingset.OfWarmStart(ctx, c.Term, parent, settings.Resolved); err != nil {
+			return nil, err
+		}
 	}
-	return overrides, err
+	// A job that has not succeeded lacks these outputs, and leaves both at 0.
+	settings.Last, _ = strconv.ParseUint(trunk.Outputs["versions"], 10, 64)
+	settings.Best, _ = strconv.ParseUint(trunk.Outputs["best"], 10, 64)
+	return fork.Plan(trunk.Operator, settings, request)
 }
 
 // nestedSideEffects returns the steps whose child runs export, deploy or move an alias, and those that may write to a bucket.
@@ -179,7 +209,7 @@ func nestedSideEffects(request *weirv1.SubmitRunRequest, names *nameResolver) (s
 
 // inheritCheckpoint lets a fork's training step start from a checkpoint of its parent, with the metrics up to it. Without
 // one, the step reaches the same state from step 0.
-func (c *call) inheritCheckpoint(ctx context.Context, run *weirv1.Run, branch *weirv1.Step, parent *weirv1.Run, trunk *weirv1.Step) error {
+func (c *call) inheritCheckpoint(ctx context.Context, plan *fork.Branch, run *weirv1.Run, branch *weirv1.Step, parent *weirv1.Run, trunk *weirv1.Step) error {
 	for name := range workflow.Upstream(run.Steps, branch.Name) {
 		if step := runview.Step(run, name); step.ReusedFrom == "" && !step.NeedsApproval && runview.Step(parent, name).GetOutputs() != nil {
 			return nil // It may produce other data this time.
@@ -207,7 +237,8 @@ func (c *call) inheritCheckpoint(ctx context.Context, run *weirv1.Run, branch *w
 	if from := parent.GetFork(); from.GetStep() == trunk.Name { // Its own checkpoints come last, so that its own best one wins.
 		checkpoints = append([]*weirv1.Checkpoint{from.Checkpoint, from.Best}, checkpoints...)
 	}
-	newest, best := fork.Start(checkpoints, run.Fork.At)
+	canReplay := rules.Rule(run.LogFormat) >= rules.ForkReplays && edition.Edition(run.Edition).Has(edition.ForkReplays)
+	newest, best := plan.Start(checkpoints, canReplay)
 	for _, needed := range []*weirv1.Checkpoint{newest, cmp.Or(best, newest)} {
 		if needed == nil {
 			return nil

@@ -91,6 +91,12 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 	if err != nil {
 		return nil, err
 	}
+	// The refit of a fork can need a newer edition than it was submitted with. An older worker would train on the skipped records.
+	if need := compiled.Edition(); uint32(need) > max(run.Edition, 1) {
+		if err := c.RequireFeature(ctx, compiled.NewestFeature(), ruleOfEdition[need], need); err != nil {
+			return nil, err
+		}
+	}
 	retry := &weirv1.RunRetry{RunId: run.Id, Step: request.GetStep(), Steps: c.dropMemoryGrowth(compiled.Steps())}
 	if err := c.planRewind(ctx, run, request, retry); err != nil {
 		return nil, err

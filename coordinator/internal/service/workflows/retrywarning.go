@@ -8,8 +8,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/ownership"
-	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/shell"
 	"github.com/weir-ml/weir/internal/humanize"
@@ -50,10 +48,7 @@ func (c *call) discardWarnings(ctx context.Context, run *weirv1.Run, request *we
 
 // mayFork reports whether a fork at a step's checkpoint can make a change.
 func (c *call) mayFork(ctx context.Context, run *weirv1.Run, step *weirv1.Step, settings fork.Settings) bool {
-	var err error
-	if settings.Resolved, err = cas.New(ownership.StoreOfRun(c.Term, run)).Resolve(ctx, step.Config); err == nil {
-		_, err = fork.Plan(step.Operator, settings, &weirv1.ForkRequest{At: step.Checkpoint.Version})
-	}
+	_, err := c.planBranch(ctx, run, step, settings, &weirv1.ForkRequest{At: step.Checkpoint.Version})
 	return err == nil && edition.Edition(run.Edition).Has(edition.Forks)
 }
 

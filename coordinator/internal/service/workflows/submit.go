@@ -46,6 +46,7 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err := c.retention.CheckQuota(ctx, c.Team(), request.GetRequestId()); err != nil {
 		return nil, err
 	}
+	given := overridesOf(request)
 	if err := c.beginFork(ctx, request); err != nil {
 		return nil, err
 	}
@@ -73,7 +74,7 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err != nil {
 		return nil, err
 	}
-	run, err := c.compileFrom(ctx, request, fromRun)
+	run, err := c.compileFrom(ctx, request, fromRun, given)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -108,12 +109,12 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 }
 
 // compileFrom builds the run for a request, with what it takes over from fromRun, which may be nil.
-func (c *call) compileFrom(ctx context.Context, request *weirv1.SubmitRunRequest, fromRun *weirv1.Run) (*weirv1.Run, error) {
+func (c *call) compileFrom(ctx context.Context, request *weirv1.SubmitRunRequest, fromRun *weirv1.Run, given overrides) (*weirv1.Run, error) {
 	if err := checkNoInspection(fromRun); err != nil {
 		return nil, err
 	}
 	if request.Fork != nil {
-		return c.compileFork(ctx, request, fromRun)
+		return c.compileFork(ctx, request, fromRun, given)
 	}
 	run, err := c.compile(ctx, request)
 	if err != nil || fromRun == nil {
@@ -193,7 +194,7 @@ func checkSize(request interface {
 }
 
 // ruleOfEdition has the rule that the coordinators need for the features of each edition after the first.
-var ruleOfEdition = map[edition.Edition]rules.Rule{2: rules.NewValues, 3: rules.Flow, 4: rules.StreamAccounts, 5: rules.Spot}
+var ruleOfEdition = map[edition.Edition]rules.Rule{2: rules.NewValues, 3: rules.Flow, 4: rules.StreamAccounts, 5: rules.Spot, 6: rules.ForkReplays}
 
 // compile builds the run for a request. known pins the resolution of some names.
 func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, known ...*weirv1.NameUse) (*weirv1.Run, error) {

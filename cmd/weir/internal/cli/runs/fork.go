@@ -27,10 +27,14 @@ settings or without some steps or records. RUN may be running, failed or finishe
 restores the newest checkpoint up to STEP and replays the rest exactly, with the optimizer's
 state and the position in the schedule and the data.
 
-A fork can change the learning rate, its schedule, clip_norm, non_finite, epochs, stop_after,
-how the job is run, and the steps after training. It refuses a change that would alter the
-past. Without --publish, it runs no export, deploy or alias step, writes to no bucket, and
-triggers no other run.
+A fork can change the learning rates of optimizer and table.optimizer, the schedule, clip_norm,
+non_finite, epochs, stop_after, how the job is run, and the steps after training, and it can
+raise patience. It refuses a change that would alter the past, or that no step would follow.
+Without --publish, it runs no export, deploy or alias step, writes to no bucket, and triggers
+no other run.
+
+A refit of the forked job never trains on the skipped records, or on those of the skipped steps.
+To skip a record that only the refit has, fork the refit itself with --step.
 
 ` + cmdline.RunHelp,
 		Example: `  weir run fork 12 --at 102 --skip-records 1337 --watch
@@ -42,7 +46,7 @@ triggers no other run.
 	}
 	flags := cmd.Flags()
 	flags.Uint64Var(&opts.request.At, "at", 0, "the last training `STEP` to keep (required)")
-	flags.StringVar(&opts.request.Step, "step", "", "the workflow step to fork, if the run trains several models")
+	flags.StringVar(&opts.request.Step, "step", "", "the workflow step to fork, if it is a refit or the run trains several models")
 	flags.StringSliceVar(&opts.steps, "skip-steps", nil, "leave out the records of these `STEPS` of RUN, such as 103 or 103..110 (repeatable)")
 	flags.StringSliceVar(&opts.records, "skip-records", nil, "leave out these `RECORDS`, by their numbers in 'weir run records' (repeatable)")
 	flags.StringArrayVar(&opts.settings, "set", nil, "override a setting, as `STEP.SETTING=VALUE` (repeatable)")
@@ -106,6 +110,10 @@ func (opts *forkOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 	if omitted := omittedSteps(parent.GetRun(), run); len(omitted) > 0 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "note: without --publish, the fork omits %s; 'weir submit --from-run %d' publishes its model later\n",
 			strings.Join(omitted, ", "), run.GetNumber())
+	} else if earlier := parent.GetRun().GetFork(); earlier != nil && !earlier.GetPublishes() && !opts.request.Publish {
+		// The parent lacks the same steps, and its own note names a run without the new changes.
+		fmt.Fprintf(cmd.ErrOrStderr(), "note: without --publish, the fork exports and deploys nothing; 'weir submit --from-run %d' publishes its model later\n",
+			run.GetNumber())
 	}
 	if err := output.Printf(cmd.OutOrStdout(), "run %d %s\n", run.GetNumber(), explain.Fork(run.GetFork())); err != nil || !opts.watch {
 		return err

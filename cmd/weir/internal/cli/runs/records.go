@@ -38,7 +38,8 @@ the newest checkpoint before STEP, replays the rest exactly, and computes each r
 It needs the resources of the training job, and the permission to submit it.
 
 A record's number is its position in the training set, as 'weir run fork --skip-records' takes
-it. A custom loop has a loss and a gradient norm only for each replica.
+it. A refit has its own numbers. The suggested fork begins before the record's first use.
+A custom loop has a loss and a gradient norm only for each replica.
 
 ` + cmdline.RunHelp,
 		Example: `  weir run records 12  # the step at which the job failed
@@ -48,7 +49,7 @@ it. A custom loop has a loss and a gradient norm only for each replica.
 	}
 	flags := cmd.Flags()
 	flags.Uint64Var(&opts.at, "at", 0, "the training `STEP`, counted from 1 (default: the step at which the job failed)")
-	flags.StringVar(&opts.step, "step", "", "the workflow step, if the run trains several models")
+	flags.StringVar(&opts.step, "step", "", "the workflow step, if it is a refit or the run trains several models")
 	flags.BoolVar(&opts.all, "all", false, "print all records and tensors instead of the first 10")
 	output.AddFlag(cmd, &opts.format)
 	return cmd

@@ -1,0 +1,13 @@
+package edition
+
+// Forks in edition 6.
+const (
+	// RefitSkips is the setting fork.original, with which a refit leaves out the records that the step that it repeats has
+	// skipped, and a fork of the refit itself.
+	RefitSkips Edition = 6
+	// ForkedTableRate is the setting table_rate in the history of a fork.
+	ForkedTableRate Edition = 6
+	// ForkReplays lets a fork start without the checkpoint of the best model so far. Its lead worker requests a replay if
+	// that model is still the best in the end.
+	ForkReplays Edition = 6
+)
