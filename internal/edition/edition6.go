@@ -5,6 +5,8 @@ const (
 	// RefitSkips is the setting fork.original, with which a refit leaves out the records that the step that it repeats has
 	// skipped, and a fork of the refit itself.
 	RefitSkips Edition = 6
+	// RefitPhases makes a refit disregard the settings that a fork changed only after the best validated step.
+	RefitPhases Edition = 6
 	// ForkedTableRate is the setting table_rate in the history of a fork.
 	ForkedTableRate Edition = 6
 	// ForkReplays lets a fork start without the checkpoint of the best model so far. Its lead worker requests a replay if

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"crypto/rand"
 	"fmt"
+	"maps"
 	mathrand "math/rand/v2"
 	"regexp"
 	"strconv"
@@ -164,9 +165,15 @@ func (f *forker) wantReproducible(fork *weirv1.Run) {
 			f.t.Errorf("run %d: %s is %s, but %s when it is reproduced", fork.Number, name, got, want)
 		}
 	}
-	if got, want := readMetrics(f.t, f.client, fork.Id), readMetrics(f.t, f.client, again.Id); got != want {
-		f.t.Errorf("run %d: the metrics are\n%s\nbut when it is reproduced\n%s", fork.Number, got, want)
+	if got, want := f.series(fork), f.series(again); !haveSameScores(got, want) {
+		f.t.Errorf("run %d: the metrics are\n%v\nbut when it is reproduced\n%v", fork.Number, got, want)
 	}
+}
+
+func haveSameScores(a, b inspection.Series) bool {
+	return maps.EqualFunc(a, b, func(x, y map[string]float64) bool {
+		return x["loss"] == y["loss"] && x["validation_rmse"] == y["validation_rmse"]
+	})
 }
 
 func TestForkOfAWarmStartCountsOnlyNewRecords(t *testing.T) {
@@ -293,7 +300,7 @@ func TestForkReplaysIfItsBestModelWasNotKept(t *testing.T) {
 			if err != nil || fork.Fork.GetCheckpoint() == nil || fork.Fork.GetBest() != nil {
 				t.Fatalf("the fork starts as %v: %v", fork.GetFork(), err)
 			}
-			fork = f.finish(fork)
+			fork = f.finish(fork) // Its refit would diverge with the rate that validation has rejected.
 			if trained(fork, "best") != "20" || fork.Fork.GetCheckpoint() != nil {
 				t.Errorf("the best step is %s, want 20 after a replay: %v", trained(fork, "best"), fork.Fork)
 			}

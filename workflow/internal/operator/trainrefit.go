@@ -28,6 +28,7 @@ func (c *TrainConfig) applyRefit() error {
 		return errors.New("refit: the data has another label, other classes or other columns than the model, whose evaluation would not apply; " +
 			"use the output 'all' of the split that the model was trained on")
 	}
+	c.dropRejectedPhases()
 	switch selected := c.Refit.Selected; {
 	case selected == 0:
 	case c.Model.Trees == nil:
@@ -37,6 +38,19 @@ func (c *TrainConfig) applyRefit() error {
 		c.Model.Trees.Rounds = min(max(int(math.Round(float64(selected)*growth)), 1), boost.MaxRounds)
 	}
 	return nil
+}
+
+// dropRejectedPhases keeps a refit from making the changes of a fork that came after the step that validation selected. The
+// evaluated model has never had those settings, but the refit has more steps, and could reach them.
+func (c *TrainConfig) dropRejectedPhases() {
+	if c.Fork == nil || c.Refit.Selected == 0 || !c.Data.Schema.Edition.Has(edition.RefitPhases) {
+		return
+	}
+	i := slices.IndexFunc(c.Fork.Earlier, func(p Phase) bool { return p.Until >= c.Refit.Version })
+	if i >= 0 {
+		c.Fork.Earlier = c.Fork.Earlier[:i+1]
+		c.Fork.Earlier[i].Until = math.MaxInt64
+	}
 }
 
 // Refitted returns the model of a job with what a refit takes over from the earlier model. Any other is unchanged.
