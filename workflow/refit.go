@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -15,9 +16,9 @@ import (
 
 var (
 	// refitSettings are the only settings that a refit states itself.
-	refitSettings = []string{"refit", "data", "fork"}
+	refitSettings = slices.Concat(settings.InRefit(settings.Own), settings.InRefit(settings.Translated))
 	// validationSettings are not copied, because a refit has no records left to validate on.
-	validationSettings = []string{"validation", "validate_every", "patience", "score"}
+	validationSettings = settings.InRefit(settings.Dropped)
 	// ownForkFields are the fields of the setting fork that count the steps and records of one job, and are not copied.
 	ownForkFields = []string{"skip_steps", "skip_records", "inspect"}
 	// ownFields are the fields of a step that are not copied.
@@ -36,9 +37,9 @@ func (c *compiler) expandRefits(section *syntax.Node) *syntax.Node {
 	for _, f := range section.Fields {
 		if with := f.Value.Get("with"); operator.OfStep(f.Value).BuiltInLoop() && with.Get("refit") != nil {
 			if original := c.originalOf(section, with); original != nil {
-				settings := inherit(with, original.Get("with"), validationSettings)
-				settings = settings.WithField("fork", c.forkOfRefit(with.Get("fork"), original.Get("with").Get("fork")))
-				section = section.WithField(f.Name, inherit(f.Value, original, ownFields).WithField("with", settings))
+				merged := inherit(with, original.Get("with"), validationSettings)
+				merged = merged.WithField("fork", c.forkOfRefit(with.Get("fork"), original.Get("with").Get("fork")))
+				section = section.WithField(f.Name, inherit(f.Value, original, ownFields).WithField("with", merged))
 			} else {
 				c.signatures[f.Name] = &signature{name: f.Name} // Its missing settings are not separate mistakes.
 			}

@@ -262,7 +262,7 @@ func TestForkChangesTheRateOfTheTable(t *testing.T) {
 			t.Error(describe(second))
 		}
 		f.wantReproducible(second)
-		f.wantRefusal("changing table, other than", f.trunk, &weirv1.ForkRequest{At: 5}, "table.admit_after", "2")
+		f.wantRefusal("changing the table, other than", f.trunk, &weirv1.ForkRequest{At: 5}, "table.admit_after", "2")
 	})
 }
 

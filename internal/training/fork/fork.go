@@ -10,13 +10,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -44,11 +45,6 @@ type Branch struct {
 	at     uint64
 }
 
-// changeable are the settings that only affect the steps after a fork, besides those that do not affect the result.
-var changeable = []string{"optimizer", "clip_norm", "non_finite", "epochs", "stop_after", "table", "patience"}
-
-const changeableText = "a fork can change the learning rates, the schedule, clip_norm, non_finite, epochs, stop_after, patience and how the job is run"
-
 // Plan returns the job of a fork. It refuses a change that would alter the steps before the fork, or that no step follows.
 func Plan(operator string, s Settings, request *weirv1.ForkRequest) (*Branch, error) {
 	resolved, err := s.resolveAfter()
@@ -67,7 +63,7 @@ func Plan(operator string, s Settings, request *weirv1.ForkRequest) (*Branch, er
 	if err != nil {
 		return nil, err
 	}
-	if err := checkOptimizer(&parent, &child); err != nil {
+	if err := checkSchedules(&parent, &child); err != nil {
 		return nil, err
 	}
 	if child.Patience > 0 && (parent.Patience == 0 || child.Patience < parent.Patience) {
@@ -125,12 +121,15 @@ func (s Settings) resolveAfter() (string, error) {
 	}
 	names := slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after))
 	for _, name := range slices.Sorted(slices.Values(names)) {
+		fields := settings.Named(name).ForkFields()
 		switch value := after[name]; {
 		case bytes.Equal(before[name], value):
-		case !slices.Contains(changeable, name) && !workflow.IsExecutionSetting(name):
+		case !settings.Named(name).ForkCanChange():
 			return "", errAltersPast(name)
 		case bytes.Contains(value, []byte("${")):
 			return "", fmt.Errorf("%s: a changed setting cannot depend on another step; set all of it to values", name)
+		case fields != nil && !reflect.DeepEqual(withoutFields(resolved[name], fields), withoutFields(value, fields)):
+			return "", errAltersPast(fmt.Sprintf("the %s, other than its %s,", name, strings.Join(fields, " and ")))
 		case value == nil:
 			delete(resolved, name)
 		default:
@@ -141,45 +140,44 @@ func (s Settings) resolveAfter() (string, error) {
 	return string(encoded), err
 }
 
+// withoutFields decodes a setting, and removes the fields at some paths, such as "optimizer.rate".
+func withoutFields(setting json.RawMessage, paths []string) map[string]any {
+	var decoded map[string]any
+	_ = json.Unmarshal(setting, &decoded) // A setting that is absent has no fields.
+	for _, path := range paths {
+		names := strings.Split(path, ".")
+		section := decoded
+		for _, name := range names[:len(names)-1] {
+			section, _ = section[name].(map[string]any)
+		}
+		delete(section, names[len(names)-1])
+	}
+	return decoded
+}
+
 func errAltersPast(setting string) error {
-	return fmt.Errorf("changing %s would alter the steps before the fork; %s", setting, changeableText)
+	return fmt.Errorf("changing %s would alter the steps before the fork; %s", setting, settings.ForkChanges())
 }
 
 // decode returns the settings of a job. Those of a custom loop lack all that its script declares.
-func (s Settings) decode(settings string, isLoop bool) (workflow.TrainConfig, error) {
+func (s Settings) decode(encoded string, isLoop bool) (workflow.TrainConfig, error) {
 	if !isLoop {
-		config, err := workflow.DecodeTrain(settings)
+		config, err := workflow.DecodeTrain(encoded)
 		if err == nil && s.Data != nil {
 			config.SetData(*s.Data)
 		}
 		return config, err
 	}
 	var c workflow.ReplicateConfig
-	err := json.Unmarshal([]byte(settings), &c)
+	err := json.Unmarshal([]byte(encoded), &c)
 	return workflow.TrainConfig{ClipNorm: c.ClipNorm, NonFinite: c.NonFinite, Fork: c.Fork}, err
 }
 
-// checkOptimizer refuses the changes of an optimizer that a Phase cannot undo.
-func checkOptimizer(parent, child *workflow.TrainConfig) error {
-	rest := func(s optim.Spec) string {
-		s.Rate, s.Schedule = 0, optim.Schedule{}
-		encoded, _ := json.Marshal(s) // Its numbers come from JSON, so they are finite.
-		return string(encoded)
-	}
-	restOfTable := func(t optim.TableSpec) string {
-		t.Optimizer.Rate, t.Optimizer.Schedule = 0, optim.Schedule{}
-		encoded, _ := json.Marshal(t) // Its numbers come from JSON, so they are finite.
-		return string(encoded)
-	}
+// checkSchedules refuses the changes of a schedule that a Phase cannot undo.
+func checkSchedules(parent, child *workflow.TrainConfig) error {
 	varies := !isConstant(parent.Optimizer.Schedule) || !isConstant(parent.Table.Optimizer.Schedule)
 	isWarm := len(parent.From) > 0 && string(parent.From) != "null"
 	switch {
-	case rest(parent.Optimizer) != rest(child.Optimizer):
-		return errAltersPast("the optimizer, other than its learning rate and schedule,")
-	case restOfTable(parent.Table) != restOfTable(child.Table):
-		return errAltersPast("table, other than the learning rate of its optimizer,")
-	case parent.Table.Optimizer.Schedule != child.Table.Optimizer.Schedule && parent.Epochs == child.Epochs:
-		return errAltersPast("the schedule of table.optimizer")
 	case parent.Table.Optimizer.Schedule != child.Table.Optimizer.Schedule:
 		return errAltersPast("epochs, over which the schedule of table.optimizer decays,")
 	case isWarm && varies && (parent.Optimizer.Schedule != child.Optimizer.Schedule || parent.Epochs != child.Epochs):

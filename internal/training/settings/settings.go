@@ -55,7 +55,8 @@ type Refit uint8
 const (
 	// Copied is the value of the step that the refit repeats.
 	Copied Refit = iota + 1
-	// Translated is that value too, but its steps and records are converted to those of the refit's data.
+	// Translated is that value too, but its steps and records are converted to those of the refit's data. A fork of the
+	// refit adds its own.
 	Translated
 	// Dropped is no value, because a refit has no records left to validate on.
 	Dropped
@@ -72,7 +73,7 @@ var table = []Setting{
 	{"batch", AllSteps, StartsOver, Copied},
 	{"accumulate", AllSteps, StartsOver, Copied},
 	{"epochs", LaterSteps, MayResume, Copied},
-	{"stop_after", LaterSteps, MayResume, Translated},
+	{"stop_after", LaterSteps, MayResume, Copied},
 
 	// The model.
 	{"model", AllSteps, StartsOver, Copied},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/training/optim"
 )
 
@@ -80,26 +81,15 @@ var stopAfterSetting = Setting{
 
 // WhyNoFork returns why a job cannot be forked exactly, or "".
 func (c *TrainConfig) WhyNoFork() string {
-	switch {
-	case c.Model.Trees != nil:
-		return "trees have no steps with records of their own; set the rounds in a new run instead"
-	case c.Data.Stream != nil:
-		return "a stream has no fixed order of steps; remove a bad file with 'weir run retry --without'"
-	case c.Mode == ModeLocal:
-		return "in mode 'local', the replicas have separate models between averages; use mode 'sync'"
-	case c.Mode == ModeSSP || c.Mode == ModeAsync:
-		return fmt.Sprintf("in mode '%s', a step depends on timing and cannot be reached again; use mode 'sync'", c.Mode)
+	if err := settings.OfTask(c, &c.Data).Allow(settings.Fork); err != nil {
+		return err.Error()
 	}
 	return ""
 }
 
 // CheckInspection returns an error if the steps of a job that can be forked cannot be examined.
 func (c *TrainConfig) CheckInspection() error {
-	if c.ModelParallel.Active() {
-		return errors.New("with model_parallel, no worker holds the whole model, so the records of a step cannot be ranked; " +
-			"submit the job with 'shards: 1', which has the same steps")
-	}
-	return nil
+	return settings.OfTask(c, &c.Data).Allow(settings.Inspection)
 }
 
 // applyFork validates c.Fork and c.StopAfter, and gives the optimizer its earlier rates.
@@ -107,16 +97,13 @@ func (c *TrainConfig) applyFork() error {
 	if c.Fork == nil && c.StopAfter == 0 {
 		return nil
 	}
-	if reason := c.WhyNoFork(); reason != "" {
-		return errors.New("'fork' and 'stop_after' do not apply: " + reason)
+	if err := settings.OfTask(c, &c.Data).Conflict(); err != nil {
+		return err
 	}
 	if c.Fork == nil {
 		return nil
 	}
 	if err := c.Fork.normalize(); err != nil {
-		return fmt.Errorf("fork: %w", err)
-	}
-	if err := c.CheckInspection(); err != nil && c.Fork.Inspect > 0 {
 		return fmt.Errorf("fork: %w", err)
 	}
 	if c.Refit != nil && c.Fork.skips() != nil && c.Fork.Original == nil { // Release 1.0.0 copied the numbers unchanged.
