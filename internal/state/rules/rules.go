@@ -288,4 +288,7 @@ const (
 const (
 	// Deadlocks: the loss of a process records whether it ended a deadlock. It added Exit.deadlock.
 	Deadlocks Rule = 9
+	// ForkReplays: a fork returns to step 0 if its best model precedes the checkpoint that it inherited, and was not kept. It
+	// added CheckpointDamage.replay_lineage.
+	ForkReplays Rule = 9
 )

@@ -8,8 +8,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/ownership"
-	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/shell"
 	"github.com/weir-ml/weir/internal/humanize"
@@ -37,7 +35,7 @@ func (c *call) discardWarnings(ctx context.Context, run *weirv1.Run, request *we
 		if i := slices.IndexFunc(retry.Changed, func(name string) bool { return upstream[name] }); i >= 0 {
 			warning := fmt.Sprintf("step %s changes; if its outputs do, %s starts over, which discards %s", retry.Changed[i], step.Name, steps)
 			warnings = append(warnings, warning)
-		} else if changed := fork.Affecting(step.Operator, settings.Before, settings.After, version); len(changed) > 0 {
+		} else if changed := fork.Affecting(c.Format(), step.Operator, settings.Before, settings.After, version); len(changed) > 0 {
 			warning := fmt.Sprintf("%s starts over because of the change of %s, which discards %s", step.Name, strings.Join(changed, ", "), steps)
 			if c.mayFork(ctx, run, step, settings) {
 				warning += "; to keep them and apply the change only from there on, run instead: " + forkCommand(run, step, request)
@@ -50,10 +48,7 @@ func (c *call) discardWarnings(ctx context.Context, run *weirv1.Run, request *we
 
 // mayFork reports whether a fork at a step's checkpoint can make a change.
 func (c *call) mayFork(ctx context.Context, run *weirv1.Run, step *weirv1.Step, settings fork.Settings) bool {
-	var err error
-	if settings.Resolved, err = cas.New(ownership.StoreOfRun(c.Term, run)).Resolve(ctx, step.Config); err == nil {
-		_, err = fork.Plan(step.Operator, settings, &weirv1.ForkRequest{At: step.Checkpoint.Version})
-	}
+	_, err := c.planBranch(ctx, run, step, settings, &weirv1.ForkRequest{At: step.Checkpoint.Version})
 	return err == nil && edition.Edition(run.Edition).Has(edition.Forks)
 }
 
