@@ -40,7 +40,7 @@ const (
 // Bundle format versions. Versions 2 and 4 exist so that old readers reject bundles that they would misinterpret,
 // because they ignore the edition, programs, the base, Processing or the lock. Version 7 does the same for trees
 // and for a Decision, and version 11 for the stages of a module. Versions 3, 5, 6, 9 and 10 are those of imported models.
-// Versions up to 9 are released and final: anything that their readers would misinterpret needs a later one.
+// Versions up to 11 are released and final: anything that their readers would misinterpret needs a later one.
 const (
 	formatFirst    = 1
 	formatEditions = 2

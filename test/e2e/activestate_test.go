@@ -36,7 +36,7 @@ func postJSON(t *testing.T, url, body string) {
 // feature and the node. test/cluster has the other conditions.
 func TestActiveStateWithEarlierAgents(t *testing.T) {
 	soak.Only(t)
-	for _, release := range []string{firstRelease, "d5192cf2", "48085094", "7c7b6b32"} {
+	for _, release := range []string{firstRelease, "d5192cf2", "48085094", "7c7b6b32", "746b2a59"} {
 		old := buildRelease(t, release)
 		for _, row := range activestate.Rows {
 			t.Run(release+"/"+row.Name, func(t *testing.T) {

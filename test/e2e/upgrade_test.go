@@ -98,7 +98,7 @@ func (p *controlPlane) checkReplicasAgree(programs map[string]string) {
 func TestRollingUpgrade(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
-	for _, release := range []string{firstRelease, "48085094", "7c7b6b32"} {
+	for _, release := range []string{firstRelease, "48085094", "7c7b6b32", "746b2a59"} {
 		t.Run(release, func(t *testing.T) { upgradeCoordinators(t, release) })
 	}
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // earlierReleases lists the releases from which a running cluster can be upgraded, oldest first.
-var earlierReleases = []string{firstRelease, "fa95979", "b9b8e6a1", "d5192cf2", "48085094", "7c7b6b32"}
+var earlierReleases = []string{firstRelease, "fa95979", "b9b8e6a1", "d5192cf2", "48085094", "7c7b6b32", "746b2a59"}
 
 // longTraining is formatted with the path of the digits dataset and a number of epochs.
 const longTraining = `apiVersion: weir/v1

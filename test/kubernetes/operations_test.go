@@ -108,7 +108,7 @@ func TestRestartAndRestore(t *testing.T) {
 	})
 }
 
-const previousRelease = "7c7b6b32"
+const previousRelease = "746b2a59"
 
 // The soak runs this test first, because the first build takes longer than the upgrade.
 func TestPreviousReleaseBuilds(t *testing.T) {
@@ -121,10 +121,10 @@ func TestUpgradeFromManifests(t *testing.T) {
 	w := weir{kubernetes.Start(t), t}
 	w.AddWeirImage("local.test/weir:old", release.Build(t, previousRelease))
 	w.Sh(edit.First(w.commands(installPage, "Install")[0], "\nhelm install", ` --from-literal=WEIR_STORAGE="$STORAGE"`+"\n# helm install"))
-	// Both sets of manifests get the requests that fit on two CPUs. The release needs a limit, because it misreads a node's memory.
+	// Both sets of manifests get the requests that fit on two CPUs.
 	const shrink = `s/cpu: 500m/cpu: 50m/; s/cpu: "1"/cpu: 50m/; s/cpu: 100m/cpu: 50m/`
 	w.Sh(fmt.Sprintf(`for name in coordinators engine serving; do git -C deploy/ show %s:deploy/kubernetes/$name.yaml; echo ---; done |
-		sed 's#image: weir$#image: local.test/weir:old#; %s; s/- --engine=kubernetes/&\n        - --engine-limit=cpu=2,memory=16GiB/' |
+		sed 's#image: weir$#image: local.test/weir:old#; %s' |
 		kubectl apply --server-side -f -`, previousRelease, shrink) + "\n" + awaitRollouts)
 	w.logIn(w.Sh(`WEIR_ADDR=weir.weir.svc:7070 WEIR_TOKEN=$(kubectl -n weir get secret weir -o jsonpath='{.data.WEIR_TOKEN}' | base64 -d) \
 		weir token create --user ada --team everywhere --role admin`))
