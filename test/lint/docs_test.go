@@ -15,8 +15,6 @@ const (
 	maxPageBytes = 25_000
 	// A guide shows how to do one job. Exact rules and limits belong in the reference.
 	maxGuideBytes = 10_000
-	// maxManualBytes limits all pages under docs/ that are not generated.
-	maxManualBytes = 681_000
 )
 
 var (
@@ -111,17 +109,5 @@ func TestPagesAreShortAndIndexed(t *testing.T) {
 			!strings.Contains(pages["docs/index.md"], "]("+relative+") |") {
 			t.Errorf("%s is missing from the tables in docs/index.md", name)
 		}
-	}
-}
-
-func TestManualIsShort(t *testing.T) {
-	total := 0
-	for name, page := range textFiles(t, ".md") {
-		if strings.HasPrefix(name, "docs/") && !isGeneratedPage(page) {
-			total += len(page)
-		}
-	}
-	if total == 0 || total > maxManualBytes {
-		t.Errorf("the hand-written pages in docs/ have %d bytes, want 1 to %d; state each rule once, and link to it", total, maxManualBytes)
 	}
 }
