@@ -12,7 +12,7 @@ UNCACHED := $(if $(filter true,$(CI)),-count 1)
 # The limit of a whole test binary. A test that hangs fails earlier, with the logs of its processes.
 TIMEOUT := -timeout 30m
 
-.PHONY: help build build-test package quickstart test test-e2e test-race test-arm64 test-simulator test-faults test-python test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
+.PHONY: help build build-test package quickstart test test-e2e test-race test-arm64 test-simulator test-faults test-python test-python-oldest test-kubernetes manifests test-slurm test-web python soak lint lint-python lint-web bench generate check-generated web check-web docs
 
 help: ## show this help
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -69,6 +69,15 @@ test-python: ## run the tests that need PyTorch and other Python packages; insta
 	test/python/install $(TEST_PYTHON) && \
 	WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(TEST_PYTHON)/bin/python go test -json -vet=off -count 1 $(TIMEOUT) -parallel 2 -run '^TestPython' ./test/e2e \
 		$$(grep -rl --exclude-dir='.tools' --exclude-dir=node_modules --include='*_test.go' '^func TestPython' . | xargs -n 1 dirname | sort -u) | $(REPORT)
+
+OLDEST_PYTHON := $(CURDIR)/.tools/oldest-python
+# These tests need packages that python/pyproject.toml does not list.
+OTHER_PACKAGES := ^TestPython(Pipeline|Lightning|Trainer|Accelerate|TableDirectory)
+test-python-oldest: ## test the Python package on the oldest versions that it supports; installs them once
+	@command -v micromamba >/dev/null || $(call missing,micromamba); \
+	test/python/install-oldest $(OLDEST_PYTHON) && \
+	PATH="$(OLDEST_PYTHON)/bin:$$PATH" WEIR_TEST_PYTHON=1 WEIR_PYTHON=$(OLDEST_PYTHON)/bin/python \
+		go test -json -vet=off -count 1 $(TIMEOUT) -parallel 2 -skip '$(OTHER_PACKAGES)' ./python | $(REPORT)
 
 TEST_KUBERNETES := $(CURDIR)/.tools/kubernetes
 test-kubernetes: build-test ## test on a real Kubernetes node; needs root, and installs its programs once

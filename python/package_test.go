@@ -61,3 +61,20 @@ graphlib.TopologicalSorter({name: files.keys() & imports(path) for name, path in
 		t.Error(out)
 	}
 }
+
+// The package loads its modules lazily, so a name that an older Python lacks fails only when its module is first used.
+func TestPythonEveryModuleImports(t *testing.T) {
+	command := exec.CommandContext(t.Context(), python.With(t, "numpy", "torch"), "-B", "-c", `
+import importlib, pkgutil
+import weir
+
+for name in weir.__all__:
+    getattr(weir, name)
+for module in pkgutil.walk_packages(weir.__path__, "weir."):
+    needs_framework = module.name in ("weir.callbacks.lightning", "weir.callbacks.trainer")
+    if not needs_framework and not module.name.endswith("__main__"):
+        importlib.import_module(module.name)`)
+	if out, err := command.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}

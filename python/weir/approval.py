@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import datetime, timezone
 from typing import Any
 
 from weir.transport import API
@@ -76,4 +76,4 @@ def _parse(cluster: API, found: dict[str, Any]) -> Approval:
 
 def _time(text: str) -> datetime:
     """Parse a UTC timestamp of the API, to the second."""
-    return datetime.fromisoformat(text[:19]).replace(tzinfo=UTC)
+    return datetime.fromisoformat(text[:19]).replace(tzinfo=timezone.utc)

@@ -118,7 +118,9 @@ class Kind:
             return arrays.is_array(value)
         if self.name in ("file", "folder"):
             return isinstance(value, (str, Path))
-        if isinstance(self.annotation, type) and values.needs_decoding(self.annotation):
+        # In Python 3.10, list[date] is an instance of type too.
+        is_class = isinstance(self.annotation, type) and not typing.get_args(self.annotation)
+        if is_class and values.needs_decoding(self.annotation):
             # A datetime is an instance of date, but is not read back as one.
             return isinstance(value, self.annotation) and not (self.annotation is dt.date and isinstance(value, dt.datetime))
         value = to_builtin(value)

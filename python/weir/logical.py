@@ -15,7 +15,7 @@ from weir import graph
 from weir.graph import Reference
 from weir.kinds import ANY, kind_of
 
-_UTC = dt.timezone.utc  # noqa: UP017 (Python 3.10 has no dt.UTC)
+_UTC = dt.timezone.utc
 
 
 @dataclass(frozen=True)
