@@ -16,7 +16,8 @@ default_gateways: Callable[[], list[str]] | None = None
 def load() -> dict[str, Any]:
     """Return the addresses, token and team of the default cluster."""
     path = Path(os.environ.get("WEIR_CONTEXT") or _config_directory() / "weir" / "context.json")
-    context = json.loads(path.read_text("utf-8")) if path.exists() else {}
+    exists = os.access(path, os.F_OK)  # Path.exists raises an error if this process cannot enter its home directory.
+    context = json.loads(path.read_text("utf-8")) if exists else {}
     addresses = os.environ.get("WEIR_ADDR")
     return {
         "addresses": addresses.split(",") if addresses else context.get("addresses") or [],

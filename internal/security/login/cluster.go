@@ -17,6 +17,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/atomicfile"
@@ -53,8 +54,11 @@ func Load() (Cluster, error) {
 	if err != nil {
 		return c, err
 	}
-	if c, err = Read(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return c, err
+	if os.Getenv("WEIR_CONTEXT") != "" || !IsAbsent(path) {
+		c, err = Read(path)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return c, err
+		}
 	}
 	if addresses := os.Getenv("WEIR_ADDR"); addresses != "" {
 		c.Addresses = strings.Split(addresses, ",")
@@ -63,6 +67,14 @@ func Load() (Cluster, error) {
 		c.Token = token
 	}
 	return c, nil
+}
+
+// IsAbsent reports whether this process has no file at a default path in the user's configuration directory. That
+// includes a home directory that it cannot enter, as under systemd's ProtectHome, and one that is not a directory, such
+// as /dev/null. A file that is visible but unreadable is not absent.
+func IsAbsent(path string) bool {
+	_, err := os.Stat(path)
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR)
 }
 
 // Read reads a context file. The error wraps fs.ErrNotExist if the file does not exist.

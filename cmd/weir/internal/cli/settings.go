@@ -1,10 +1,8 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/host/exitcode"
+	"github.com/weir-ml/weir/internal/security/login"
 )
 
 // Every flag can also be set by an environment variable or the configuration file. The order of precedence is command
@@ -46,10 +45,10 @@ func readSettings() (settingsFile, error) {
 		return settingsFile{}, nil // There is no file without a home directory.
 	}
 	file := settingsFile{path: path}
-	content, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) && os.Getenv("WEIR_CONFIG") == "" {
+	if os.Getenv("WEIR_CONFIG") == "" && login.IsAbsent(path) {
 		return file, nil
 	}
+	content, err := os.ReadFile(path)
 	if err != nil {
 		return file, exitcode.Wrap(exitcode.Usage, err)
 	}
