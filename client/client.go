@@ -6,6 +6,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -13,6 +14,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -47,49 +49,82 @@ type Submission struct {
 // Prepare reads a workflow from a YAML or Python file, binds parameters (name=value) to its inputs, and validates
 // everything that can be checked before it runs. Every error that it returns is a user error.
 func Prepare(ctx context.Context, path string, parameters []string) (*Submission, error) {
-	return prepare(ctx, path, parameters, false, nil)
+	return PrepareWith(ctx, path, Overrides{Parameters: parameters})
+}
+
+// Overrides are a caller's changes to a workflow file.
+type Overrides struct {
+	// Parameters are values of inputs, as name=value.
+	Parameters []string
+	// Settings are JSON values by names such as "train.epochs"; see workflow.WriteSettings.
+	Settings map[string]string
+	// FromRun, if not nil, is the run from which unset inputs are inherited; see PrepareLike.
+	FromRun *weirv1.Run
+}
+
+// PrepareWith is like Prepare, but applies overrides first. The submission therefore includes the code, files and Python
+// environments that they name, which it would lack if they were added to its request afterward.
+func PrepareWith(ctx context.Context, path string, overrides Overrides) (*Submission, error) {
+	return prepare(ctx, path, overrides, false)
 }
 
 // PrepareOperator is like Prepare for a workflow that will be registered as an operator. Inputs without a default may
 // be left unset, since the calling step provides them.
 func PrepareOperator(ctx context.Context, path string) (*Submission, error) {
-	return prepare(ctx, path, nil, true, nil)
+	return prepare(ctx, path, Overrides{}, true)
 }
 
-func prepare(ctx context.Context, path string, parameters []string, operator bool, baseRun *weirv1.Run) (*Submission, error) {
+func prepare(ctx context.Context, path string, overrides Overrides, operator bool) (*Submission, error) {
 	if !isPython(path) {
 		text, err := readSpec(path)
 		if err != nil {
 			return nil, err
 		}
-		return prepareText(ctx, path, text, parameters, operator, baseRun)
+		return prepareText(ctx, path, text, overrides, operator)
 	}
 	w, err := readPython(ctx, path)
 	if err != nil {
 		return nil, err
 	}
-	submission, err := prepareText(ctx, filepath.Join(filepath.Dir(path), w.Name), w.Text, parameters, operator, baseRun)
-	return submission, w.mapError(err)
+	path = filepath.Join(filepath.Dir(path), w.Name)
+	submission, err := prepareText(ctx, path, w.Text, overrides, operator)
+	if err == nil || len(overrides.Settings) == 0 {
+		return submission, w.mapError(err)
+	}
+	// Settings move the lines of the generated YAML, so only an error without them has a position in the Python source.
+	overrides.Settings = nil
+	_, sourceErr := prepareText(ctx, path, w.Text, overrides, operator)
+	return nil, cmp.Or(w.mapError(sourceErr), err)
 }
 
 // prepareText is like prepare for a workflow that is already in memory. path need not exist; it is used in messages and
 // to resolve relative paths.
-func prepareText(ctx context.Context, path, text string, parameters []string, operator bool, baseRun *weirv1.Run) (*Submission, error) {
+func prepareText(ctx context.Context, path, text string, overrides Overrides, operator bool) (*Submission, error) {
 	declared, err := workflow.ParseInputs(path, text)
 	if err != nil {
 		return nil, err
 	}
-	values, err := typedValues(declared, parameters)
+	values, err := typedValues(declared, overrides.Parameters)
 	if err != nil {
 		return nil, err
 	}
-	request := &weirv1.SubmitRunRequest{RequestId: rand.Text(), SpecName: path, Spec: text, Inputs: values, OwnFolders: true}
+	var fromSettings map[string]string
+	if len(overrides.Settings) > 0 {
+		text, fromSettings, err = workflow.WriteSettings(text, overrides.Settings)
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(values, fromSettings)
+	}
+	given := slices.Collect(maps.Keys(values))
+	baseRun := overrides.FromRun
+	request := &weirv1.SubmitRunRequest{RequestId: rand.Text(), SpecName: path, Spec: text, Inputs: values, OwnFolders: true, Like: baseRun.GetId()}
 	var found inputReport
 	if baseRun != nil && inheritInputs(ctx, declared, values, baseRun) {
 		operator = true // Allow unset inputs: the cluster fills them in.
 	}
 	for _, input := range declared {
-		if input.Kind != workflow.File {
+		if input.Kind != workflow.File || isPathOnNodes(ctx, fromSettings[input.Name]) {
 			continue
 		}
 		dir := filepath.Dir(path)
@@ -155,7 +190,7 @@ func prepareText(ctx context.Context, path, text string, parameters []string, op
 	if err != nil {
 		return nil, err
 	}
-	found.warnings = append(found.warnings, revertedInputWarnings(w, parameters, baseRun)...)
+	found.warnings = append(found.warnings, revertedInputWarnings(w, given, baseRun)...)
 	request.Fresh = found.hasUnreadable // Without digests, a cached step could not notice that the objects have changed.
 	return &Submission{Workflow: w, Request: request, code: code, locks: locks, warnings: found.warnings}, nil
 }
@@ -461,11 +496,7 @@ func (s *Submission) Store(ctx context.Context, control weirv1.ControlClient, pr
 // run. An inherited file that still exists on this machine is hashed again; otherwise the cluster uses its recorded
 // copy.
 func PrepareLike(ctx context.Context, path string, parameters []string, baseRun *weirv1.Run) (*Submission, error) {
-	submission, err := prepare(ctx, path, parameters, false, baseRun)
-	if err == nil {
-		submission.Request.Like = baseRun.GetId()
-	}
-	return submission, err
+	return PrepareWith(ctx, path, Overrides{Parameters: parameters, FromRun: baseRun})
 }
 
 // inheritInputs adds the inherited values of an earlier run to values. It reports whether it skipped a file input that
@@ -491,9 +522,16 @@ func existsLocally(ctx context.Context, value string) bool {
 	return err == nil && len(listing.Paths) > 0
 }
 
+// isPathOnNodes reports whether the value of a setting is an absolute path that this machine lacks. Unlike a parameter,
+// a setting may name files that only the nodes can read.
+func isPathOnNodes(ctx context.Context, value string) bool {
+	var path string
+	return json.Unmarshal([]byte(value), &path) == nil && filepath.IsAbs(path) && !existsLocally(ctx, value)
+}
+
 // revertedInputWarnings returns a warning for each input that the earlier run overrode and that now reverts to its
-// unchanged default.
-func revertedInputWarnings(w *workflow.Workflow, parameters []string, baseRun *weirv1.Run) (warnings []string) {
+// unchanged default. given names the inputs that the caller has set.
+func revertedInputWarnings(w *workflow.Workflow, given []string, baseRun *weirv1.Run) (warnings []string) {
 	if baseRun == nil {
 		return nil
 	}
@@ -502,7 +540,7 @@ func revertedInputWarnings(w *workflow.Workflow, parameters []string, baseRun *w
 		oldValue := baseRun.GetInputs()[input.Name]
 		_, isRegistryName := workflow.ParseName(strings.Trim(input.Default, `"`)) // The run recorded the resolved version, not the name.
 		if input.Default == "" || oldValue == "" || oldValue == input.Value || isRegistryName && input.Kind == workflow.File ||
-			slices.ContainsFunc(parameters, func(p string) bool { return strings.HasPrefix(p, input.Name+"=") }) ||
+			slices.Contains(given, input.Name) ||
 			!slices.ContainsFunc(baseInputs, func(e workflow.Input) bool { return e.Name == input.Name && e.Default == input.Default }) {
 			continue
 		}

@@ -151,7 +151,7 @@ func (w *Workflow) CheckLocks(code []*weirv1.CodeFolder) error {
 	for _, e := range w.Environments() {
 		if lockNamed(code, e.Name) == nil && lockNamed(w.code, e.Name) == nil {
 			return fmt.Errorf("python: %s has no lock, and coordinators do not resolve requirements; pass the workflow file "+
-				"to 'weir submit' (also with --from-run) or the Python client, and change the setting there or with -p, not with --set", DescribePython(e))
+				"to 'weir submit' (also with --from-run) or the Python client", DescribePython(e))
 		}
 	}
 	return nil

@@ -127,9 +127,8 @@ class Cluster:
         if logical_time is not None and re.search(r"""\blogical_time["']?\s*:""", spec.text):
             more["logical_time"], logical_time = logical_time, None
         like = aliases.either("from_run", from_run, "like", like or None) or ""
-        request = submission.prepare(self, spec, {**(inputs or {}), **more})
+        request = submission.prepare(self, spec, {**(inputs or {}), **more}, settings)
         request |= {"tags": dict(tags or {}), "note": note, "fresh": fresh, "like": like.id if isinstance(like, Run) else str(like)}
-        request["settings"] = submission.settings(settings or {})
         if logical_time:
             request["time"] = format_time(logical_time)
         return Run(self, self.call("POST", "/runs", request)["run"])

@@ -367,8 +367,11 @@ class Run(Mapping[str, Any]):
             The run.
         """
         request: dict[str, Any] = {"step": step, "settings": submission.settings(settings or {})}
-        if inputs:
-            request |= submission.changed_inputs(self.cluster, self.cluster.call("GET", f"/runs/{self.id}")["run"], inputs)
+        if inputs or settings:
+            run = self.cluster.call("GET", f"/runs/{self.id}")["run"]
+            file_inputs, request["settings"] = submission.split_file_inputs(self.cluster, run["spec"], request["settings"])
+            if inputs or file_inputs:
+                request |= submission.changed_inputs(self.cluster, run, {**(inputs or {}), **file_inputs})
         if without:
             segments = self.segments(step)
             names = [without] if isinstance(without, str) else without
@@ -414,7 +417,10 @@ class Run(Mapping[str, Any]):
         request = {"fork": fork, "settings": submission.settings(settings or {})}
         if inputs:
             request |= submission.changed_inputs(self.cluster, self.cluster.call("GET", f"/runs/{self.id}")["run"], inputs)
-        return Run(self.cluster, self.cluster.call("POST", "/runs", request)["run"])
+        response = self.cluster.call("POST", "/runs", request)
+        for warning in response.get("warnings", []):
+            warnings.warn(warning, stacklevel=2)
+        return Run(self.cluster, response["run"])
 
     def loop_items(self, step: str = "", *, failed: bool = False) -> list[dict[str, Any]]:
         """Return the items of a loop in order, or only those that failed.

@@ -31,18 +31,57 @@ ALWAYS_UPLOAD_BYTES = 1 << 20  # Files up to this size are uploaded without chec
 ARCHIVE_MTIME = 315532800
 
 
-def prepare(cluster: API, spec: Spec, inputs: Mapping[str, Any]) -> dict[str, Any]:
-    """Upload the files that the nodes need, and return the request that starts the run."""
+def prepare(cluster: API, spec: Spec, inputs: Mapping[str, Any], overrides: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    """Upload the files that the nodes need with the overrides of settings, and return the request that starts the run."""
+    file_inputs, changes = split_file_inputs(cluster, spec.text, settings(overrides or {}))
+    text = _draft(cluster, spec.text, changes)["spec"] if changes else spec.text
     try:
-        return _prepare(cluster, spec, inputs)
+        request = _prepare(cluster, spec, text, {**inputs, **file_inputs})
     except Invalid as error:
+        if text.count("\n") != spec.text.count("\n"):  # Its lines no longer correspond to those of the Python source.
+            raise
         raise Invalid(error.code, spec.explain(str(error))) from None
+    # A draft also has new defaults for inputs, so the run gets the original text.
+    return request | {"spec": spec.text, "settings": changes}
 
 
-def _prepare(cluster: API, spec: Spec, inputs: Mapping[str, Any]) -> dict[str, Any]:
+def split_file_inputs(cluster: API, text: str, changes: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return the file inputs to which settings give local files, and the other settings."""
+    inputs, others = {}, {}
+    for name, value in changes.items():
+        if isinstance(value, str) and value and (target := _file_input_of(cluster, text, name)) and _exists(value):
+            inputs[target] = value
+        else:
+            others[name] = value
+    return inputs, others
+
+
+def _exists(path: str) -> bool:
+    try:
+        return bool(find(Path(path), directories.all_files))
+    except OSError:  # The nodes may be able to read it.
+        return False
+
+
+def _file_input_of(cluster: API, text: str, setting: str) -> str:
+    """Return the file input that receives the value of a setting, or an empty string."""
+    marker = f"/value-of/{setting}"
+    try:
+        inputs = _draft(cluster, text, {setting: marker})["inputs"]
+    except Invalid:  # The setting takes no path. If it is wrong, the submission reports that.
+        return ""
+    return next((each["name"] for each in inputs if each["type"] == "file" and each.get("value") == marker), "")
+
+
+def _draft(cluster: API, text: str, changes: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the `spec` and the `inputs` of a workflow with changed settings."""
+    return dict(cluster.call("POST", "/workflows/check", {"spec": text, "settings": changes}))
+
+
+def _prepare(cluster: API, spec: Spec, text: str, inputs: Mapping[str, Any]) -> dict[str, Any]:
     directory = spec.directory or Path()
     tables, values = _values(cluster, inputs)
-    request: dict[str, Any] = {"spec_name": spec.name, "spec": spec.text, "inputs": values, "workflows": {}}
+    request: dict[str, Any] = {"spec_name": spec.name, "spec": text, "inputs": values, "workflows": {}}
     while (needs := cluster.call("POST", "/workflows/needs", request))["workflows"]:
         for path in needs["workflows"]:
             request["workflows"][path] = (directory / path).read_text("utf-8")

@@ -80,7 +80,12 @@ steps:
 `))
 	c.mustPrint(t, "run show 5", "tool 1.0")
 
-	c.mustPrint(t, "submit "+spec+" --set new.python.requirements=other.txt", "other.txt has no lock")
+	c.mustPrint(t, "submit --from-run 1 --set new.python.requirements=other.txt", "other.txt has no lock")
+	writeTestFile(t, filepath.Join(dir, "other.txt"), "tool==1\n")
+	overridden := c.mustSucceed(t, spec, "--set", "new.python.requirements=other.txt")
+	if got := string(overridden.step(t, "new").Outputs["version"]); got != `"1.0"` {
+		t.Errorf("with other requirements, the step had tool %s", got)
+	}
 	writeTestFile(t, filepath.Join(dir, "requirements.txt"), "tool==1\ntool==2\n")
 	c.mustPrint(t, "submit "+spec, "python: resolve requirements.txt", "unsatisfiable")
 

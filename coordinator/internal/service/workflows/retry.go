@@ -52,6 +52,7 @@ func (h Handler) RetryRun(ctx context.Context, request *weirv1.RetryRunRequest) 
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	warnings := c.discardWarnings(ctx, run, request, retry)
+	warnings = append(warnings, retryCodeWarnings(run, retry)...)
 	if request.GetDryRun() {
 		return &weirv1.RetryRunResponse{Warnings: warnings}, nil
 	}

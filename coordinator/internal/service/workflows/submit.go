@@ -64,6 +64,7 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err == nil {
 		err = checkSize(request)
 	}
+	unchangedSpec := request.GetSpec()
 	if err == nil {
 		err = applySettings(request)
 	}
@@ -94,6 +95,11 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	warnings, err := c.checkFeasible(run)
 	if err != nil {
 		return nil, status.Error(codes.ResourceExhausted, err.Error())
+	}
+	if fromRun != nil || run.Spec != unchangedSpec {
+		before := workflow.SeenFolders(unchangedSpec, run.Workflows, fromRun.GetSteps())
+		after := workflow.SeenFolders(run.Spec, run.Workflows, run.Steps)
+		warnings = append(warnings, missingCodeWarnings(run, before, after)...)
 	}
 	result, err := c.Execute(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Submit{Submit: run}})
 	if err != nil {

@@ -2,8 +2,11 @@ package runs
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -11,40 +14,89 @@ import (
 	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
+	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/workflow"
 )
 
-// deriveRun prepares a submission for --from-run without a file: it repeats an earlier run's workflow, with parameters
-// overriding its inputs.
-func deriveRun(ctx context.Context, fromRun string, parameters []string, stderr io.Writer) (*client.Submission, error) {
-	submission := &client.Submission{Request: &weirv1.SubmitRunRequest{RequestId: cmdline.NewRequestID(), OwnFolders: true}}
-	if len(parameters) == 0 {
+// deriveRun prepares a submission for --from-run without a file: it repeats an earlier run's workflow with overrides.
+func deriveRun(ctx context.Context, fromRun string, overrides client.Overrides, stderr io.Writer) (*client.Submission, error) {
+	request := &weirv1.SubmitRunRequest{RequestId: cmdline.NewRequestID(), OwnFolders: true}
+	submission := &client.Submission{Request: request}
+	if len(overrides.Parameters)+len(overrides.Settings) == 0 {
 		return submission, nil
 	}
-	return submission, login.WithCluster(ctx, func(ctx context.Context, control weirv1.ControlClient) (err error) {
-		submission.Request.Inputs, submission.Request.Files, err = parseInputOverrides(ctx, control, fromRun, parameters, stderr)
+	return submission, login.WithCluster(ctx, func(ctx context.Context, control weirv1.ControlClient) error {
+		err := moveFilesToParameters(ctx, control, fromRun, &overrides)
+		if err != nil {
+			return err
+		}
+		request.Settings = overrides.Settings
+		request.Inputs, request.Files, err = parseInputOverrides(ctx, control, fromRun, overrides.Parameters, stderr)
 		return err
 	})
 }
 
-// prepareFromRun prepares a workflow file whose unset inputs are inherited from an earlier run.
-func prepareFromRun(ctx context.Context, path string, parameters []string, fromRun string) (*client.Submission, error) {
-	var run *weirv1.Run
-	if err := login.WithCluster(ctx, func(ctx context.Context, control weirv1.ControlClient) error {
-		response, err := control.GetRun(ctx, &weirv1.GetRunRequest{Run: fromRun})
-		run = response.GetRun()
-		return err
-	}); err != nil {
-		return nil, err
+// prepareFile prepares a workflow file. If fromRun is not empty, unset inputs are inherited from that run.
+func prepareFile(ctx context.Context, path, fromRun string, overrides client.Overrides) (*client.Submission, error) {
+	if fromRun != "" {
+		err := login.WithCluster(ctx, func(ctx context.Context, control weirv1.ControlClient) error {
+			response, err := control.GetRun(ctx, &weirv1.GetRunRequest{Run: fromRun})
+			overrides.FromRun = response.GetRun()
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
 	}
-	submission, err := client.PrepareLike(ctx, path, parameters, run)
+	submission, err := client.PrepareWith(ctx, path, overrides)
 	if err != nil {
 		err = exitcode.Wrap(exitcode.Usage, err)
 	}
 	return submission, err
+}
+
+// moveFilesToParameters replaces each setting that gives local files to a file input of an existing run by a parameter,
+// so that the files are hashed and uploaded.
+func moveFilesToParameters(ctx context.Context, control weirv1.ControlClient, run string, overrides *client.Overrides) error {
+	for _, name := range slices.Sorted(maps.Keys(overrides.Settings)) {
+		value := overrides.Settings[name]
+		var path string
+		if json.Unmarshal([]byte(value), &path) != nil || path == "" || bucket.IsURL(path) {
+			continue
+		}
+		response, err := control.GetRun(ctx, &weirv1.GetRunRequest{Run: run})
+		if err != nil {
+			return err
+		}
+		input := fileInputOf(response.GetRun().GetSpec(), name, value)
+		if input == "" {
+			continue
+		}
+		listing, err := source.ListAll(ctx, path)
+		if err != nil || len(listing.Paths) == 0 {
+			continue // It may be a dataset's name, or a path on the nodes.
+		}
+		overrides.Parameters = append(overrides.Parameters, input+"="+path)
+		delete(overrides.Settings, name)
+	}
+	return nil
+}
+
+// fileInputOf returns the file input that receives the value of a setting, or "". The cluster reports an invalid setting.
+func fileInputOf(spec, setting, value string) string {
+	_, values, _ := workflow.WriteSettings(spec, map[string]string{setting: value})
+	declared, _ := workflow.ParseInputs("", spec)
+	for _, input := range declared {
+		if input.Kind == workflow.File && values[input.Name] != "" {
+			return input.Name
+		}
+	}
+	return ""
 }
 
 // parseInputOverrides parses -p values against the inputs that an existing run declares.

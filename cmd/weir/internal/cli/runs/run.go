@@ -148,11 +148,16 @@ type retryOptions struct {
 
 func (opts *retryOptions) run(ctx context.Context, cmd *cobra.Command, control weirv1.ControlClient, args []string) error {
 	request := &weirv1.RetryRunRequest{RequestId: cmdline.NewRequestID(), Run: cmdline.RunOrLast(args), Step: opts.step}
-	var err error
-	if request.Inputs, request.Files, err = parseInputOverrides(ctx, control, request.Run, opts.parameters, cmd.ErrOrStderr()); err != nil {
+	settings, err := parseSettings(opts.settings)
+	if err != nil {
 		return err
 	}
-	if request.Settings, err = parseSettings(opts.settings); err != nil {
+	overrides := client.Overrides{Parameters: opts.parameters, Settings: settings}
+	if err := moveFilesToParameters(ctx, control, request.Run, &overrides); err != nil {
+		return err
+	}
+	request.Settings = overrides.Settings
+	if request.Inputs, request.Files, err = parseInputOverrides(ctx, control, request.Run, overrides.Parameters, cmd.ErrOrStderr()); err != nil {
 		return err
 	}
 	files := &client.Submission{Request: &weirv1.SubmitRunRequest{Files: request.Files}}

@@ -122,15 +122,19 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 && (opts.fromRun == "" || opts.dryRun) {
 		return exitcode.Usagef("no workflow specified; pass a workflow file or --from-run\nsee '%s --help'", cmd.CommandPath())
 	}
+	if opts.dryRun && len(opts.settings) > 0 {
+		return exitcode.Usagef("--dry-run cannot be combined with --set, because it shows the file unmodified")
+	}
+	settings, err := parseSettings(opts.settings)
+	if err != nil {
+		return err
+	}
+	overrides := client.Overrides{Parameters: opts.parameters, Settings: settings}
 	var submission *client.Submission
-	var err error
-	switch {
-	case opts.fromRun == "":
-		submission, err = cmdline.PrepareWorkflow(cmd.Context(), args[0], opts.parameters)
-	case len(args) > 0:
-		submission, err = prepareFromRun(cmd.Context(), args[0], opts.parameters, opts.fromRun)
-	default:
-		submission, err = deriveRun(cmd.Context(), opts.fromRun, opts.parameters, cmd.ErrOrStderr())
+	if len(args) > 0 {
+		submission, err = prepareFile(cmd.Context(), args[0], opts.fromRun, overrides)
+	} else {
+		submission, err = deriveRun(cmd.Context(), opts.fromRun, overrides, cmd.ErrOrStderr())
 	}
 	if err != nil {
 		return err
@@ -140,12 +144,6 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 		output.Warnings(cmd.ErrOrStderr(), submission.Warnings())
 	}
 	request.Like, request.Time = opts.fromRun, opts.time
-	if request.Settings, err = parseSettings(opts.settings); err != nil {
-		return err
-	}
-	if opts.dryRun && len(opts.settings) > 0 {
-		return exitcode.Usagef("--dry-run cannot be combined with --set, because it shows the file unmodified")
-	}
 	if opts.dryRun {
 		return opts.format.Write(cmd.OutOrStdout(), output.Messages(w.Steps()), func(out io.Writer) error { return printPlan(out, w, request) })
 	}

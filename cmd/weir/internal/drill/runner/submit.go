@@ -34,9 +34,17 @@ func (r *runner) prepare(ctx context.Context) (*client.Submission, *weirv1.Step,
 	if !filepath.IsAbs(file) {
 		file = filepath.Join(filepath.Dir(r.File), file)
 	}
-	submission, err := client.Prepare(ctx, file, parameters)
+	settings := make(map[string]string)
+	for name, value := range r.Plan.Set {
+		content, err := json.Marshal(value)
+		if err != nil {
+			return nil, nil, err
+		}
+		settings[name] = string(content)
+	}
+	submission, err := client.PrepareWith(ctx, file, client.Overrides{Parameters: parameters, Settings: settings})
 	if err != nil {
-		return nil, nil, exitcode.Usagef("%s: the plan's 'workflow' or 'with' setting is invalid:\n%w", r.File, err)
+		return nil, nil, exitcode.Usagef("%s: the plan's 'workflow', 'with' or 'set' setting is invalid:\n%w", r.File, err)
 	}
 	step, err := r.targetStep(submission.Workflow.Steps())
 	return submission, step, err
@@ -52,15 +60,9 @@ func (r *runner) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.Ru
 	request := submission.Request
 	request.Drill, request.Fresh, request.Note = step.Name, true, "fault drill: "+filepath.Base(r.File)
 	request.Settings = make(map[string]string)
-	if group := step.Groups[0]; step.Gang != nil && group.Most > group.Count { // Runs of different sizes are not comparable.
+	_, setsSize := r.Plan.Set[step.Name+".processes"]
+	if group := step.Groups[0]; step.Gang != nil && group.Most > group.Count && !setsSize { // Runs of different sizes are not comparable.
 		request.Settings[step.Name+".processes"] = fmt.Sprint(group.Count)
-	}
-	for name, value := range r.Plan.Set {
-		content, err := json.Marshal(value)
-		if err != nil {
-			return nil, "", err
-		}
-		request.Settings[name] = string(content)
 	}
 	request.Faults = faults
 	for _, f := range request.Faults {
