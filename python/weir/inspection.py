@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
@@ -9,6 +10,9 @@ from typing import Any, Protocol
 from weir.transport import API
 
 Inspection = dict[str, Any]
+
+# The relative difference up to which values count as equal. The last bits of the norm depend on the partitions.
+_TOLERANCES = {"loss": 0.0, "gradient_norm": 1e-5}
 
 
 class Run(Protocol):
@@ -87,9 +91,15 @@ def _training_step(run: Run, name: str) -> dict[str, Any]:
 
 
 def _metrics_differ(a: Mapping[str, Any], b: Mapping[str, Any]) -> bool:
-    return any(
-        name in a and name in b and str(float(a[name])) != str(float(b[name])) for name in ("loss", "gradient_norm")
-    )  # NaN is equal.
+    for name, tolerance in _TOLERANCES.items():
+        if name not in a or name not in b:
+            continue
+        first, second = float(a[name]), float(b[name])
+        if math.isnan(first) and math.isnan(second):
+            continue
+        if not math.isclose(first, second, rel_tol=tolerance):
+            return True
+    return False
 
 
 def _differing(pair: Sequence[Inspection], digest: str) -> list[str]:

@@ -66,3 +66,25 @@ func TestDivergeFindsAnUpdateThatTheMetricsHide(t *testing.T) {
 		}
 	}
 }
+
+func TestDivergeDisregardsTheLastBitsOfTheNorm(t *testing.T) {
+	for name, test := range map[string]struct {
+		loss, norm float64
+		want       uint64
+	}{
+		"a rounded norm":       {1, 3.0000002, 0},
+		"another norm":         {1, 3.001, 2},
+		"an infinite norm":     {1, math.Inf(1), 2},
+		"a skipped step":       {1, math.NaN(), 2},
+		"the loss's last bits": {math.Nextafter(1, 2), 3, 2},
+	} {
+		series := [2]Series{
+			{1: {"gradient_norm": 2}, 2: {"loss": 1, "gradient_norm": 3}},
+			{1: {"gradient_norm": 2.0000002}, 2: {"loss": test.loss, "gradient_norm": test.norm}},
+		}
+		d, err := Diverge(series, 2, func(uint64) ([2]Inspection, error) { return [2]Inspection{}, nil })
+		if err != nil || d.MetricStep != test.want {
+			t.Errorf("%s: got %+v, %v; want the metrics to differ at step %d", name, d, err, test.want)
+		}
+	}
+}
