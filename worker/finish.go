@@ -119,7 +119,11 @@ func (t *trainer) history(version uint64) model.History {
 	if t.feed != nil && t.config.Data.Stream.Window > 0 { // Each window is shuffled as an epoch.
 		return t.warmStart.After(version, steps, (steps-1)/t.feed.layout.WindowSteps+1)
 	}
-	return t.warmStart.After(version, steps, uint64(t.plan.Epoch(max(steps, 1)-1))+1)
+	history := t.warmStart.After(version, steps, uint64(t.plan.Epoch(max(steps, 1)-1))+1)
+	if steps < t.plan.Steps() && t.plan.Epoch(steps) == 0 {
+		history.Data = t.warmStart.DataInFirstEpoch(t.config.Data)
+	}
+	return history
 }
 
 // finishMetrics collects and stores the last points.

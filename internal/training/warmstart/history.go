@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/workflow"
@@ -30,7 +31,8 @@ const (
 	wholeFile = math.MaxInt
 )
 
-// seenRecords maps a file's digest to the number of its leading records that a model was trained on.
+// seenRecords maps a file's digest to the number of its leading records that a model was trained on. An entry of 0
+// marks a file of an unfinished epoch; see DataInFirstEpoch.
 type seenRecords map[string]int
 
 func digestOf(f dataloader.File) string { return f.SHA256[:min(digestDigits, len(f.SHA256))] }
@@ -71,6 +73,17 @@ func (l seenRecords) add(data dataloader.Dataset) {
 			l[digestOf(f)] = records
 		}
 	}
+}
+
+// unfinished returns the names of those files over which a job began an epoch that it did not complete.
+func (l seenRecords) unfinished(files []dataloader.File) (names []string) {
+	for _, f := range files {
+		records, isListed := l[digestOf(f)]
+		if isListed && records == 0 {
+			names = append(names, path.Base(f.Path))
+		}
+	}
+	return names
 }
 
 // encode returns the value of model.History.Data.
@@ -131,7 +144,12 @@ func (w *Model) selectNew(config *workflow.TrainConfig) error {
 		w.notef("from: the earlier model predates edition 3, when training files were not recorded for jobs with more than %d files; "+
 			"all %d files are treated as new", legacyFiles, len(data.Files))
 	}
-	if l.add(data); len(l) > maxFiles {
+	if unfinished := l.unfinished(data.Files); len(unfinished) > 0 && !config.Again {
+		w.notef("from: the earlier model did not complete an epoch over %s, because of 'stop_after', early stopping or an earlier best step; "+
+			"this job treats these files as new, so it may repeat some records", listNames(unfinished))
+	}
+	l.add(data)
+	if len(l) > maxFiles {
 		return fmt.Errorf("the model's training history would list %d files, but the limit is %d; train a new model on fewer, larger files",
 			len(l), maxFiles)
 	}
@@ -188,6 +206,23 @@ func (w *Model) After(version, steps, epochs uint64) model.History {
 		history.ScheduleSteps += steps
 	}
 	return history
+}
+
+// DataInFirstEpoch returns model.History.Data for a model from before the end of the job's first epoch over data. A
+// history cannot list the records of a part of a shuffled epoch, so all that were new to the job stay new (E4).
+func (w *Model) DataInFirstEpoch(data dataloader.Dataset) []string {
+	if data.Stream != nil || !data.Schema.Edition.Has(edition.UnfinishedFiles) {
+		return w.History.Data
+	}
+	seen := decodeHistory(w.base.History.Data, data.Files)
+	for i, records := range data.Covered() {
+		digest := digestOf(data.Files[i])
+		_, isListed := seen[digest]
+		if records > 0 && !isListed {
+			seen[digest] = 0
+		}
+	}
+	return seen.encode()
 }
 
 func (w *Model) notef(format string, args ...any) {
