@@ -46,6 +46,18 @@ func TestQuickstartPrintsWhatTheReadmeShows(t *testing.T) {
 	}
 }
 
+func TestQuickstartReportsTheTimeOfItsFailover(t *testing.T) {
+	t.Parallel()
+	r := run(t, weirBinary(t), baseEnvironment(t.TempDir()), "quickstart", "-o", "json")
+	var result struct {
+		RecoverySeconds float64 `json:"recovery_seconds"`
+	}
+	err := json.Unmarshal([]byte(r.stdout), &result)
+	if err != nil || result.RecoverySeconds <= 0 {
+		t.Errorf("%v: %+v", err, r)
+	}
+}
+
 func TestVersionIsSemantic(t *testing.T) {
 	t.Parallel()
 	want, err := os.ReadFile(absPath(t, "..", "..", "cmd", "weir", "VERSION"))

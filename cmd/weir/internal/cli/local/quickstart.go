@@ -94,8 +94,8 @@ type quickstartResult struct {
 	Pids map[string][]uint32 `json:"pids"`
 	// Contributions is the number of gradients that the parameter servers accepted from each worker.
 	Contributions map[string]uint64 `json:"contributions"`
-	// TrainSeconds is the duration of the fault-free training, from the fork. RecoverySeconds is the time from the kill to the next
-	// training step.
+	// TrainSeconds is the duration of the fault-free training, from the fork. RecoverySeconds is the time from the last
+	// training step before the kill to the first one after it.
 	TrainSeconds    float64 `json:"train_seconds"`
 	RecoverySeconds float64 `json:"recovery_seconds"`
 	// Prediction is the deployed model's prediction for a test image whose true class is Label.
@@ -172,6 +172,9 @@ func (d *demo) run(ctx context.Context, client weirv1.ControlClient) error {
 	if err := d.recordFaultyRun(faulty); err != nil {
 		return err
 	}
+	if err := d.recordRecovery(ctx, client, faulty); err != nil {
+		return err
+	}
 	recovery := "The other server took over, with no rollback: at most one step was repeated."
 	if d.result.RolledBack {
 		recovery = "The other server had no complete copy yet, so the job returned to its last checkpoint."
@@ -238,23 +241,18 @@ func (d *demo) submit(ctx context.Context, client weirv1.ControlClient, request 
 		}
 		return nil, fmt.Errorf("run %s %s%s", run.GetId(), output.Enum(run.GetState()), text.String())
 	}
-	if view.recovery.duration > 0 {
-		d.result.RecoverySeconds = view.recovery.duration.Seconds()
-	}
 	return run, nil
 }
 
 // demoWatcher prints the events of a run and records its measurements.
 type demoWatcher struct {
-	demo     *demo
-	lines    runs.Watcher
-	recovery recoveryTimer
+	demo  *demo
+	lines runs.Watcher
 }
 
 // Show implements runs.Watcher.
 func (w *demoWatcher) Show(run *weirv1.Run, progress []*weirv1.Progress, leaderless string) {
 	w.lines.Show(run, progress, leaderless)
-	w.recovery.observe(run, progress)
 	w.demo.recordContributions(progress)
 }
 
@@ -271,27 +269,27 @@ func (d *demo) recordContributions(progress []*weirv1.Progress) {
 	}
 }
 
-// recoveryTimer measures from the loss of a process to the first progress under the next assignment.
-type recoveryTimer struct {
-	lostAt   time.Time
-	fence    uint64
-	duration time.Duration
+// recordRecovery measures the failover by the stored times of the training steps. Progress reports are too rare for
+// that, because the job may end before the next one.
+func (d *demo) recordRecovery(ctx context.Context, client weirv1.ControlClient, run *weirv1.Run) error {
+	response, err := client.ListPoints(ctx, &weirv1.ListPointsRequest{Run: run.GetId(), Step: "train", Limit: uint32(d.result.Versions)})
+	if err != nil {
+		return err
+	}
+	d.result.RecoverySeconds = failoverTime(response.GetPoints(), d.result.Killed.Version, d.result.RolledBack).Seconds()
+	return nil
 }
 
-func (r *recoveryTimer) observe(run *weirv1.Run, progress []*weirv1.Progress) {
-	for _, event := range run.GetEvents() {
-		if event.GetKind() == weirv1.EventKind_EVENT_KIND_TASK_LOST && r.lostAt.IsZero() {
-			r.lostAt, r.fence = event.GetTime().AsTime(), event.GetIndex()
+// failoverTime returns how long training paused for a server that was killed at a step. The other server may still have
+// published the next step, so it is the longest time between two steps there. A rollback replaces the points after its
+// checkpoint, which moves the pause to an earlier step.
+func failoverTime(points []*weirv1.Point, killedAt uint64, rolledBack bool) (longest time.Duration) {
+	for i := 1; i < len(points) && points[i].GetStep() <= killedAt+2; i++ {
+		if rolledBack || points[i].GetStep() >= killedAt {
+			longest = max(longest, points[i].GetTime().AsTime().Sub(points[i-1].GetTime().AsTime()))
 		}
 	}
-	if r.lostAt.IsZero() || r.duration > 0 {
-		return
-	}
-	for _, p := range progress {
-		if p.GetFence().GetIndex() > r.fence {
-			r.duration = time.Since(r.lostAt)
-		}
-	}
+	return longest
 }
 
 // recordFaultyRun copies the processes, fences, digest and accuracy of the faulty run into the result.
