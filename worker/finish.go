@@ -163,6 +163,9 @@ func (g gradientLoop) finalLoss() (float64, error) {
 	if r := g.summary; g.config.Data.Schema.Edition.Has(edition.LossAsRead) && !g.async && r.Records > 0 && kernel.Finite(g.parameters) {
 		return r.Loss / float64(r.Records), nil
 	}
+	if g.isSharded() && !kernel.Finite(g.parameters) { // The other shards may have finished, and would never send activations.
+		return 0, Permanent(errModelNotFinite)
+	}
 	last := g.last
 	for step := g.stepOf(last); step > 0; step-- {
 		var loss float64
@@ -183,8 +186,10 @@ func (g gradientLoop) finalLoss() (float64, error) {
 			break
 		}
 	}
-	return 0, Permanent(errors.New("the loss of the trained model is not finite; the learning rate may be too high, or the data may contain extreme values"))
+	return 0, Permanent(errModelNotFinite)
 }
+
+var errModelNotFinite = errors.New("the loss of the trained model is not finite; the learning rate may be too high, or the data may contain extreme values")
 
 func (t *trainer) reportSuspect(a *weirv1.Assignment, taskID, reason string) {
 	t.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Accusation{Accusation: &weirv1.Accusation{

@@ -287,9 +287,11 @@ func (j *validatedJob) requestReplay(ctx context.Context) error {
 		Training: j.assignment.GetTraining(), ReplayLineage: new(j.assignment.GetLineage()),
 		Reason: fmt.Sprintf("replays from step 0, because step %d has the best validation score and its checkpoint was not kept", j.validator.best),
 	}
-	if err := j.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Damage{Damage: request}}); err != nil {
+	cause := j.meter.BeginWait(weirv1.ProcessWait_CAUSE_LEADER)
+	err := j.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Damage{Damage: request}})
+	j.meter.EndWait(cause)
+	if err != nil {
 		return err
 	}
-	<-ctx.Done()
-	return context.Cause(ctx)
+	return j.idle(ctx, weirv1.ProcessWait_CAUSE_ASSIGNMENT)
 }

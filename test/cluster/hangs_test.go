@@ -67,7 +67,7 @@ func (c *cluster) trainSlope(settings string, faults ...*weirv1.Fault) (run *wei
 		c.t.Fatal(err)
 	}
 	run = c.watch(client, response.Run.Id, func(update *weirv1.WatchRunResponse) {
-		if stall := runview.Step(update.Run, "train").GetStall(); stall != nil {
+		if stall := runview.Step(update.Run, "train").GetTrainingStall(); stall != nil {
 			stalls = append(stalls, stall.Reason)
 		}
 	})

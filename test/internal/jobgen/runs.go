@@ -98,7 +98,7 @@ func describe(run *weirv1.Run) string {
 		fmt.Fprintf(&text, "%s %s\n", event.Time.AsTime().Format("15:04:05.000"), event.Message)
 	}
 	for _, step := range run.GetSteps() {
-		if stall := step.GetStall(); stall != nil {
+		if stall := step.GetTrainingStall(); stall != nil {
 			fmt.Fprintf(&text, "%s is stalled: %s\n", step.Name, stall.Reason)
 		}
 	}
