@@ -46,7 +46,8 @@ The most common features. [Refused combinations](#refused-combinations) has all 
 ## Cache, retries, forks and refits
 
 A retry "may resume" from its checkpoint if the new value would have led to the same checkpoint; see
-[Forks and retries](rewind.md). A refit converts the steps and records of a "translated" setting to its own data.
+[Forks and retries](rewind.md). A "translated" setting counts the steps or records of one job;
+[Forks and refits](rewind.md#forks-and-refits) describes what it means for the data of a refit.
 
 %s
 ## Refused combinations
