@@ -149,7 +149,8 @@ func TestRetryKeepsUnaffectedSteps(t *testing.T) {
 			return response.Warnings
 		}
 		const want = "train starts over because of the change of clip_norm, which discards 36 training steps; " +
-			"to keep them and apply the change only from there on, run instead: weir run fork 1 --step train --at 36 --set train.clip_norm=1 --set train.epochs=4"
+			"to keep them and apply the change only from there on, run instead: " +
+			"weir run fork 1 --step train --at 36 --set train.clip_norm=1 --set train.epochs=4"
 		if got := retry(true, map[string]string{"train.clip_norm": "1", "train.epochs": "4"}); len(got) != 1 || got[0] != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
