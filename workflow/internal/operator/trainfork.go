@@ -92,14 +92,8 @@ func (c *TrainConfig) CheckInspection() error {
 	return settings.OfTask(c, &c.Data).Allow(settings.Inspection)
 }
 
-// applyFork validates c.Fork and c.StopAfter, and gives the optimizer its earlier rates.
+// applyFork validates c.Fork, and gives the optimizers their earlier rates.
 func (c *TrainConfig) applyFork() error {
-	if c.Fork == nil && c.StopAfter == 0 {
-		return nil
-	}
-	if err := settings.OfTask(c, &c.Data).Conflict(); err != nil {
-		return err
-	}
 	if c.Fork == nil {
 		return nil
 	}
