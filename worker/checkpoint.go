@@ -94,10 +94,13 @@ func (l *loop) digestCheckpoint(version uint64) error {
 		return nil
 	}
 	defer l.timeCheckpoint()()
-	if l.isLead {
-		if err := l.series.collect(&l.objective, l.client, version); err != nil {
+	if !l.isLead && l.series != nil { // It has computed replica 0 for a lead worker that may never store these steps (T1).
+		if _, err := l.series.load(l.taskCtx, &l.objective, l.assignment); err != nil {
 			return err
 		}
+	}
+	if err := l.series.collect(&l.objective, l.client, version); err != nil {
+		return err
 	}
 	if l.async || l.isSharded() {
 		l.digestFrozen(l.taskCtx, version)

@@ -30,6 +30,9 @@ func (j *gradientJob) finish(ctx context.Context) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := j.series.collect(&j.objective, j.client, last); err != nil { // A job that restores the last checkpoint cannot (T1).
+		return nil, err
+	}
 	if j.orders.committed() < last {
 		if err := j.reportDigest(ctx, j.assignment, last, digest, false); err != nil {
 			return nil, err
@@ -58,7 +61,7 @@ func (j *gradientJob) finish(ctx context.Context) (map[string]any, error) {
 		return nil, Permanent(fmt.Errorf("model digest mismatch at step %d: the parameter servers have %s, but %s is recorded in checkpoint %s",
 			last, digest, committed.GetModelDigest(), committed.GetManifest()))
 	}
-	if err := j.finishMetrics(ctx); err != nil {
+	if err := j.storeMetrics(ctx); err != nil {
 		return nil, err
 	}
 	rows := uint64(0)
@@ -126,19 +129,11 @@ func (t *trainer) history(version uint64) model.History {
 	return history
 }
 
-// finishMetrics collects and stores the last points.
-func (j *gradientJob) finishMetrics(ctx context.Context) error {
-	if j.series == nil {
-		return nil
-	}
-	if err := j.series.collect(&j.objective, j.client, j.last); err != nil {
-		return err
-	}
-	return j.storeMetrics(ctx)
-}
-
 // storeMetrics stores the pending points and compacts the series.
 func (t *trainer) storeMetrics(ctx context.Context) error {
+	if t.series == nil {
+		return nil
+	}
 	if err := t.series.writeWithRetry(ctx); err != nil {
 		return err
 	}

@@ -65,11 +65,11 @@ func leadWorker(a *weirv1.Assignment) string {
 	return ""
 }
 
-// load continues the stored ledger, unless this worker is already its writer.
+// load continues the stored ledger, if this worker has become the lead worker.
 func (g *goodputRecorder) load(ctx context.Context, a *weirv1.Assignment) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.isWriter {
+	if g.isWriter || leadWorker(a) != g.task {
 		return nil
 	}
 	g.run, g.step, _ = strings.Cut(a.GetTraining(), "/")
@@ -137,8 +137,9 @@ func (g *goodputRecorder) write(ctx context.Context) error {
 	g.mu.Lock()
 	content, err := g.ledger.Encode()
 	run, step, writerID := g.run, g.step, g.writerID
+	isWriter := g.isWriter
 	g.mu.Unlock()
-	if err != nil {
+	if err != nil || !isWriter {
 		return err
 	}
 	return series.PutLedger(ctx, g.store, run, step, writerID, content)

@@ -39,7 +39,7 @@ const (
 )
 
 // metricWriter stores the metric series of a training job (loss, learning rate, throughput, validation scores) in the
-// blob store. Only the lead worker uses it.
+// blob store. Only the lead worker uses it, or a worker that completes a checkpoint in its place.
 //
 // The servers retain the loss history of the current lineage, and all points up to a checkpoint are stored before that
 // checkpoint is committed. A crash therefore leaves no gap (T1): a replacement worker continues after the last stored
@@ -148,6 +148,11 @@ func (w *metricWriter) load(ctx context.Context, o *objective, a *weirv1.Assignm
 
 // open is load for a lineage that began after baseStep. If tail is nil, it reads the whole series.
 func (w *metricWriter) open(ctx context.Context, a *weirv1.Assignment, baseStep uint64, tail *series.Tail) (*series.Series, error) {
+	if w.hasPending(a.GetLineage()) { // A checkpoint that is being completed in the background needs these points (T1).
+		if err := w.writeWithRetry(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if err := w.acquire(ctx); err != nil {
 		return nil, err
 	}
@@ -166,6 +171,13 @@ func (w *metricWriter) open(ctx context.Context, a *weirv1.Assignment, baseStep 
 	w.lineage, w.baseStep = a.GetLineage(), baseStep
 	w.lastTimed, w.pending, w.detector, w.spikes = series.Point{}, nil, spike.Detector{}, nil
 	return curve, nil
+}
+
+// hasPending reports whether points of a lineage have yet to be stored.
+func (w *metricWriter) hasPending(lineage uint32) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.lineage == lineage && len(w.pending) > 0
 }
 
 // collect fetches the new loss values from the servers and queues them as points. The worker has pulled version, so every

@@ -183,3 +183,17 @@ func TestOnlyPlantedRecordsCauseSpikes(t *testing.T) {
 		}
 	}
 }
+
+// The only server dies right after the last checkpoint, and with it the losses that are not stored yet (T1).
+func TestLossesPrecedeTheLastCheckpoint(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newBusyCluster(t, nil)
+		client := c.client(secret)
+		clean, _ := c.trainSlope("servers: 1")
+		killed, _ := c.trainSlope("servers: 1", &weirv1.Fault{Step: "train", Role: weirv1.Role_ROLE_PS, Point: "checkpoint-learned", Version: 47})
+		if got, want := readMetrics(t, client, killed.Id), readMetrics(t, client, clean.Id); got != want {
+			t.Errorf("the metrics are\n%s\nwant\n%s", got, want)
+		}
+	})
+}

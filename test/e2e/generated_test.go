@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"math"
 	"os/exec"
 	"path/filepath"
 	"testing"
@@ -16,13 +17,13 @@ import (
 func TestPythonGeneratedModules(t *testing.T) {
 	t.Parallel()
 	c := newPythonCluster(t, python.With(t, "torch"))
-	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), soak.Size(1, 20), jobgen.Module))
+	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), soak.Size(1, 24), jobgen.Module))
 }
 
 func TestPythonGeneratedLoops(t *testing.T) {
 	t.Parallel()
 	c := newPythonCluster(t, python.With(t, "torch"))
-	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), soak.Size(1, 12), jobgen.Loop))
+	c.checkGenerated(t, "", jobgen.Sample(jobgen.Seed(t), soak.Size(1, math.MaxInt), jobgen.Loop))
 }
 
 func TestGeneratedPlugins(t *testing.T) {

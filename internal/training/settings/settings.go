@@ -56,8 +56,7 @@ const (
 	// Copied is the value of the step that the refit repeats.
 	Copied Refit = iota + 1
 	// Translated is that value too, but it counts the steps or records of one job. Skips are renumbered for the refit's
-	// data, other step numbers are kept, and a fork of the refit may state its own. A fork of the
-	// refit adds its own.
+	// data, other step numbers are kept, and a fork of the refit may state its own.
 	Translated
 	// Dropped is no value, because a refit has no records left to validate on.
 	Dropped

@@ -7,6 +7,7 @@ package jobgen
 import (
 	"flag"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -40,6 +41,11 @@ func pairOf(a, b option) pair { return pair{min(a, b), max(a, b)} }
 // Generate returns a covering array for a kind of model: each pair of options is in an accepted job, unless 'weir validate'
 // refuses the job with just that pair, or the two assign one path. It is a function of its arguments.
 func Generate(kind Kind, seed uint64) (accepted, refused []*Job) {
+	return generate(kind, seed, math.MaxInt)
+}
+
+// generate is Generate, but stops at a number of accepted jobs.
+func generate(kind Kind, seed uint64, limit int) (accepted, refused []*Job) {
 	g := generator{options: slices.Concat(options, kind.own), covered: make(map[pair]bool), random: randomFor(seed, kind.Name)}
 	accept := func(job *Job) {
 		job.Name = fmt.Sprintf("%s-%d", kind.Name, len(accepted)+1)
@@ -48,6 +54,8 @@ func Generate(kind Kind, seed uint64) (accepted, refused []*Job) {
 	for _, p := range g.shuffledPairs() {
 		job := &Job{kind: kind, seed: g.random.Uint64(), options: p[:]}
 		switch {
+		case len(accepted) >= limit:
+			return accepted[:limit], refused
 		case g.covered[p], job.isContradictory():
 			continue
 		case job.Validate() != nil:
@@ -66,8 +74,8 @@ func Generate(kind Kind, seed uint64) (accepted, refused []*Job) {
 // Sample returns the first accepted jobs of each kind.
 func Sample(seed uint64, perKind int, kinds ...Kind) (jobs []*Job) {
 	for _, kind := range kinds {
-		accepted, _ := Generate(kind, seed)
-		jobs = append(jobs, accepted[:min(perKind, len(accepted))]...)
+		accepted, _ := generate(kind, seed, perKind)
+		jobs = append(jobs, accepted...)
 	}
 	return jobs
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/training/settings"
 )
 
@@ -14,6 +15,7 @@ func rowsOf(job *Job) []string {
 }
 
 func TestJobsCoverEveryPairOfSettings(t *testing.T) {
+	budget.FullOnly(t)
 	isRun := make(map[option]bool)
 	allOptions := slices.Clone(options)
 	for _, kind := range slices.Concat(BuiltIn, []Kind{Module, Plugin, Loop}) {
