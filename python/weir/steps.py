@@ -299,6 +299,8 @@ if TYPE_CHECKING:
         """Learning rate."""
         schedule: TrainForkEarlierSchedule
         """Learning rate schedule. Default: the job's own."""
+        table_rate: float
+        """Learning rate of table.optimizer. Default: the job's own."""
         clip_norm: float
         """Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping."""
         non_finite: Literal["fail", "skip"]
@@ -316,6 +318,24 @@ if TYPE_CHECKING:
         after: int
         """Last training step that may use it, numbered as in skip_steps. Default: 0."""
 
+    class TrainForkOriginalSkipSteps(TypedDict, total=False):
+        first: int
+        """First step."""
+        last: int
+        """Last step."""
+
+    class TrainForkOriginalSkipRecords(TypedDict, total=False):
+        record: int
+        """Number of the record in the training set."""
+        after: int
+        """Last training step that may use it, numbered as in skip_steps. Default: 0."""
+
+    class TrainForkOriginal(TypedDict, total=False):
+        skip_steps: Sequence[TrainForkOriginalSkipSteps]
+        """Training steps whose records are left out, numbered as if none were."""
+        skip_records: Sequence[TrainForkOriginalSkipRecords]
+        """Records that are left out of their batches."""
+
     class TrainFork(TypedDict, total=False):
         earlier: Sequence[TrainForkEarlier]
         """The settings of the steps before each fork, in ascending order."""
@@ -323,6 +343,8 @@ if TYPE_CHECKING:
         """Training steps whose records are left out, numbered as if none were."""
         skip_records: Sequence[TrainForkSkipRecords]
         """Records that are left out of their batches."""
+        original: TrainForkOriginal
+        """In a refit, what the step that it repeats has skipped. Weir fills it in, and the refit never uses those records."""
         scored: Sequence[int]
         """Training steps to validate besides the regular ones."""
         inspect: int
@@ -467,6 +489,8 @@ if TYPE_CHECKING:
         """Learning rate."""
         schedule: ReplicateForkEarlierSchedule
         """Learning rate schedule. Default: the job's own."""
+        table_rate: float
+        """Learning rate of table.optimizer. Default: the job's own."""
         clip_norm: float
         """Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping."""
         non_finite: Literal["fail", "skip"]
@@ -484,6 +508,24 @@ if TYPE_CHECKING:
         after: int
         """Last training step that may use it, numbered as in skip_steps. Default: 0."""
 
+    class ReplicateForkOriginalSkipSteps(TypedDict, total=False):
+        first: int
+        """First step."""
+        last: int
+        """Last step."""
+
+    class ReplicateForkOriginalSkipRecords(TypedDict, total=False):
+        record: int
+        """Number of the record in the training set."""
+        after: int
+        """Last training step that may use it, numbered as in skip_steps. Default: 0."""
+
+    class ReplicateForkOriginal(TypedDict, total=False):
+        skip_steps: Sequence[ReplicateForkOriginalSkipSteps]
+        """Training steps whose records are left out, numbered as if none were."""
+        skip_records: Sequence[ReplicateForkOriginalSkipRecords]
+        """Records that are left out of their batches."""
+
     class ReplicateFork(TypedDict, total=False):
         earlier: Sequence[ReplicateForkEarlier]
         """The settings of the steps before each fork, in ascending order."""
@@ -491,6 +533,8 @@ if TYPE_CHECKING:
         """Training steps whose records are left out, numbered as if none were."""
         skip_records: Sequence[ReplicateForkSkipRecords]
         """Records that are left out of their batches."""
+        original: ReplicateForkOriginal
+        """In a refit, what the step that it repeats has skipped. Weir fills it in, and the refit never uses those records."""
         scored: Sequence[int]
         """Training steps to validate besides the regular ones."""
         inspect: int

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -58,5 +59,55 @@ func TestGeneratedWorkflowDeploysModelOfLatestRecords(t *testing.T) {
 	c.mustPrint(t, "model show late-trend", "records of model "+evaluated[:12])
 	if report := c.weir(t, "model", "report", "late-trend"); report.code != 0 || !strings.Contains(report.stderr, evaluated[:12]) {
 		t.Errorf("the report does not name the evaluated model: %s", report.stderr)
+	}
+}
+
+// The test enters only commands that Weir has printed. A model that trains on the poisoned record reports a spike.
+func TestPrintedCommandsKeepAPoisonedRecordOutOfTheDeployedModel(t *testing.T) {
+	t.Parallel()
+	r, directory := rand.New(rand.NewPCG(1, 1)), t.TempDir()
+	table := "a,b,y\n"
+	for i := range 1200 {
+		a, b := r.NormFloat64(), r.NormFloat64()
+		y := 2*a - b + r.NormFloat64()/10
+		if i == 300 {
+			y = 100
+		}
+		table += fmt.Sprintf("%.3f,%.3f,%.3f\n", a, b, y)
+	}
+	data, workflow := filepath.Join(directory, "line.csv"), filepath.Join(directory, "poisoned")
+	if err := os.WriteFile(data, []byte(table), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c := pooledCluster(t)
+	defer c.weir(t, "deployment", "rm", "poisoned")
+	var printed string
+	enter := func(arguments ...string) {
+		result := c.weir(t, arguments...)
+		printed = result.stdout + result.stderr
+		if result.code != 0 {
+			t.Fatalf("weir %v: %s", arguments, printed)
+		}
+	}
+	follow := func(pattern string, flags ...string) {
+		command := strings.Fields(regexp.MustCompile(pattern).FindString(printed))
+		if len(command) == 0 {
+			t.Fatalf("no command like %q in:\n%s", pattern, printed)
+		}
+		enter(append(command[1:], flags...)...)
+	}
+	enter("init", workflow, "--data", data, "--label", "y", "--model", "network")
+	enter("submit", filepath.Join(workflow, "workflow.yaml"), "--watch")
+	follow(`weir run records \d+( --step \w+)? --at \d+`)
+	follow(`weir run fork \d+ .*--skip-records [\d,]+`, "--watch")
+	if strings.Contains(printed, "spike") {
+		t.Errorf("the fork or its refit has trained on the record:\n%s", printed)
+	}
+	follow(`weir submit --from-run \d+`, "--watch")
+
+	var response struct{ Predictions []float64 }
+	output := c.weir(t, "predict", "poisoned", "1,1", "-o", "json")
+	if err := json.Unmarshal([]byte(output.stdout), &response); err != nil || math.Abs(response.Predictions[0]-1) > 0.1 {
+		t.Errorf("want a prediction near 1, got %s%s (%v)", output.stdout, output.stderr, err)
 	}
 }
