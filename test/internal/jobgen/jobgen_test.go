@@ -18,7 +18,7 @@ func TestJobsCoverEveryPairOfSettings(t *testing.T) {
 	budget.FullOnly(t)
 	isRun := make(map[option]bool)
 	allOptions := slices.Clone(options)
-	for _, kind := range slices.Concat(BuiltIn, []Kind{Module, Plugin, Loop}) {
+	for _, kind := range slices.Concat(InProcess, []Kind{Module, Plugin, Loop}) {
 		accepted, refused := Generate(kind, 1)
 		t.Logf("%s: %d jobs are accepted, and %d refused", kind.Name, len(accepted), len(refused))
 		allOptions = append(allOptions, kind.own...)

@@ -22,6 +22,7 @@ const (
 	classes    = "split.label: click; split.predict: class; "
 	replicated = "train.replicas: <3|4>; "
 	dense      = "{type: dense, units: 32, activation: tanh}"
+	wide       = "{type: dense, units: 256, activation: tanh}"
 )
 
 // The kinds of model. Module and Loop need PyTorch, and Plugin needs the program of examples/experts.
@@ -30,9 +31,9 @@ var (
 		"train.model.layers: []",
 		"train.model.layers: [" + dense + ", {type: batch_norm}, " + dense + "]",
 		"train.model.layers: [" + dense + ", {type: dropout, rate: 0.2}, " + dense + "]",
-		// This one is large enough for overlap and relays (C8, C9).
-		"train.model.layers: [{type: dense, units: 256, activation: tanh}, {type: dense, units: 256, activation: tanh}]",
 	}}
+	// Wide is large enough for overlap and relays (C8, C9). A relay has a real socket, so it cannot run in virtual time.
+	Wide      = Kind{"wide", regression + descent + "train.model.layers: [" + wide + ", " + wide + "]", nil}
 	Embedding = Kind{"embedding", regression + descent + "split.categories: [user, item]; train.model.factors: 4", []option{
 		"train.model.layers: [" + dense + "]",
 		"split.categories: [user, item, each(tags)]",
@@ -56,8 +57,8 @@ var (
 	}}
 )
 
-// BuiltIn lists the kinds that start no program, and so can run in virtual time.
-var BuiltIn = []Kind{Network, Embedding, Trees, Retrieval}
+// InProcess lists the kinds that can run in virtual time.
+var InProcess = []Kind{Network, Embedding, Trees, Retrieval}
 
 // options are tried with every kind. Each row of the table in internal/training/settings needs at least one.
 var options = []option{
