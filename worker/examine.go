@@ -182,12 +182,20 @@ func (e *examiner) rank(ctx context.Context, records []inspection.Record) error 
 
 // firstUses returns the first training step of each given record that the steps up to last have used. Records and steps
 // count from 1. Every epoch has all records, so the search usually ends within the first.
+//
+// A record that distorts the scale of the label counts as used from step 1.
 func (o *objective) firstUses(records []int, last uint64) map[int]uint64 {
-	wanted := make(map[int]bool)
+	wanted, first := make(map[int]bool), make(map[int]uint64)
+	unused := o.unusedRecords()
 	for _, record := range records {
-		wanted[record] = true
+		switch {
+		case last == 0, unused[record-1]:
+		case o.distortsLabelScale(record - 1):
+			first[record] = 1
+		default:
+			wanted[record] = true
+		}
 	}
-	first := make(map[int]uint64)
 	for step := uint64(1); step <= last && len(wanted) > 0; step++ {
 		for _, index := range o.recordsOfStep(step - 1) {
 			if wanted[index+1] {

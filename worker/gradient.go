@@ -69,7 +69,8 @@ type objective struct {
 	countsTokens bool
 	microBatches int // of a module with stages; 0 for any other model
 	consistency
-	partitions int
+	partitions      int
+	canRescaleLabel bool // see labelscale.go
 	// end is the version at which stop_after or this round of successive halving stops; 0 means the end of the data.
 	end uint64
 	// warmStartSteps is the number of training steps before a warm start. Random streams continue after them.
@@ -84,8 +85,24 @@ type gradientSource interface {
 	gradient(r *replica, t uint64, parameters []float32) error
 }
 
-// openObjective validates the settings of a training job and loads its data.
-func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig) (o objective, err error) {
+// openObjective validates the settings of a training job and loads its data. It may give config another scale of the label.
+func openObjective(ctx context.Context, step Step, config *workflow.TrainConfig) (objective, error) {
+	o, err := loadObjective(ctx, step, config)
+	if err != nil || !o.mustRescaleLabel() {
+		return o, err
+	}
+	o.release()
+	if config.Data.Schema.Target, err = standardizeLabel(ctx, step, config.Data, o.unusedRecords()); err != nil {
+		return objective{}, err
+	}
+	step.Notes.Notef("a skipped record distorted the scale of column %s, which is therefore standardized without it; "+
+		"the training loss is in the new units", config.Data.Schema.Label)
+	return loadObjective(ctx, step, config)
+}
+
+// loadObjective is openObjective for the schema that config has.
+func loadObjective(ctx context.Context, step Step, config *workflow.TrainConfig) (o objective, err error) {
+	o.canRescaleLabel = canRescaleLabel(config)
 	if o.model, err = model.New(config.Model, config.Data.Schema); err != nil {
 		return o, Permanent(err)
 	}

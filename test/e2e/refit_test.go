@@ -71,7 +71,7 @@ func TestPrintedCommandsKeepAPoisonedRecordOutOfTheDeployedModel(t *testing.T) {
 		a, b := r.NormFloat64(), r.NormFloat64()
 		y := 2*a - b + r.NormFloat64()/10
 		if i == 300 {
-			y = 100
+			y = 1e6
 		}
 		table += fmt.Sprintf("%.3f,%.3f,%.3f\n", a, b, y)
 	}
