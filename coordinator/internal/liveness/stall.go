@@ -130,7 +130,8 @@ func (f stallFacts) diagnose() stateview.Stall {
 	}
 	limit := max(minUnexplainedStall, 3*f.stepTime)
 	if f.stepTime == 0 {
-		limit = max(minFirstStall, 2*f.firstStep)
+		startup := time.Duration(f.status.Footprint.GetStartupMs()) * time.Millisecond
+		limit = max(minFirstStall, 2*(f.firstStep-startup))
 	}
 	needsNoStep := f.isComplete || f.status.IsStream
 	if f.now.Sub(f.since) < limit || (needsNoStep && !f.isBlocked()) {

@@ -23,6 +23,9 @@ func TestStallNamesWhatTheJobWaitsFor(t *testing.T) {
 		{"long steps", 170, func(f *stallFacts) { f.stepTime = time.Minute }, ""},
 		{"three times a long step", 180, func(f *stallFacts) { f.stepTime = time.Minute }, unexplained},
 		{"a long second step", 100, func(f *stallFacts) { f.stepTime, f.firstStep = 0, time.Minute }, ""},
+		{"a second step after a long start-up", 30, func(f *stallFacts) {
+			f.stepTime, f.firstStep, f.status.Footprint = 0, time.Minute, &weirv1.Footprint{StartupMs: 58_000}
+		}, unexplained},
 		{"the first step", 29, func(f *stallFacts) { f.stepTime, f.firstStep = 0, 0 }, ""},
 		{"no first step", 30, func(f *stallFacts) { f.stepTime, f.firstStep = 0, 0 }, unexplained},
 		{
