@@ -342,3 +342,24 @@ func TestForkAfterEarlyStopping(t *testing.T) {
 		f.wantReproducible(fork)
 	})
 }
+
+// Each run moves the name from which it has started.
+func TestReproductionAndPublicationKeepTheEarlierModel(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newIdleForker(t)
+		spec := edit.First(refittedSpec, "epochs: 2", "epochs: 2, from: daily@latest or none, again: true") +
+			`  export: {operator: export, with: {model: "${steps.train.model}", name: daily}}`
+		for day := range 2 {
+			run := f.finish(f.poisoned(spec, day, "1"))
+			if again := f.reproduce(run); trained(again, "digest") != trained(run, "digest") {
+				t.Errorf("day %d: the reproduction has another digest", day)
+			}
+			fork := f.fork(run, &weirv1.ForkRequest{At: 3}, "optimizer.rate", "0.001")
+			published := f.runToEnd(f.client, &weirv1.SubmitRunRequest{Like: fork.Id}, weirv1.RunState_RUN_STATE_SUCCEEDED)
+			if trained(published, "digest") != trained(fork, "digest") {
+				t.Errorf("day %d: the published model is not that of the fork", day)
+			}
+		}
+	})
+}

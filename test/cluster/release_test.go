@@ -15,6 +15,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/test/budget"
 )
@@ -80,6 +81,12 @@ func TestResumesDataOfEarlierReleases(t *testing.T) {
 					return
 				} else if got := c.finishFormat6Work(); err != nil || got != string(want) {
 					t.Errorf("the other work ended with\n%s\nwant (%v)\n%s", got, err, want)
+				}
+				if edition.Edition(run.Edition).Has(edition.Forks) {
+					fork := (&forker{cluster: c, client: client}).fork(run, &weirv1.ForkRequest{At: 33})
+					if fork.Edition != run.Edition || trained(fork, "digest") != string(digest) {
+						t.Errorf("a fork has edition %d and digest %s, want %d and %s", fork.Edition, trained(fork, "digest"), run.Edition, digest)
+					}
 				}
 			})
 		})

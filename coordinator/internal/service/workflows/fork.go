@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/runnames"
 	"github.com/weir-ml/weir/internal/training/fork"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
@@ -42,12 +43,17 @@ func (c *call) beginFork(ctx context.Context, request *weirv1.SubmitRunRequest) 
 	return c.RequireFeature(ctx, "a fork", rules.Forks, edition.Forks)
 }
 
-// overrides names the settings and inputs that a caller has passed.
-type overrides struct{ settings, inputs []string }
+// overrides holds the settings and inputs that a caller has passed.
+type overrides struct{ settings, inputs map[string]string }
 
 // overridesOf must be called before a request is merged with the run from which it derives.
 func overridesOf(request *weirv1.SubmitRunRequest) overrides {
-	return overrides{settings: slices.Sorted(maps.Keys(request.GetSettings())), inputs: slices.Sorted(maps.Keys(request.GetInputs()))}
+	return overrides{settings: maps.Clone(request.GetSettings()), inputs: maps.Clone(request.GetInputs())}
+}
+
+// mentions reports whether the caller has given a name again, which is then resolved again.
+func (o overrides) mentions(use *weirv1.NameUse) bool {
+	return runnames.IsIn(use, o.inputs) || runnames.IsIn(use, o.settings)
 }
 
 // compileFork builds the run of a fork. request has the parent's spec with the caller's changes.
@@ -56,7 +62,7 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err != nil {
 		return nil, err
 	}
-	if err := c.checkNamesVisible(parent); err != nil {
+	if err := c.checkNamesVisible(parent.Number, parent.Names); err != nil {
 		return nil, err
 	}
 	plan, err := c.planFork(ctx, request, parent, trunk, given)
@@ -71,6 +77,9 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 		return nil, err
 	}
 	run, err := c.compile(ctx, request, parent.Names...)
+	if err == nil {
+		err = c.keepEdition(run, parent)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -94,19 +103,39 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 }
 
 // checkNamesVisible returns an error unless the team of the call may still use the versions that a run has resolved. A fork
-// needs exactly those.
-func (c *call) checkNamesVisible(run *weirv1.Run) (err error) {
+// or a reproduction needs exactly those.
+func (c *call) checkNamesVisible(run uint64, names []*weirv1.NameUse) (err error) {
 	c.forTeam(c.Team()).View(func(m *state.Machine) {
-		for _, use := range run.Names {
+		for _, use := range names {
 			if use.Version == 0 {
 				continue
 			}
 			if _, cause := m.Find(use.Kind, workflow.Name{Base: use.Name, Version: strconv.FormatUint(use.Version, 10)}); cause != nil {
-				err = fmt.Errorf("cannot fork run %d, which uses %s@%d: %w; it was removed, or is no longer shared", run.Number, use.Name, use.Version, cause)
+				err = fmt.Errorf("cannot repeat run %d, which uses %s@%d: %w; it was removed, or is no longer shared", run, use.Name, use.Version, cause)
 			}
 		}
 	})
 	return err
+}
+
+// keepEdition gives a run the edition of the one whose steps it repeats, because another may compute them differently.
+func (c *call) keepEdition(run, original *weirv1.Run) error {
+	if original.Edition == run.Edition {
+		return nil
+	}
+	if original.Edition > run.Edition {
+		return fmt.Errorf("run %d has edition %d, which some nodes do not support; upgrade them", original.Number, original.Edition)
+	}
+	compiled, _, err := c.recompile(run)
+	if err != nil {
+		return err
+	}
+	if compiled.Edition() > edition.Edition(original.Edition) {
+		return fmt.Errorf("run %d follows the rules of an earlier release, which lack %s; fork a new run from 'weir submit --from-run %[1]d'",
+			original.Number, compiled.NewestFeature())
+	}
+	run.Edition = original.Edition
+	return nil
 }
 
 // forkedStep returns the training step with the given name, or the only one besides refits.
@@ -143,7 +172,7 @@ func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, p
 	if err != nil {
 		return nil, err
 	}
-	if parent.Edition != changed.Edition || parent.Numerics != changed.Numerics {
+	if !edition.Edition(parent.Edition).Has(edition.Forks) || parent.Numerics != changed.Numerics {
 		return nil, fmt.Errorf("it followed the rules of an earlier release, so its steps cannot be reached again; "+
 			"fork a new run from 'weir submit --from-run %d'", parent.Number)
 	}
@@ -166,7 +195,7 @@ func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, p
 	}
 	compiled := runview.Step(&weirv1.Run{Steps: before.Steps()}, trunk.Name)
 	settings := fork.Settings{Before: compiled.GetConfig(), After: runview.Step(changed, trunk.Name).GetConfig()}
-	settings.Overridden = workflow.OverriddenSettings(request.Spec, trunk.Name, given.settings, given.inputs)
+	settings.Overridden = workflow.OverriddenSettings(request.Spec, trunk.Name, slices.Sorted(maps.Keys(given.settings)), slices.Sorted(maps.Keys(given.inputs)))
 	return c.planBranch(ctx, parent, trunk, settings, request.Fork)
 }
 

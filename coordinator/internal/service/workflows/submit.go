@@ -122,13 +122,21 @@ func (c *call) compileFrom(ctx context.Context, request *weirv1.SubmitRunRequest
 	if request.Fork != nil {
 		return c.compileFork(ctx, request, fromRun, given)
 	}
-	run, err := c.compile(ctx, request)
+	var kept []*weirv1.NameUse
+	if request.GetAnew() || fromRun.GetFork() != nil { // The original run may have moved a name such as clicks@latest itself.
+		kept = slices.DeleteFunc(slices.Clone(fromRun.GetNames()), given.mentions)
+	}
+	run, err := c.compile(ctx, request, kept...)
+	if err == nil && len(kept) > 0 {
+		err = c.checkNamesVisible(fromRun.Number, run.Names)
+	}
 	if err != nil || fromRun == nil {
 		return run, err
 	}
 	if parent := fromRun.Fork; request.GetAnew() && parent != nil { // It reaches the fork's step from step 0.
 		run.Fork = &weirv1.Fork{Run: parent.Run, Number: parent.Number, Step: parent.Step, At: parent.At, Publishes: parent.Publishes}
 		workflow.OmitSteps(run, func(step *weirv1.Step) bool { return runview.Step(fromRun, step.Name) == nil })
+		_ = c.keepEdition(run, fromRun) // Otherwise the comparison shows what the current edition has corrected.
 	}
 	if !inheritTime(run, fromRun, request) && (request.GetAnew() || !request.GetFresh()) {
 		err = c.reuseOutputs(run, fromRun, request.GetAnew())
