@@ -43,6 +43,9 @@ func Notices(run *weirv1.Run) []Notice {
 		case weirv1.EventKind_EVENT_KIND_TASK_LOST:
 			keep, h.lost = true, append(h.lost, parseTask(event.GetTaskId()))
 			h.hasTrained = h.hasTrained || event.GetVersion() > 0
+		case weirv1.EventKind_EVENT_KIND_TASK_LATE:
+			keep = true
+			h.onLate(parseTask(event.GetTaskId()))
 		case weirv1.EventKind_EVENT_KIND_TASK_STARTED:
 			notice.Text, notice.Recovery = h.onStarted(event)
 		case weirv1.EventKind_EVENT_KIND_ASSIGNED:
@@ -84,6 +87,8 @@ type stepHistory struct {
 	step *weirv1.Step
 	// lost lists the tasks that failed since the last recovery.
 	lost []task
+	// late lists the unresponsive tasks, and newlyLate those of them that became so since the last assignment.
+	late, newlyLate []task
 	// checkpoint is the training step of the newest checkpoint, and restoredStep that of the checkpoint last resumed
 	// from.
 	checkpoint, restoredStep uint64
@@ -123,16 +128,31 @@ func (h *stepHistory) onStarted(event *weirv1.Event) (text string, recovered boo
 	return "", false
 }
 
-// onAssigned reports a recovery if an assignment is the first one after a fault.
+// onLate records that a task became unresponsive, or responds again. Both events have the same kind, and they alternate.
+func (h *stepHistory) onLate(t task) {
+	if !slices.Contains(h.late, t) {
+		h.late = append(h.late, t)
+		h.newlyLate = append(h.newlyLate, t)
+		return
+	}
+	isSame := func(other task) bool { return other == t }
+	h.late = slices.DeleteFunc(h.late, isSame)
+	h.newlyLate = slices.DeleteFunc(h.newlyLate, isSame)
+}
+
+// onAssigned reports a recovery if an assignment is the first one after a failure, or a rollback after a task became
+// unresponsive.
 func (h *stepHistory) onAssigned(event *weirv1.Event) (text string, recovered bool) {
 	lost, rolledBack := h.lost, event.GetVersion() != h.restoredStep
 	h.lost, h.restoredStep = nil, event.GetVersion()
+	faulty := slices.Concat(lost, h.newlyLate)
+	h.newlyLate = nil
 	a := h.step.GetAssignment()
-	for _, task := range lost { // Without backup copies, the partitions of a failed server are lost.
+	for _, task := range faulty { // Without backup copies, the partitions of a failed server are lost.
 		rolledBack = rolledBack || task.role == "ps" && a.GetCopiesWanted() <= 1 && a.GetLineage() > 1
 	}
 	switch {
-	case len(lost) == 0:
+	case len(faulty) == 0, len(lost) == 0 && !rolledBack:
 		return "", false
 	case !rolledBack && !h.hasTrained && event.GetVersion() == 0:
 		return "waiting for the first training step", true

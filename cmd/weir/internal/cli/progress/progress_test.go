@@ -95,6 +95,7 @@ func TestNotices(t *testing.T) {
 		return &weirv1.Event{Kind: kind, Step: "s", TaskId: "run/s/" + task + "/1", Version: version, Message: message}
 	}
 	lost := func(task string) *weirv1.Event { return event(weirv1.EventKind_EVENT_KIND_TASK_LOST, task, 7, "lost") }
+	late := func(task string) *weirv1.Event { return event(weirv1.EventKind_EVENT_KIND_TASK_LATE, task, 0, "late") }
 	started := func(task string) *weirv1.Event { return event(weirv1.EventKind_EVENT_KIND_TASK_STARTED, task, 0, "x") }
 	assigned := func(step uint64) *weirv1.Event { return event(weirv1.EventKind_EVENT_KIND_ASSIGNED, "", step, "x") }
 	saved := func(step uint64, text string) *weirv1.Event {
@@ -128,6 +129,11 @@ func TestNotices(t *testing.T) {
 		{"next attempt", "command", 0, events{lost("1/command/0"), started("2/command/0")}, []string{"lost"}},
 		{"damaged checkpoint", "train", 1, events{saved(50, "x"), saved(99, "x"), saved(50, "damaged")}, []string{"damaged"}},
 		{"warning", "train", 1, events{ofStep(1, "s starts over"), ofStep(1, "x")}, []string{"starts over"}},
+		{"paused server returns", "train", 1, events{late("1/ps/0"), assigned(50), late("1/ps/0"), assigned(50)}, []string{"late", at50, "late"}},
+		{"pause, same checkpoint", "train", 1, events{assigned(50), late("1/ps/0"), assigned(50)}, []string{"late", at50}},
+		{"pause with a backup copy", "train", 2, events{late("1/ps/0"), assigned(0)}, []string{"late"}},
+		{"both copies paused", "train", 2, events{late("1/ps/0"), late("1/ps/1"), assigned(50)}, []string{"late", "late", at50}},
+		{"paused worker", "train", 1, events{late("1/worker/0"), assigned(0)}, []string{"late"}},
 		{"straggler", "train", 1, events{event(weirv1.EventKind_EVENT_KIND_TASK_LATE, "", 0, "late")}, []string{"late"}},
 		{"end before a retry", "train", 1, events{ofStep(0, "x"), ofRun(start.Add(time.Second), "x")}, nil},
 		{"held", "train", 1, events{ofRun(start.Add(time.Second), "held")}, []string{"held"}},

@@ -236,7 +236,8 @@ func (w *progressWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, lead
 func milestones(run *weirv1.Run, now time.Time) []milestone {
 	var list []milestone
 	for _, n := range progress.Notices(run) {
-		key := fmt.Sprint(n.Event.GetIndex(), n.Event.GetKind(), n.Event.GetStep(), n.Event.GetTaskId())
+		// One log entry can report the spikes of several training steps.
+		key := fmt.Sprint(n.Event.GetIndex(), n.Event.GetVersion(), n.Event.GetKind(), n.Event.GetStep(), n.Event.GetTaskId())
 		list = append(list, milestone{key, n.Event.GetTime().AsTime(), n.Event.GetStep(), n.Text})
 	}
 	add := func(kind string, at *timestamppb.Timestamp, step, text string) {

@@ -124,3 +124,17 @@ func TestFitHeightKeepsRunningSteps(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestWatcherPrintsEverySpikeOfAnEntryOnce(t *testing.T) {
+	run := new(weirv1.Run)
+	for _, version := range []uint64{10, 20, 30} {
+		run.Events = append(run.Events, &weirv1.Event{Index: 1, Kind: weirv1.EventKind_EVENT_KIND_SPIKE, Version: version, Message: "spike"})
+	}
+	var out strings.Builder
+	watcher := newProgressWatcher(&out)
+	watcher.Show(run, nil, "")
+	watcher.Show(run, nil, "")
+	if strings.Count(out.String(), "spike") != 3 {
+		t.Errorf("got %q, want 3 spikes", out.String())
+	}
+}
