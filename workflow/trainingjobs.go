@@ -55,11 +55,13 @@ func (s scopedStep) config() map[string]any {
 func (s scopedStep) checkTraining(warnings *syntax.Reporter) {
 	with := OperatorNamed(s.compiled().Operator).Settings.WithoutAliases(s.scope.section.Get(s.name).Get("with"))
 	known := s.features(with)
-	for _, v := range settings.Check(known, settings.Mistake, settings.Conflict, settings.LateConflict, settings.NoEffect) {
+	for _, v := range settings.Check(known, settings.Mistake, settings.Conflict, settings.LateConflict, settings.Risk, settings.NoEffect) {
 		at := syntax.LocateSetting(with, v.Feature.Setting, with.At)
 		switch {
 		case v.Severity == settings.NoEffect:
 			warnings.Report(at, "%v", v)
+		case v.Severity == settings.Risk:
+			warnings.Report(at, "this job is likely to fail: %v", v)
 		case s.scope.isSubmitted:
 			// The run must stay readable, so that a retry can correct it. Its task refuses the job.
 		case v.Severity == settings.Mistake && s.hasIndirectData():
@@ -87,13 +89,19 @@ func (s scopedStep) hasIndirectData() bool {
 // features returns what the workflow determines about a training step.
 func (s scopedStep) features(with *syntax.Node) settings.Features {
 	job := operator.TrainingJob(s.config(), with)
-	split, output := s.producerOf(job.Settings["data"])
-	if (output == "train" || output == "all") && split.traits().Splits {
+	split, dataset := s.producerOf(job.Settings["data"])
+	if (dataset == "train" || dataset == "all") && split.traits().Splits {
 		job.Split = split.config()
+	}
+	validationSplit, output := s.producerOf(job.Settings["validation"])
+	if output == "validation" && validationSplit.traits().Splits {
+		job.ValidationSplit = validationSplit.config()
 	}
 	earlier, output := s.producerOf(job.Settings["from"])
 	if output == "model" && earlier.traits().BuiltInLoop() {
-		job.Earlier = settings.Of(settings.Job{Settings: earlier.config()})
+		job.Earlier = earlier.config()
+		earlierSplit, earlierDataset := earlier.producerOf(job.Earlier["data"])
+		job.RepeatsData = dataset != "" && earlierSplit == split && earlierDataset == dataset
 	}
 	if parent := s.scope.parent; parent != nil {
 		job.IsHalved = parent.compiled().GetChildren().GetHalving()

@@ -47,6 +47,9 @@ func TestCompilerKnowsWhatTasksRefuse(t *testing.T) {
 		categorical = "label: y, categories: [c]"
 		stream      = "label: y, follow: true"
 		validated   = `validation: "${steps.split.validation}", `
+		several     = "label: [y, z], predict: {z: number}, validation: 0.1"
+		counts      = "label: y, predict: number, ignore: [i]"
+		poisson     = "model: {trees: {}, loss: poisson, "
 		modes       = "each: {mode: [sync, local]}"
 	)
 	for _, test := range []struct{ split, train, fields, want string }{
@@ -66,6 +69,14 @@ func TestCompilerKnowsWhatTasksRefuse(t *testing.T) {
 		{stream, "optimizer: {name: sgd, learning_rate: 1, schedule: {name: cosine}}", "", "refused: a cosine schedule"},
 		{stream + ", window: 8, group: g", "model: {loss: ranking}", "", "refused: a stream's 'window'"},
 		{categorical, `mode: "${each.mode}"`, modes, "refused: mode 'local'"},
+		{plain, validated + "epochs: 1", "", "refused: a validation set requires"},
+		{several, validated + "score: rmse", "", "refused: score 'rmse' is not supported with several"},
+		{"label: [z, y], predict: {z: number}, validation: 0.1", validated + "score: auc", "", "refused: score 'auc'"},
+		{several, "model: {label_weights: {q: 2}}", "", "refused: 'label_weights' is not supported"},
+		{categorical, "model: {trees: {}, monotone: {c: increasing}}", "", "refused: 'monotone' is not supported"},
+		{counts, poisson + "monotone: {i: increasing}}", "", "refused: 'monotone' is not supported"},
+		{counts, poisson + "offset: y}", "", "refused: 'offset' is not supported"},
+		{categorical + ", group: g", "model: {loss: ranking, group: h}", "", "refused: 'model.group'"},
 
 		{plain, "table: {admit_after: 2}", "", "warning: 'table' has no effect without an embedding table"},
 		{categorical, "table: {admit_after: 2}", "", "accepted"},
@@ -74,13 +85,43 @@ func TestCompilerKnowsWhatTasksRefuse(t *testing.T) {
 		{categorical, "mode: local, model: {class: 'net:Net'}", "", "accepted"},
 		{categorical, `mode: "${steps.choose.mode}"`, "", "accepted"},
 		{`label: y, categories: "${steps.choose.columns}"`, "mode: local", "", "accepted"},
-		{plain + ", missing: keep", "epochs: 1", "", "accepted"},
+		{plain + ", missing: keep", "epochs: 1", "", "warning: this job is likely to fail: 'missing: keep'"},
+		{counts, poisson + "offset: log(i)}", "", "warning: this job is likely to fail: 'offset'"},
+		{counts, poisson + "offset: log(e), monotone: {x: increasing}}", "", "accepted"},
+		{several, validated + "score: auc, model: {label_weights: {z: 2}}", "", "accepted"},
+		{plain, `validation: "${steps.split.test}"`, "", "accepted"},
+		{categorical + ", group: g", "model: {loss: ranking, group: c}", "", "accepted"},
+		{plain, "model: {loss: ranking, group: h}", "", "accepted"},
 		{categorical, "mode: local", "when: steps.split.records > 9", "warning: this job fails if it runs: mode 'local'"},
 		{categorical, `mode: "${each.mode}"`, modes + "\n    best: lowest loss", "warning: this job fails if it runs: mode 'local'"},
 		{stream, `epochs: "${each}"`, "each: [1, 2]", "warning: 'epochs' is not supported with a stream"},
 	} {
 		if got := outcomeOfJob(jobSpec(test.split, test.train, test.fields)); !strings.HasPrefix(got, test.want) {
 			t.Errorf("split {%s}, train {%s} %s:\n got %s\nwant %s", test.split, test.train, test.fields, got, test.want)
+		}
+	}
+}
+
+func TestWarmStartIsComparedWithTheEarlierStep(t *testing.T) {
+	const (
+		narrow = "model: {layers: [{type: dense, units: 4}]}"
+		step   = `  next:
+    operator: train
+    with: {data: "${steps.split.%s}", from: "${steps.train.model}", optimizer: {name: sgd, learning_rate: 0.1}, %s}
+`
+	)
+	for _, test := range []struct{ earlier, data, next, want string }{
+		{narrow, "train", narrow, "refused: a warm start ('from') with the earlier model's training set"},
+		{narrow, "train", "again: true, model: {layers: [{type: dense, units: 8}]}", "refused: a warm start ('from') is not supported"},
+		{narrow + `, validation: "${steps.split.test}"`, "train", narrow, "warning: this job is likely to fail: a warm start"},
+		{narrow + ", stop_after: 1", "train", narrow, "accepted"},
+		{narrow, "all", narrow, "accepted"},
+		{narrow, "train", "again: true, model: {layers: [{type: dense, units: 4, activation: tanh}]}", "accepted"},
+		{narrow, "train", `again: true, model: {layers: [{type: dense, units: "${steps.choose.units}"}]}`, "accepted"},
+	} {
+		spec := jobSpec("label: y, holdout_rows: last", test.earlier, "") + fmt.Sprintf(step, test.data, test.next)
+		if got := outcomeOfJob(spec); !strings.HasPrefix(got, test.want) {
+			t.Errorf("{%s} after {%s}:\n got %s\nwant %s", test.next, test.earlier, got, test.want)
 		}
 	}
 }

@@ -46,9 +46,11 @@ const (
 	LateConflict
 	// NoEffect is never refused. The compiler warns.
 	NoEffect
+	// Risk makes a job fail with most data, but not with all. The compiler warns.
+	Risk
 )
 
-var rules = [...][]Rule{Mistake: mistakes, Conflict: conflicts, LateConflict: lateConflicts, NoEffect: withoutEffect}
+var rules = [...][]Rule{Mistake: mistakes, Conflict: conflicts, LateConflict: lateConflicts, NoEffect: withoutEffect, Risk: risks}
 
 // Rules returns the rules of a severity. The caller must not modify them.
 func Rules(severity Severity) []Rule { return rules[severity] }

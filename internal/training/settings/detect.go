@@ -63,10 +63,6 @@ func namesModel(from value) Presence {
 	return isSet(from)
 }
 
-func inEarlierJob(feature Feature) func(Job) Presence {
-	return func(job Job) Presence { return job.Earlier[feature] }
-}
-
 // anyCategory tests the items of a split's "categories".
 func anyCategory(categories value, test func(model.Category) bool) Presence {
 	return categories.anyItem(func(item value) Presence {
@@ -135,4 +131,14 @@ func keepsMissing(job Job) Presence {
 		result = anyOf(result, keeps)
 	}
 	return result
+}
+
+// keepsAllMissing leaves out warm starts for the same reason as keepsMissing.
+func keepsAllMissing(job Job) Presence {
+	keeps := is("keep")(job.splitSetting("missing").field(dataloader.AllColumns))
+	return allOf(keeps, not(isSet(job.setting("from"))))
+}
+
+func hasValidationShare(job Job) Presence {
+	return isSet(Job{Split: job.ValidationSplit}.splitSetting("validation"))
 }

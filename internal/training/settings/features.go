@@ -55,6 +55,7 @@ var (
 	Factors         = define("'factors'", "model.factors", exceeds(0))
 	Pairs           = define("'pairs: true'", "model.pairs", is(true))
 	Monotone        = define("'monotone'", "model.monotone", hasMoreItemsThan(0))
+	Offset          = define("'offset'", "model.offset", isSet)
 	LabelWeights    = define("'label_weights'", "model.label_weights", hasMoreItemsThan(0))
 	ModelGroup      = define("'model.group'", "model.group", isSet)
 	RunningAverages = define("running averages (batch_norm)", "model", hasBatchNorm)
@@ -107,15 +108,20 @@ var (
 
 // Where a job starts and ends.
 var (
-	WarmStart       = define("a warm start ('from')", "from", namesModel)
-	OptimizerState  = define("'optimizer_state: true'", "optimizer_state", is(true))
-	EarlierTrees    = defineForJob("an earlier model of trees", "from", inEarlierJob(Trees))
-	EarlierPipeline = defineForJob("an earlier model that was trained as a pipeline", "from", inEarlierJob(ModulePipeline))
-	Fork            = define("a fork", "fork", isSet)
-	SkippedRecords  = define("skipping records", "fork.skip_records", hasMoreItemsThan(0))
-	Inspection      = define("ranking the records of a step", "fork.inspect", isSet)
-	StopAfter       = define("stop_after", "stop_after", isSet)
-	Halving         = defineForJob("successive halving", "data", func(job Job) Presence { return presentIf(job.IsHalved) })
+	WarmStart         = define("a warm start ('from')", "from", namesModel)
+	OptimizerState    = define("'optimizer_state: true'", "optimizer_state", is(true))
+	EarlierTrees      = defineForJob("an earlier model of trees", "from", inEarlierJob(Trees))
+	EarlierPipeline   = defineForJob("an earlier model that was trained as a pipeline", "from", inEarlierJob(ModulePipeline))
+	OtherLayers       = defineForJob("an earlier model with other layers", "from", hasOtherLayers)
+	SameData          = defineForJob("the earlier model's training set", "from", repeatsData)
+	EarlierEpoch      = defineForJob("an earlier model that completed an epoch", "from", completedEpoch)
+	EarlierValidation = defineForJob("an earlier model that was chosen by validation", "from", inEarlierJob(Validation))
+	Again             = define("'again: true'", "again", is(true))
+	Fork              = define("a fork", "fork", isSet)
+	SkippedRecords    = define("skipping records", "fork.skip_records", hasMoreItemsThan(0))
+	Inspection        = define("ranking the records of a step", "fork.inspect", isSet)
+	StopAfter         = define("stop_after", "stop_after", isSet)
+	Halving           = defineForJob("successive halving", "data", func(job Job) Presence { return presentIf(job.IsHalved) })
 )
 
 // The data. These paths are those of the split step's settings.
@@ -139,6 +145,22 @@ var (
 	KeptMissing   = defineForJob("'missing: keep'", "data", keepsMissing)
 	ItemCategory  = defineForJob("a category for the column 'catalog.by'", "catalog.by", hasItemCategory)
 )
+
+// How the settings of a job fit those of its split step.
+var (
+	ValidationShare    = defineForJob("'validation' in the split step", "validation", hasValidationShare)
+	FirstNumeric       = defineForJob("several labels of which the first is numeric", "data", startsWithNumericLabel)
+	FirstClass         = defineForJob("several labels of which the first has classes", "data", startsWithClassLabel)
+	WeightedNonLabel   = defineForJob("a name that is not a label", "model.label_weights", weighsNonLabel)
+	MonotoneNonFeature = defineForJob(nonFeature, "model.monotone", constrainsNonFeature)
+	OffsetNonFeature   = defineForJob(nonFeature, "model.offset", offsetsByNonFeature)
+	LogOfNonFeature    = defineForJob("the logarithm of "+nonFeature, "model.offset", offsetsByLogOfNonFeature)
+	OtherGroup         = defineForJob("another 'group' in the split step", "model.group", hasOtherGroup)
+	GroupCategory      = defineForJob("a category for the model's group", "model.group", hasGroupCategory)
+	AllKeptMissing     = defineForJob("'missing: keep' for all columns", "data", keepsAllMissing)
+)
+
+const nonFeature = "a label, an ignored column or a categorical column"
 
 // definition tells how to find a feature in a job.
 type definition struct {
@@ -183,8 +205,12 @@ type Job struct {
 	Stated []string
 	// Split holds the settings of the split step whose training set the job reads.
 	Split map[string]any
-	// Earlier holds the features of the job whose model a warm start continues.
-	Earlier Features
+	// ValidationSplit holds those of the split step whose output "validation" the job is validated on.
+	ValidationSplit map[string]any
+	// Earlier holds the settings of the job whose model a warm start continues.
+	Earlier map[string]any
+	// RepeatsData is set if that job is known to read the same training set.
+	RepeatsData bool
 	// IsHalved is set if the job is a trial of successive halving.
 	IsHalved bool
 }

@@ -70,6 +70,8 @@ var lateConflicts = []Rule{
 	{WarmStart, excludes(ModulePipeline), "each stage initializes its own parameters", loadWeights},
 	{WarmStart, excludes(EarlierPipeline), "its parameters are stored by stage", loadWeights},
 	{WarmStart, excludes(EarlierTrees), "training cannot continue from trees", "remove 'from'"},
+	{WarmStart, excludes(OtherLayers), "its parameters would not fit", "set model.layers to match, or remove 'from'"},
+	{WarmStart, requires(Again).given(SameData, EarlierEpoch), seenRecords, "set it, or train on new data"},
 
 	// Streams.
 	{Halving, excludes(Stream), "a stream has no length to divide", useFixedData},
@@ -94,7 +96,10 @@ var lateConflicts = []Rule{
 	{Catalog, excludes(RawText), "the towers read only numbers and categories", useWords},
 	{RawText, requires(Module), "the module's 'prepare' method tokenizes it", "set model.class, or " + useWords},
 	{Elapsed, excludes(Module, Plugin, Catalog), "only built-in models without a catalog compute it", "remove it from 'categories' in the split step"},
-	{KeptMissing, requires(Trees), "other models cannot compute with missing values", "set 'missing: mean' in the split step, which suits trees too"},
+	{KeptMissing, requires(Trees), noMissing, useMean},
+	{Monotone, excludes(MonotoneNonFeature), numericOnly, useFeature},
+	{Offset, excludes(OffsetNonFeature), numericOnly, useFeature},
+	{ModelGroup, requires(GroupCategory).given(Network, OtherGroup), "the data has only one group column", "remove it, or add it to 'categories' in the split step"},
 	{Factors, requires(Categories), "it is the size of their embeddings", "set 'categories' in the split step, or remove 'factors'"},
 	{Layers, requires(Factors).given(Categories), "layers need embeddings for these columns", "set 'factors' (for example to 8)"},
 
@@ -112,8 +117,14 @@ var lateConflicts = []Rule{
 	{ChosenLoss, excludes(SeveralLabels), "their losses follow from 'predict' in the split step", "remove it"},
 	{ModelGroup, excludes(SeveralLabels), "records are ranked by one label", "remove it"},
 	{LabelWeights, requires(SeveralLabels), "it weighs their losses against each other", "remove it"},
+	{LabelWeights, excludes(WeightedNonLabel), "it weighs the losses of labels", "use the names under 'label' in the split step"},
 
 	// Scores.
+	{Validation, requires(ValidationShare), "the split produces none by default", "set 'validation: 0.1' there"},
+	{RegressionScore, excludes(FirstClass), firstLabel, reorderLabels},
+	{ProbabilityScore, excludes(FirstNumeric), firstLabel, reorderLabels},
+	{AUCScore, excludes(FirstNumeric), firstLabel, reorderLabels},
+	{GroupScore, excludes(FirstNumeric), firstLabel, reorderLabels},
 	{RegressionScore, excludes(ClassLabel), "the score needs a numeric label", "remove 'score', or set 'predict: number' in the split step"},
 	{ProbabilityScore, excludes(NumericLabel), "the score needs classes", "use rmse"},
 	{AUCScore, excludes(NumericLabel), "the score needs classes", "use rmse"},
@@ -175,15 +186,26 @@ var withoutEffect = []Rule{
 	{Stated("table"), requires(EmbeddingTable), "it configures that table's rows", "remove it, or set 'categories' in the split step"},
 }
 
+// risks are the rules of severity Risk.
+var risks = []Rule{
+	{AllKeptMissing, requires(Trees, CustomLoop), noMissing, useMean},
+	{Offset, excludes(LogOfNonFeature), numericOnly, useFeature},
+	{WarmStart, requires(Again).given(SameData, EarlierValidation), seenRecords, "set it, or train on new data"},
+}
+
 // Reasons that several rules share.
 const (
 	allHistograms  = "every split needs the histograms of all replicas"
+	firstLabel     = "only the first label is scored"
 	noDescent      = "trees are not trained by gradient descent"
 	noEnd          = "a stream has no end for the learning rate to decay to"
 	noGradients    = "trees exchange histograms, not gradients"
+	noMissing      = "other models cannot compute with missing values"
 	noSteps        = "trees have no steps with records of their own"
 	noWarmTrees    = "trees cannot be warm started"
+	numericOnly    = "it needs a numeric feature"
 	oneOutput      = "pairwise products of factors yield one output"
+	seenRecords    = "it skips the records that the model was trained on"
 	separateModels = "the replicas have separate models between averages"
 	timedSteps     = "a step depends on timing and cannot be reached again"
 )
@@ -192,10 +214,13 @@ const (
 const (
 	addValidation        = "set 'validation: 0.1' in the split step, and add 'validation: ${steps.split.validation}' here"
 	loadWeights          = "remove 'from', and load the earlier weights in the constructor"
+	reorderLabels        = "remove 'score', or reorder 'label' in the split step"
 	setLabel             = "set 'label' in the split step, or see docs/guides/language-models.md"
 	useCodec             = "compress the gradients with 'codec' instead"
 	useDeterministicMode = "use mode 'sync' or 'local'"
+	useFeature           = "name another column, or remove it from 'ignore' or 'categories' in the split step"
 	useFixedData         = "use a split without 'follow'"
+	useMean              = "set 'missing: mean' in the split step, which suits trees too"
 	useRetrievalScore    = "use ndcg@10, recall@10 or mrr"
 	useWords             = "replace 'text' by 'categories: [words(COLUMN)]' in the split step"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-var severities = []settings.Severity{settings.Conflict, settings.LateConflict, settings.Mistake, settings.NoEffect}
+var severities = []settings.Severity{settings.Conflict, settings.LateConflict, settings.Mistake, settings.NoEffect, settings.Risk}
 
 func TestEverySettingHasOneRow(t *testing.T) {
 	train, replicate := workflow.OperatorNamed("train").Settings, workflow.OperatorNamed("replicate").Settings

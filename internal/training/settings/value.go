@@ -59,6 +59,24 @@ func (v value) anyItem(test func(value) Presence) Presence {
 	return result
 }
 
+// anyKey tests the keys of a mapping.
+func (v value) anyKey(test func(value) Presence) Presence {
+	result := v.ifKnown(false)
+	mapping, _ := v.json.(map[string]any)
+	for key := range mapping {
+		result = anyOf(result, test(value{json: key}))
+	}
+	return result
+}
+
+// equals tests whether two values are the same string.
+func (v value) equals(other value) Presence {
+	if other.isUnknown() {
+		return Unknown
+	}
+	return v.ifKnown(v.text() != "" && v.text() == other.text())
+}
+
 // isSet tests whether a setting has a value, even one that is not known yet.
 func isSet(v value) Presence {
 	if v.isHidden {
