@@ -2877,6 +2877,8 @@ export interface components {
             code?: number;
             /** @description CPU time of the process and of the children that it waited for. */
             cpu_seconds?: number | string;
+            /** @description The process was replaced because all processes of its training job only waited for each other. Since log format 9. */
+            deadlock?: boolean;
             /** @description Set if a healthy process was replaced because of a failed link: its own node, then the node at the other end. This does not count as a restart, and the replacement avoids these nodes if possible. Since log format 6. */
             failed_link?: string[];
             /** @description Human-readable message that the task reported before it exited. */
@@ -3066,7 +3068,7 @@ export interface components {
         Fork: {
             /** @description The last training step that both runs share. */
             at?: number;
-            /** @description The checkpoint with the best validation score up to that one, if any. */
+            /** @description The checkpoint with the best validation score up to that one or, if the parent has improved since, the last scored one. */
             best?: components["schemas"]["Checkpoint"];
             /** @description The checkpoint from which the run replays the steps up to at; unset if it starts at step 0. */
             checkpoint?: components["schemas"]["Checkpoint"];

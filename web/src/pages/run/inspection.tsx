@@ -23,6 +23,8 @@ interface RankedRecord extends Measures {
   unit?: string
   replica?: number
   stands_out?: boolean
+  /** The first training step that used the record, if it stands out and that is an earlier one. */
+  first_step?: number
 }
 
 /** Inspection is the output "inspection". Its lists are ranked, worst first. */
@@ -52,6 +54,8 @@ export function InspectionResult({ run }: { run: Run }) {
 function Rankings({ job, inspection }: { job: Job; inspection: Inspection }) {
   const records = inspection.records ?? []
   const [chosen, setChosen] = useState(() => [...new Set(records.flatMap((r) => (r.stands_out && r.record ? [r.record] : [])))])
+  // A fork must begin before any step has trained on the chosen records.
+  const firstUses = records.flatMap((r) => (r.record && r.first_step && chosen.includes(r.record) ? [r.first_step] : []))
   const choice = ({ record }: RankedRecord) =>
     record && (
       <input
@@ -93,7 +97,7 @@ function Rankings({ job, inspection }: { job: Job; inspection: Inspection }) {
         />
       </div>
       <div className="run-advice">
-        <ForkAction job={job} first={inspection.step} records={chosen} />
+        <ForkAction job={job} first={Math.min(inspection.step, ...firstUses)} records={chosen} />
       </div>
     </section>
   )
