@@ -299,8 +299,8 @@ var mutants = map[string][]mutant{
 		},
 		{
 			"asynchronous training is cached", "workflow/cachekey.go",
-			"mode != nil && mode != ModeSync && mode != ModeLocal",
-			"mode != nil && mode == ModeSSP",
+			".DependsOnTiming()",
+			".Has(settings.SSP)",
 			"TestOnlyDeterministicTrainingIsCached",
 		},
 		{
@@ -317,8 +317,8 @@ var mutants = map[string][]mutant{
 		},
 		{
 			"a long file list is not in the cache key", "workflow/cachekey.go",
-			"[]any{settings, run.FileList.GetDigest()}",
-			"[]any{settings}",
+			"[]any{config, run.FileList.GetDigest()}",
+			"[]any{config}",
 			"TestCacheKeyCoversBatchScriptAndFileList",
 		},
 	},

@@ -195,7 +195,8 @@ func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, p
 	}
 	compiled := runview.Step(&weirv1.Run{Steps: before.Steps()}, trunk.Name)
 	settings := fork.Settings{Before: compiled.GetConfig(), After: runview.Step(changed, trunk.Name).GetConfig()}
-	settings.Overridden = workflow.OverriddenSettings(request.Spec, trunk.Name, slices.Sorted(maps.Keys(given.settings)), slices.Sorted(maps.Keys(given.inputs)))
+	paths, inputs := slices.Sorted(maps.Keys(given.settings)), slices.Sorted(maps.Keys(given.inputs))
+	settings.Overridden = workflow.OverriddenSettings(request.Spec, trunk.Name, paths, inputs)
 	return c.planBranch(ctx, parent, trunk, settings, request.Fork)
 }
 
