@@ -23,7 +23,7 @@ const (
 
 // isBlocked reports whether nothing but the job's own processes could end their waits.
 func (f stallFacts) isBlocked() bool {
-	if len(f.status.Tasks) == 0 || len(f.status.Missing) > 0 || len(f.silentPeers) > 0 || f.isCommitting {
+	if len(f.status.Tasks) == 0 || f.status.HasOtherMembers || len(f.silentPeers) > 0 || f.isCommitting {
 		return false
 	}
 	for _, task := range f.status.Tasks {

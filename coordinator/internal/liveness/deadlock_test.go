@@ -55,7 +55,7 @@ func TestOnlyMutualWaitsAreADeadlock(t *testing.T) {
 		"an earlier release":         func(_ int, _ *stallFacts, r reports) { r[server] = nil },
 		"rare messages":              func(second int, _ *stallFacts, r reports) { r[server].Unchanged = second%25 != 0 },
 		"new assignments":            func(second int, f *stallFacts, _ reports) { f.status.Assigned = uint64(second / 25) },
-		"capacity":                   func(_ int, f *stallFacts, _ reports) { f.status.Missing = make([]stateview.TrainingTask, 1) },
+		"a lost or leaving process":  func(_ int, f *stallFacts, _ reports) { f.status.HasOtherMembers = true },
 		"a failed link":              func(_ int, f *stallFacts, _ reports) { f.silentPeers = map[string]string{worker: server} },
 		"a process that is late":     func(_ int, f *stallFacts, _ reports) { f.status.Tasks[0].LateSince = start },
 		"a slow commit":              func(_ int, f *stallFacts, _ reports) { f.isCommitting = true },

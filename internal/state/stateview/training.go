@@ -37,6 +37,8 @@ type TrainingStatus struct {
 	// Missing lists the members of the assignment that are lost and whose work no other process has taken over. Only ID
 	// and Role are set, and Node if a replacement has been placed.
 	Missing []TrainingTask
+	// HasOtherMembers is set if the assignment has a process that is not in Tasks, such as one that is handing over its work.
+	HasOtherMembers bool
 	// AwaitsUntil is when the other workers take over the missing replicas, or zero if no such wait is in progress.
 	AwaitsUntil time.Time
 
@@ -113,12 +115,21 @@ func TrainingStatusOf(m *state.Machine, trainingID string) (status TrainingStatu
 		}
 		status.Tasks = append(status.Tasks, t)
 	}
+	status.HasOtherMembers = hasOtherMembers(step.Assignment, status.Tasks)
 	status.Needed = map[weirv1.Role]int{weirv1.Role_ROLE_WORKER: topology.MinWorkers(step), weirv1.Role_ROLE_PS: 1}
 	for i := range status.Tasks {
 		t := &status.Tasks[i]
 		t.Redundant = m.Has(rules.Late) && len(step.Assignment.Copies) > 0 && responsive[t.Role] > status.Needed[t.Role]
 	}
 	return status, true
+}
+
+func hasOtherMembers(a *weirv1.Assignment, tasks []TrainingTask) bool {
+	isListed := make(map[string]bool, len(tasks))
+	for _, task := range tasks {
+		isListed[task.ID] = true
+	}
+	return slices.ContainsFunc(slices.Concat(a.Workers, a.Servers), func(m *weirv1.Member) bool { return !isListed[m.TaskId] })
 }
 
 // runsProgram reports whether the workers of a training step run a user's program or script.
