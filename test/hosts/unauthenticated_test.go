@@ -157,6 +157,9 @@ func probeGRPC(t *testing.T, address string, tlsConfig *tls.Config, tokens []str
 	protoregistry.GlobalFiles.RangeFiles(func(file protoreflect.FileDescriptor) bool {
 		for i := range file.Services().Len() {
 			service := file.Services().Get(i)
+			if service.FullName() == "grpc.health.v1.Health" { // It is public, like the health checks in publicPaths.
+				continue
+			}
 			for j := range service.Methods().Len() {
 				method := fmt.Sprintf("/%s/%s", service.FullName(), service.Methods().Get(j).Name())
 				for _, token := range tokens {
