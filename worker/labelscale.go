@@ -15,8 +15,12 @@ import (
 // which ruins every step, even if none uses that record. A job that skips such a record from its first step therefore
 // standardizes the label again without it.
 
-// A label distorts the scale if it accounts for this share of the variance, and is this many standard deviations from the mean.
-const distortingShare, distortingDeviations = 0.1, 5
+const (
+	// A label is extreme if it accounts for this share of the variance, and is this many standard deviations from the mean.
+	extremeShare, extremeDeviations = 0.1, 5
+	// The extreme labels distort the scale if together they account for this share, which doubles the standard deviation.
+	distortingShare = 0.75
+)
 
 // canRescaleLabel reports whether a job has one numeric label that is standardized over its own training set.
 func canRescaleLabel(config *workflow.TrainConfig) bool {
@@ -31,11 +35,24 @@ func canRescaleLabel(config *workflow.TrainConfig) bool {
 
 // distortsLabelScale reports whether skipping the record with an index from the start would change the label's scale.
 func (o *objective) distortsLabelScale(index int) bool {
-	if !o.canRescaleLabel {
+	if !o.canRescaleLabel || o.shareIfExtreme(index) == 0 {
 		return false
 	}
+	total := 0.0
+	for other := range o.table.Records() {
+		total += o.shareIfExtreme(other)
+	}
+	return total >= distortingShare
+}
+
+// shareIfExtreme returns a record's share of the label's variance, or 0 if its label is not extreme.
+func (o *objective) shareIfExtreme(index int) float64 {
 	deviations := math.Abs(labelOf(o.table, index))
-	return deviations >= distortingDeviations && deviations*deviations >= distortingShare*float64(o.table.Records())
+	share := deviations * deviations / float64(o.table.Records())
+	if deviations < extremeDeviations || share < extremeShare {
+		return 0
+	}
+	return share
 }
 
 func labelOf(table *dataloader.Table, index int) float64 {
