@@ -97,8 +97,9 @@ func TestShardedJobAlwaysSurvivesAKilledServer(t *testing.T) {
 	}
 	api := c.connect().Control()
 	train := func(arguments ...string) (digest any) {
+		c.laptop.mustRun(arguments...)
 		var run linksRun
-		if err := json.Unmarshal([]byte(c.laptop.mustRun(append(arguments, "-o", "json")...)), &run); err != nil {
+		if err := json.Unmarshal([]byte(c.laptop.mustRun("run", "show", "-o", "json")), &run); err != nil {
 			t.Fatal(err)
 		}
 		return run.Steps[1].Outputs["digest"]
