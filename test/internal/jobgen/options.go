@@ -49,7 +49,8 @@ var (
 	}}
 	Module = Kind{"module", regression + descent + "train.model.class: 'nets:Net'", []option{
 		"train.model.arguments.dropout: 0.2",
-		"train.model.arguments.batch_norm: true",
+		// Only the built module shows that it has running averages, so its task refuses topk and pipelines.
+		"train.model.arguments.batch_norm: true; train.codec: <none|bf16>; train.model_parallel: {shards: 1}",
 	}}
 	Plugin = Kind{"plugin", classes + descent + "train.model.command: [./experts, experts]; train.model.arguments.experts: 2", nil}
 	Loop   = Kind{"loop", "train.command: [python3, loop.py, '${inputs.data}', one-loop]; train.replicas: 2", []option{

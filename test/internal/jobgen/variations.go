@@ -68,9 +68,10 @@ func (j *Job) drawChange(random *rand.Rand, request *weirv1.SubmitRunRequest) {
 	set := func(setting, value string) func() {
 		return func() { request.Settings["train."+setting] = value }
 	}
-	changes := []func(){
-		set("clip_norm", "0.05"),
-		func() { fork.SkipSteps = []*weirv1.StepRange{{First: fork.At + 1}} },
+	changes := []func(){set("clip_norm", "0.05")}
+	// Two steps can have more than half of these few records, which a refit refuses to leave out.
+	if !j.Has("final.refit") || !j.Has("train.fork.skip_steps") {
+		changes = append(changes, func() { fork.SkipSteps = []*weirv1.StepRange{{First: fork.At + 1}} })
 	}
 	if !j.isLoop() {
 		changes = append(changes,

@@ -44,24 +44,24 @@ var jobs = []job{
 			TestSchedulesFireExactlyOnce TestStalledAgentOrLeaderLosesNoTasks TestTrainingSurvivesAKillAtAnyMoment
 			TestTrainingSurvivesManyFaults TestTreesSurviveKills TestOnlyPlantedRecordsCauseSpikes TestPlantedRecordRanksFirst`,
 	}},
-	{name: "generated", minutes: 6, contents: "every pair of training settings in virtual time, with a fresh seed", tests: map[string]string{
+	{name: "generated", minutes: 2, contents: "every pair of training settings in virtual time, with a fresh seed", tests: map[string]string{
 		"test/cluster": "TestGeneratedJobs",
 	}},
 	{name: "generated-hosts", minutes: 3, contents: "generated jobs on three hosts, and with a plugin", tests: map[string]string{
 		"test/e2e":   "TestGeneratedPlugins",
 		"test/hosts": "TestGeneratedJobsOnThreeHosts",
 	}},
-	{name: "generated-modules", minutes: 6, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
+	{name: "generated-modules", minutes: 4, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
 	{name: "generated-loops", minutes: 5, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
-	{name: "hang-mutants", minutes: 5, contents: "planted hangs, which the generated jobs must find", tests: map[string]string{
+	{name: "hang-mutants", minutes: 4, contents: "planted hangs, which the generated jobs must find", tests: map[string]string{
 		"test/cluster":  "TestGeneratedJobsWithMoreWaits",
 		"test/mutation": "TestHangMutantsAreCaught",
 	}},
-	{name: "shards", minutes: 4, contents: "100 model-parallel jobs on three hosts, each with a kill and a pause", tests: map[string]string{
+	{name: "shards", minutes: 2, contents: "100 model-parallel jobs on three hosts, each with a kill and a pause", tests: map[string]string{
 		"test/hosts": "TestShardedJobAlwaysSurvivesAKilledServer",
 	}},
 	{
-		name: "shards-drill", minutes: 2, contents: "random faults in a model-parallel job with two copies",
+		name: "shards-drill", minutes: 1, contents: "random faults in a model-parallel job with two copies",
 		command: "bin/weir drill run examples/drills/shards.yaml --local --shrink 0 --seed $(date +%s)",
 	},
 	{name: "memory", minutes: 4, contents: "memory with many runs, loop items and embedding rows", tests: map[string]string{
