@@ -52,7 +52,7 @@ var jobs = []job{
 		"test/hosts": "TestGeneratedJobsOnThreeHosts",
 	}},
 	{name: "generated-modules", minutes: 4, contents: "generated jobs with a PyTorch module", tests: e2e("TestPythonGeneratedModules")},
-	{name: "generated-loops", minutes: 5, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
+	{name: "generated-loops", minutes: 7, contents: "generated jobs with a custom loop", tests: e2e("TestPythonGeneratedLoops")},
 	{name: "hang-mutants", minutes: 4, contents: "planted hangs, which the generated jobs must find", tests: map[string]string{
 		"test/cluster":  "TestGeneratedJobsWithMoreWaits",
 		"test/mutation": "TestHangMutantsAreCaught",
