@@ -265,6 +265,13 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 		}
 		_, err := c.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_Spikes{Spikes: spikes}})
 		return err
+	case *weirv1.TaskReport_Replay:
+		if c.sent.Spec.GetReplay() == nil || r.Replay == nil {
+			return nil
+		}
+		r.Replay.TaskId = c.taskID
+		_, err := c.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_Replay{Replay: r.Replay}})
+		return err
 	case *weirv1.TaskReport_ConfirmLease:
 		return c.confirmLease(ctx, report.Number)
 	case *weirv1.TaskReport_Pong:

@@ -45,6 +45,12 @@ func (j *inspectJob) finish(ctx context.Context) (map[string]any, error) {
 	if j.version+1 != in.Step {
 		return nil, Permanent(fmt.Errorf("there is no step %d, because the job ends with step %d", in.Step, j.version))
 	}
+	if err := j.series.collect(&j.objective, j.client, j.version); err != nil {
+		return nil, err
+	}
+	if err := j.series.writeWithRetry(ctx); err != nil { // It compares the replayed steps with their records.
+		return nil, err
+	}
 	if j.pool != nil {
 		if !j.pool.layout.Repeatable {
 			j.step.Notes.Notef("%s is not deterministic, so the replay may differ from the original job", j.config.Model.Title())
@@ -65,6 +71,11 @@ func (j *inspectJob) finish(ctx context.Context) (map[string]any, error) {
 	}
 	if j.hasStep {
 		if err := j.newExaminer(j.version).examine(ctx, in); err != nil {
+			return nil, err
+		}
+	}
+	if in.Loss != nil {
+		if err := j.series.checkExamined(ctx, in.Step, float64(*in.Loss)); err != nil {
 			return nil, err
 		}
 	}

@@ -136,6 +136,9 @@ func (j *gradientJob) rows(version uint64) []paramserver.Rows { return j.set.pre
 func (j *gradientJob) published(step *trainingStep) error {
 	next := step.version + 1
 	j.summary = step.summary
+	if j.isLead {
+		j.series.remember(j.stepOf(next), step.summary.Loss, int(step.summary.Records))
+	}
 	if step.summary.Frozen {
 		j.recordRequest(step)
 	}

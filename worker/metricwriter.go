@@ -54,6 +54,7 @@ type metricWriter struct {
 	validates bool
 	// session receives the spikes. It is nil if the leader accepts none.
 	session Session
+	replay  *replayChecker
 
 	store   blob.Store
 	logger  *slog.Logger
@@ -76,9 +77,11 @@ type metricWriter struct {
 	pending   []series.Point
 	detector  spike.Detector
 	spikes    []*weirv1.Spike // of the pending points
+	// uncollected has the losses that this worker has seen after the collected version; see remember.
+	uncollected []stepLoss
 }
 
-func newMetricWriter(t *trainer, goodput *goodputRecorder) *metricWriter {
+func newMetricWriter(t *trainer, goodput *goodputRecorder, replay *replayChecker) *metricWriter {
 	if !t.config.Data.Schema.Edition.Has(edition.LossHistory) {
 		return nil // The servers may run a release that keeps no loss history.
 	}
@@ -93,7 +96,7 @@ func newMetricWriter(t *trainer, goodput *goodputRecorder) *metricWriter {
 	}
 	return &metricWriter{
 		rateAt: rateAt, everyStep: t.config.RecordsEveryStep(), rateEvery: t.config.PointEvery(), session: session,
-		validates: t.config.Validation != nil, meter: t.meter,
+		validates: t.config.Validation != nil, meter: t.meter, replay: replay,
 		store: t.cfg.Store, logger: t.cfg.Logger, goodput: goodput, faults: t.cfg.Faults, startTime: now, lastWrite: now, storeSem: make(chan struct{}, 1),
 	}
 }
@@ -168,6 +171,10 @@ func (w *metricWriter) open(ctx context.Context, a *weirv1.Assignment, baseStep 
 	if err != nil {
 		return nil, err
 	}
+	if w.lineage != a.GetLineage() {
+		w.replay.begin(a, baseStep, w.unstored())
+		w.uncollected = nil
+	}
 	w.lineage, w.baseStep = a.GetLineage(), baseStep
 	w.lastTimed, w.pending, w.detector, w.spikes = series.Point{}, nil, spike.Detector{}, nil
 	return curve, nil
@@ -221,11 +228,7 @@ func (w *metricWriter) queue(o *objective, points []paramserver.Point, norms map
 			}
 		}
 		if p.Records > 0 && (p.Loss != 0 || hasLoss) {
-			loss := p.Loss / float64(p.Records)
-			if !w.everyStep {
-				loss = shortestFloat(float32(loss))
-			}
-			point.Values["loss"] = loss
+			point.Values["loss"] = w.meanLoss(p.Loss, int(p.Records))
 		}
 		switch squared, known := norms[p.Version]; {
 		case math.IsNaN(squared) || math.IsInf(squared, 0):
@@ -251,6 +254,15 @@ func (w *metricWriter) queue(o *objective, points []paramserver.Point, norms map
 		}
 		w.pending, w.collected = append(w.pending, point), p.Version
 	}
+	w.uncollected = slices.DeleteFunc(w.uncollected, func(s stepLoss) bool { return s.step <= o.stepOf(w.collected) })
+}
+
+// meanLoss returns the loss of a training step as it is recorded.
+func (w *metricWriter) meanLoss(sum float64, records int) float64 {
+	if w.everyStep {
+		return sum / float64(records)
+	}
+	return shortestFloat(float32(sum / float64(records)))
 }
 
 // normMetric is the norm of a step's mean gradient before clipping. It is NaN for a skipped step.
@@ -286,7 +298,8 @@ func (w *metricWriter) add(step uint64, values map[string]float64) {
 	w.pending = append(w.pending, series.Point{Step: step, Time: time.Now(), Values: values})
 }
 
-// write stores the pending points and the goodput ledger. On failure the points stay pending.
+// write compares the pending points with their records, and stores them and the goodput ledger. On failure the points stay
+// pending.
 func (w *metricWriter) write(ctx context.Context) error {
 	if w == nil {
 		return nil
@@ -299,6 +312,9 @@ func (w *metricWriter) write(ctx context.Context) error {
 	run, step, collected, chunk := w.run, w.step, w.collected, series.Chunk{Lineage: w.lineage, After: w.baseStep, Points: w.pending}
 	spikes := w.spikes
 	w.mu.Unlock()
+	if err := w.replay.check(ctx, chunk.Points); err != nil {
+		return err
+	}
 	if err := w.reportSpikes(ctx, spikes); err != nil { // A replacement examines only the steps that are not stored (T6).
 		return err
 	}
@@ -323,15 +339,15 @@ func (w *metricWriter) reportSpikes(ctx context.Context, spikes []*weirv1.Spike)
 	return w.session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Spikes{Spikes: report}})
 }
 
-// writeWithRetry calls write until it succeeds or ctx is done.
+// writeWithRetry calls write until it succeeds, a replay stops the job, or ctx is done.
 func (w *metricWriter) writeWithRetry(ctx context.Context) error {
 	if w == nil {
 		return nil
 	}
 	for {
 		err := w.write(ctx)
-		if err == nil {
-			return nil
+		if err == nil || IsPermanent(err) {
+			return err
 		}
 		w.logger.Warn("cannot store training metrics; retrying", "error", err)
 		if !wait.Sleep(ctx, storeRetryInterval) {

@@ -173,7 +173,7 @@ func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
 	t.configureTimer()
 	t.transfer = training.PlanTransfer(t.shape(), t.step.Spec.GetResources().GetMemoryBytes())
 	goodput := newGoodputRecorder(t)
-	t.progress, t.series = newProgressReporter(t.session, &t.objective, goodput), newMetricWriter(t, goodput)
+	t.progress = newProgressReporter(t.session, &t.objective, goodput)
 	t.progress.faults = t.cfg.Faults
 	defer func() {
 		if t.validator != nil {
@@ -183,8 +183,9 @@ func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
 
 	defer t.reports.Wait()
 	// After success or failure, pending reports concern only checkpoints that are no longer needed.
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	t.series = newMetricWriter(t, goodput, newReplayChecker(t, cancel))
 	if t.feed != nil {
 		t.reports.Go(func() { t.ingest(ctx) })
 	}

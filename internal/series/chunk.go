@@ -210,10 +210,19 @@ func (s *Series) load(ctx context.Context, store blob.Store, key string, keep fu
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("metrics: read %s: %w", key, err)
+		return &DecodeError{Key: key, Err: err}
 	}
 	return nil
 }
+
+// DecodeError reports a stored chunk that cannot be decoded. Unlike an error of the store, it is permanent.
+type DecodeError struct {
+	Key string
+	Err error
+}
+
+func (e *DecodeError) Error() string { return fmt.Sprintf("metrics: read %s: %v", e.Key, e.Err) }
+func (e *DecodeError) Unwrap() error { return e.Err }
 
 // maxUncompactedChunks is the number of chunks up to which Compact does nothing.
 const maxUncompactedChunks = 8

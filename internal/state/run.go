@@ -161,6 +161,7 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 		c.recordEditor(run, retry.Editor)
 		run.DeadlineAt = intervals.DeadlineAfter(c.now, run.DeadlineMs)
 		c.rememberSettings(oldSteps, run.Steps)
+		c.rememberRecords(run, oldSteps, retry)
 		c.rewindStream(run, retry)
 		return nil
 	})
@@ -185,6 +186,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 		c.startDeployments(run)
 	}
 	c.compareSettings(run)
+	c.compareRecords(run)
 	emitRunEvent := func() {
 		switch {
 		case run.State == runBefore:

@@ -86,6 +86,7 @@ var transitions = map[protoreflect.Name]struct {
 	"straggler":          {rules.Stragglers, call(change.changeStraggler, (*entry).GetStraggler)},
 	"footprint":          {rules.Footprints, call(change.changeFootprint, (*entry).GetFootprint)},
 	"spikes":             {rules.Spikes, call(change.recordSpikes, (*entry).GetSpikes)},
+	"replay":             {rules.VerifiedReplays, call(change.recordReplay, (*entry).GetReplay)},
 }
 
 // call adapts a transition that takes the command of an entry.

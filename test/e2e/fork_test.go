@@ -11,3 +11,9 @@ func TestPythonForksMatchPyTorch(t *testing.T) {
 	interpreter := python.With(t, "torch")
 	newPythonCluster(t, interpreter).runPython(t, interpreter, t.TempDir(), absPath(t, "testdata", "fork.py"))
 }
+
+func TestPythonReplaysAreComparedWithTheirRecords(t *testing.T) {
+	t.Parallel()
+	interpreter := python.With(t, "torch")
+	newPythonCluster(t, interpreter).runPython(t, interpreter, t.TempDir(), absPath(t, "testdata", "replay.py"))
+}

@@ -16,7 +16,7 @@ var pure = []string{
 	"coordinator/runs/filter", "coordinator/runs/summary", "coordinator/runs/tensorboard",
 	"coordinator/internal/driftsummary", "internal/state/stateview", "internal/state/runnames", "internal/model/evaluation",
 	"training", "training/codec", "training/ledger", "training/capacity", "training/profile", "training/optim", "training/server", "training/shard",
-	"training/treelog", "training/worker", "internal/transport/relay", "internal/training/trainspec", "internal/run/spike",
+	"training/treelog", "training/worker", "internal/transport/relay", "internal/training/trainspec", "internal/run/spike", "internal/run/replay",
 	"internal/training/settings", "workflow", "workflow/proposal", "model",
 	"internal/serve/measure", "serve/protocol", "serve/internal/queue", "internal/serve/route", "serve/traffic",
 	"internal/serve/auth", "internal/serve/sample",

@@ -70,6 +70,7 @@ test('a step that is selected on the loss curve leads to a fork, whose curve bra
   expect(run.steps[1].config).toMatchObject({ clip_norm: 1, optimizer: { rate: 0.002 } })
   const mark = `step 102: run ${fork} forks from run ${parent}`
   await expect(lossChart(page)).toContainText(mark)
+  await expect(page.getByRole('region', { name: 'Steps' })).toContainText(/train: \d+ repeated steps verified against the recorded losses/)
   await checkPage('fork')
 
   await origin.getByRole('link').click()

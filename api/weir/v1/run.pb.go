@@ -344,6 +344,8 @@ const (
 	EventKind_EVENT_KIND_RESTARTED EventKind = 1100
 	// The loss of a training step is far above the usual, or the step was skipped. Event.version is that step.
 	EventKind_EVENT_KIND_SPIKE EventKind = 1210
+	// A repeated training step does not match its record. Event.version is that step. Since log format 9.
+	EventKind_EVENT_KIND_REPLAY EventKind = 1310
 )
 
 // Enum value maps for EventKind.
@@ -363,6 +365,7 @@ var (
 		1000: "EVENT_KIND_STRAGGLER",
 		1100: "EVENT_KIND_RESTARTED",
 		1210: "EVENT_KIND_SPIKE",
+		1310: "EVENT_KIND_REPLAY",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":  0,
@@ -379,6 +382,7 @@ var (
 		"EVENT_KIND_STRAGGLER":    1000,
 		"EVENT_KIND_RESTARTED":    1100,
 		"EVENT_KIND_SPIKE":        1210,
+		"EVENT_KIND_REPLAY":       1310,
 	}
 )
 
@@ -1336,7 +1340,9 @@ type Step struct {
 	// The files that a streaming training job reads.
 	Stream *Stream `protobuf:"bytes,810,opt,name=stream,proto3" json:"stream,omitempty"`
 	// The first 20 spikes of a training job. Since log format 8.
-	Spikes        []*Spike `protobuf:"bytes,1210,rep,name=spikes,proto3" json:"spikes,omitempty"`
+	Spikes []*Spike `protobuf:"bytes,1210,rep,name=spikes,proto3" json:"spikes,omitempty"`
+	// How the training steps that a job has repeated compare with their records. Since log format 9.
+	Replay        *Replay `protobuf:"bytes,1310,opt,name=replay,proto3" json:"replay,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1798,6 +1804,246 @@ func (x *Step) GetSpikes() []*Spike {
 	return nil
 }
 
+func (x *Step) GetReplay() *Replay {
+	if x != nil {
+		return x.Replay
+	}
+	return nil
+}
+
+// Replay is the result of comparing the training steps that a job repeats, in a fork, a retry or a rollback, with the losses
+// and gradient norms that were recorded for them.
+type Replay struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of repeated steps that matched their records. A step counts each time that it is repeated.
+	VerifiedSteps uint64 `protobuf:"varint,1,opt,name=verified_steps,json=verifiedSteps,proto3" json:"verified_steps,omitempty"`
+	// The first repeated step that did not match, if any.
+	Difference *ReplayDifference `protobuf:"bytes,2,opt,name=difference,proto3" json:"difference,omitempty"`
+	// The lineage and the last step of the latest report.
+	Lineage  uint32 `protobuf:"varint,3,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	LastStep uint64 `protobuf:"varint,4,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
+	// The first lineage whose records apply. It is 0 unless a retry has changed the job's settings.
+	FirstLineage uint32 `protobuf:"varint,5,opt,name=first_lineage,json=firstLineage,proto3" json:"first_lineage,omitempty"`
+	// The settings under which the records were written, while a retry waits for its own to be resolved.
+	Config        string `protobuf:"bytes,6,opt,name=config,proto3" json:"config,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Replay) Reset() {
+	*x = Replay{}
+	mi := &file_weir_v1_run_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Replay) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Replay) ProtoMessage() {}
+
+func (x *Replay) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Replay.ProtoReflect.Descriptor instead.
+func (*Replay) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *Replay) GetVerifiedSteps() uint64 {
+	if x != nil {
+		return x.VerifiedSteps
+	}
+	return 0
+}
+
+func (x *Replay) GetDifference() *ReplayDifference {
+	if x != nil {
+		return x.Difference
+	}
+	return nil
+}
+
+func (x *Replay) GetLineage() uint32 {
+	if x != nil {
+		return x.Lineage
+	}
+	return 0
+}
+
+func (x *Replay) GetLastStep() uint64 {
+	if x != nil {
+		return x.LastStep
+	}
+	return 0
+}
+
+func (x *Replay) GetFirstLineage() uint32 {
+	if x != nil {
+		return x.FirstLineage
+	}
+	return 0
+}
+
+func (x *Replay) GetConfig() string {
+	if x != nil {
+		return x.Config
+	}
+	return ""
+}
+
+// ReplayDifference is a repeated training step that does not match its record.
+type ReplayDifference struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The training step, counted from 1, or the round of a tree model.
+	Step uint64 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
+	// Both values, and the likely cause.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayDifference) Reset() {
+	*x = ReplayDifference{}
+	mi := &file_weir_v1_run_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayDifference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayDifference) ProtoMessage() {}
+
+func (x *ReplayDifference) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayDifference.ProtoReflect.Descriptor instead.
+func (*ReplayDifference) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ReplayDifference) GetStep() uint64 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *ReplayDifference) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+// ReplayReport is a worker's report of repeated training steps, and the log entry that records it. Since log format 9.
+type ReplayReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The leader sets it.
+	TaskId  string `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	Lineage uint32 `protobuf:"varint,2,opt,name=lineage,proto3" json:"lineage,omitempty"`
+	// The number of steps that matched their records, and the first and the last of them.
+	VerifiedSteps uint64            `protobuf:"varint,3,opt,name=verified_steps,json=verifiedSteps,proto3" json:"verified_steps,omitempty"`
+	FirstStep     uint64            `protobuf:"varint,4,opt,name=first_step,json=firstStep,proto3" json:"first_step,omitempty"`
+	LastStep      uint64            `protobuf:"varint,5,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
+	Difference    *ReplayDifference `protobuf:"bytes,6,opt,name=difference,proto3" json:"difference,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayReport) Reset() {
+	*x = ReplayReport{}
+	mi := &file_weir_v1_run_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayReport) ProtoMessage() {}
+
+func (x *ReplayReport) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayReport.ProtoReflect.Descriptor instead.
+func (*ReplayReport) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ReplayReport) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *ReplayReport) GetLineage() uint32 {
+	if x != nil {
+		return x.Lineage
+	}
+	return 0
+}
+
+func (x *ReplayReport) GetVerifiedSteps() uint64 {
+	if x != nil {
+		return x.VerifiedSteps
+	}
+	return 0
+}
+
+func (x *ReplayReport) GetFirstStep() uint64 {
+	if x != nil {
+		return x.FirstStep
+	}
+	return 0
+}
+
+func (x *ReplayReport) GetLastStep() uint64 {
+	if x != nil {
+		return x.LastStep
+	}
+	return 0
+}
+
+func (x *ReplayReport) GetDifference() *ReplayDifference {
+	if x != nil {
+		return x.Difference
+	}
+	return nil
+}
+
 // Spike is a training step whose loss is far above that of the steps before it, or that "non_finite: skip" has skipped.
 type Spike struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1813,7 +2059,7 @@ type Spike struct {
 
 func (x *Spike) Reset() {
 	*x = Spike{}
-	mi := &file_weir_v1_run_proto_msgTypes[7]
+	mi := &file_weir_v1_run_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1825,7 +2071,7 @@ func (x *Spike) String() string {
 func (*Spike) ProtoMessage() {}
 
 func (x *Spike) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[7]
+	mi := &file_weir_v1_run_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1838,7 +2084,7 @@ func (x *Spike) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spike.ProtoReflect.Descriptor instead.
 func (*Spike) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Spike) GetStep() uint64 {
@@ -1881,7 +2127,7 @@ type SpikeReport struct {
 
 func (x *SpikeReport) Reset() {
 	*x = SpikeReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[8]
+	mi := &file_weir_v1_run_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1893,7 +2139,7 @@ func (x *SpikeReport) String() string {
 func (*SpikeReport) ProtoMessage() {}
 
 func (x *SpikeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[8]
+	mi := &file_weir_v1_run_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1906,7 +2152,7 @@ func (x *SpikeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpikeReport.ProtoReflect.Descriptor instead.
 func (*SpikeReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SpikeReport) GetTaskId() string {
@@ -1961,7 +2207,7 @@ type Children struct {
 
 func (x *Children) Reset() {
 	*x = Children{}
-	mi := &file_weir_v1_run_proto_msgTypes[9]
+	mi := &file_weir_v1_run_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1973,7 +2219,7 @@ func (x *Children) String() string {
 func (*Children) ProtoMessage() {}
 
 func (x *Children) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[9]
+	mi := &file_weir_v1_run_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1986,7 +2232,7 @@ func (x *Children) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Children.ProtoReflect.Descriptor instead.
 func (*Children) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Children) GetBody() string {
@@ -2117,7 +2363,7 @@ type Child struct {
 
 func (x *Child) Reset() {
 	*x = Child{}
-	mi := &file_weir_v1_run_proto_msgTypes[10]
+	mi := &file_weir_v1_run_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2129,7 +2375,7 @@ func (x *Child) String() string {
 func (*Child) ProtoMessage() {}
 
 func (x *Child) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[10]
+	mi := &file_weir_v1_run_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2142,7 +2388,7 @@ func (x *Child) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Child.ProtoReflect.Descriptor instead.
 func (*Child) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Child) GetRunId() string {
@@ -2240,7 +2486,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_weir_v1_run_proto_msgTypes[11]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2252,7 +2498,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[11]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2265,7 +2511,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Member) GetTaskId() string {
@@ -2335,7 +2581,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_weir_v1_run_proto_msgTypes[12]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2593,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[12]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2606,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Assignment) GetTraining() string {
@@ -2476,7 +2722,7 @@ type Copies struct {
 
 func (x *Copies) Reset() {
 	*x = Copies{}
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2488,7 +2734,7 @@ func (x *Copies) String() string {
 func (*Copies) ProtoMessage() {}
 
 func (x *Copies) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2501,7 +2747,7 @@ func (x *Copies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copies.ProtoReflect.Descriptor instead.
 func (*Copies) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Copies) GetFence() *Fence {
@@ -2575,7 +2821,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2587,7 +2833,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2600,7 +2846,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Checkpoint) GetTraining() string {
@@ -2726,7 +2972,7 @@ type Fault struct {
 
 func (x *Fault) Reset() {
 	*x = Fault{}
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2738,7 +2984,7 @@ func (x *Fault) String() string {
 func (*Fault) ProtoMessage() {}
 
 func (x *Fault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2751,7 +2997,7 @@ func (x *Fault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fault.ProtoReflect.Descriptor instead.
 func (*Fault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Fault) GetStep() string {
@@ -2839,7 +3085,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2851,7 +3097,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2864,7 +3110,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -2955,7 +3201,7 @@ type InputFile struct {
 
 func (x *InputFile) Reset() {
 	*x = InputFile{}
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2967,7 +3213,7 @@ func (x *InputFile) String() string {
 func (*InputFile) ProtoMessage() {}
 
 func (x *InputFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2980,7 +3226,7 @@ func (x *InputFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFile.ProtoReflect.Descriptor instead.
 func (*InputFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *InputFile) GetPath() string {
@@ -3035,7 +3281,7 @@ type InputFiles struct {
 
 func (x *InputFiles) Reset() {
 	*x = InputFiles{}
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3047,7 +3293,7 @@ func (x *InputFiles) String() string {
 func (*InputFiles) ProtoMessage() {}
 
 func (x *InputFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3060,7 +3306,7 @@ func (x *InputFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFiles.ProtoReflect.Descriptor instead.
 func (*InputFiles) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *InputFiles) GetFiles() []*InputFile {
@@ -3081,7 +3327,7 @@ type Content struct {
 
 func (x *Content) Reset() {
 	*x = Content{}
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3093,7 +3339,7 @@ func (x *Content) String() string {
 func (*Content) ProtoMessage() {}
 
 func (x *Content) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3106,7 +3352,7 @@ func (x *Content) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Content.ProtoReflect.Descriptor instead.
 func (*Content) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Content) GetDigest() string {
@@ -3137,7 +3383,7 @@ type CodeFolder struct {
 
 func (x *CodeFolder) Reset() {
 	*x = CodeFolder{}
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3149,7 +3395,7 @@ func (x *CodeFolder) String() string {
 func (*CodeFolder) ProtoMessage() {}
 
 func (x *CodeFolder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3162,7 +3408,7 @@ func (x *CodeFolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CodeFolder.ProtoReflect.Descriptor instead.
 func (*CodeFolder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CodeFolder) GetName() string {
@@ -3301,7 +3547,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3313,7 +3559,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3326,7 +3572,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Run) GetId() string {
@@ -3766,14 +4012,16 @@ type Fork struct {
 	// Whether the run has its export, deploy and alias steps, and triggers other runs.
 	Publishes bool `protobuf:"varint,7,opt,name=publishes,proto3" json:"publishes,omitempty"`
 	// Whether the run only examines the training step after at.
-	Inspects      bool `protobuf:"varint,8,opt,name=inspects,proto3" json:"inspects,omitempty"`
+	Inspects bool `protobuf:"varint,8,opt,name=inspects,proto3" json:"inspects,omitempty"`
+	// What the run's steps are compared with. Since log format 9.
+	Record        *ParentRecord `protobuf:"bytes,9,opt,name=record,proto3" json:"record,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3785,7 +4033,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3798,7 +4046,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Fork) GetRun() string {
@@ -3857,6 +4105,86 @@ func (x *Fork) GetInspects() bool {
 	return false
 }
 
+func (x *Fork) GetRecord() *ParentRecord {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+// ParentRecord describes the training steps that a fork has in common with its parent.
+type ParentRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of the parent.
+	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// The training job, "<run>/<step>", whose initial values the fork starts from. It is empty for the run of another team.
+	Training string `protobuf:"bytes,2,opt,name=training,proto3" json:"training,omitempty"`
+	// The last step whose loss should equal the parent's.
+	LastStep uint64 `protobuf:"varint,3,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
+	// The last step at which a difference fails the fork. A later one is only a warning.
+	LastRequiredStep uint64 `protobuf:"varint,4,opt,name=last_required_step,json=lastRequiredStep,proto3" json:"last_required_step,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ParentRecord) Reset() {
+	*x = ParentRecord{}
+	mi := &file_weir_v1_run_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ParentRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ParentRecord) ProtoMessage() {}
+
+func (x *ParentRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ParentRecord.ProtoReflect.Descriptor instead.
+func (*ParentRecord) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ParentRecord) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *ParentRecord) GetTraining() string {
+	if x != nil {
+		return x.Training
+	}
+	return ""
+}
+
+func (x *ParentRecord) GetLastStep() uint64 {
+	if x != nil {
+		return x.LastStep
+	}
+	return 0
+}
+
+func (x *ParentRecord) GetLastRequiredStep() uint64 {
+	if x != nil {
+		return x.LastRequiredStep
+	}
+	return 0
+}
+
 // NameUse records the version to which a name in a spec resolved when the run started.
 type NameUse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3875,7 +4203,7 @@ type NameUse struct {
 
 func (x *NameUse) Reset() {
 	*x = NameUse{}
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3887,7 +4215,7 @@ func (x *NameUse) String() string {
 func (*NameUse) ProtoMessage() {}
 
 func (x *NameUse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3900,7 +4228,7 @@ func (x *NameUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameUse.ProtoReflect.Descriptor instead.
 func (*NameUse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NameUse) GetKind() string {
@@ -3953,7 +4281,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3965,7 +4293,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3978,7 +4306,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Lineage) GetMadeFrom() []*NameUse {
@@ -4027,7 +4355,7 @@ type NamedVersion struct {
 
 func (x *NamedVersion) Reset() {
 	*x = NamedVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4039,7 +4367,7 @@ func (x *NamedVersion) String() string {
 func (*NamedVersion) ProtoMessage() {}
 
 func (x *NamedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4052,7 +4380,7 @@ func (x *NamedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedVersion.ProtoReflect.Descriptor instead.
 func (*NamedVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NamedVersion) GetKind() string {
@@ -4160,7 +4488,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4172,7 +4500,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4185,7 +4513,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Progress) GetStep() string {
@@ -4325,7 +4653,7 @@ type ModelVersion struct {
 
 func (x *ModelVersion) Reset() {
 	*x = ModelVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4337,7 +4665,7 @@ func (x *ModelVersion) String() string {
 func (*ModelVersion) ProtoMessage() {}
 
 func (x *ModelVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4350,7 +4678,7 @@ func (x *ModelVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelVersion.ProtoReflect.Descriptor instead.
 func (*ModelVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ModelVersion) GetModel() string {
@@ -4542,7 +4870,7 @@ type Deployment struct {
 
 func (x *Deployment) Reset() {
 	*x = Deployment{}
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4554,7 +4882,7 @@ func (x *Deployment) String() string {
 func (*Deployment) ProtoMessage() {}
 
 func (x *Deployment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4567,7 +4895,7 @@ func (x *Deployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deployment.ProtoReflect.Descriptor instead.
 func (*Deployment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Deployment) GetName() string {
@@ -4824,7 +5152,7 @@ type DeploymentSettings struct {
 
 func (x *DeploymentSettings) Reset() {
 	*x = DeploymentSettings{}
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4836,7 +5164,7 @@ func (x *DeploymentSettings) String() string {
 func (*DeploymentSettings) ProtoMessage() {}
 
 func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4849,7 +5177,7 @@ func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentSettings.ProtoReflect.Descriptor instead.
 func (*DeploymentSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DeploymentSettings) GetLog() float64 {
@@ -4975,7 +5303,7 @@ type DeploymentNote struct {
 
 func (x *DeploymentNote) Reset() {
 	*x = DeploymentNote{}
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4987,7 +5315,7 @@ func (x *DeploymentNote) String() string {
 func (*DeploymentNote) ProtoMessage() {}
 
 func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5000,7 +5328,7 @@ func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentNote.ProtoReflect.Descriptor instead.
 func (*DeploymentNote) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DeploymentNote) GetTime() *timestamppb.Timestamp {
@@ -5096,7 +5424,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5108,7 +5436,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5121,7 +5449,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Exchange) GetVersion() *ServedVersion {
@@ -5272,7 +5600,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5284,7 +5612,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5297,7 +5625,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Node) GetName() string {
@@ -5491,7 +5819,7 @@ type NodeFault struct {
 
 func (x *NodeFault) Reset() {
 	*x = NodeFault{}
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5503,7 +5831,7 @@ func (x *NodeFault) String() string {
 func (*NodeFault) ProtoMessage() {}
 
 func (x *NodeFault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5516,7 +5844,7 @@ func (x *NodeFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFault.ProtoReflect.Descriptor instead.
 func (*NodeFault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *NodeFault) GetProbe() string {
@@ -5558,7 +5886,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5570,7 +5898,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5583,7 +5911,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *NodeHealth) GetFault() *NodeFault {
@@ -5612,7 +5940,7 @@ type Coordinator struct {
 
 func (x *Coordinator) Reset() {
 	*x = Coordinator{}
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5624,7 +5952,7 @@ func (x *Coordinator) String() string {
 func (*Coordinator) ProtoMessage() {}
 
 func (x *Coordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5637,7 +5965,7 @@ func (x *Coordinator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coordinator.ProtoReflect.Descriptor instead.
 func (*Coordinator) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Coordinator) GetId() string {
@@ -5693,7 +6021,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5705,7 +6033,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5718,7 +6046,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RunRecord) GetRun() *Run {
@@ -5751,7 +6079,7 @@ type RunBatch struct {
 
 func (x *RunBatch) Reset() {
 	*x = RunBatch{}
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5763,7 +6091,7 @@ func (x *RunBatch) String() string {
 func (*RunBatch) ProtoMessage() {}
 
 func (x *RunBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5776,7 +6104,7 @@ func (x *RunBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBatch.ProtoReflect.Descriptor instead.
 func (*RunBatch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RunBatch) GetNumber() uint64 {
@@ -5862,7 +6190,7 @@ type RunSummary struct {
 
 func (x *RunSummary) Reset() {
 	*x = RunSummary{}
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5874,7 +6202,7 @@ func (x *RunSummary) String() string {
 func (*RunSummary) ProtoMessage() {}
 
 func (x *RunSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5887,7 +6215,7 @@ func (x *RunSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunSummary.ProtoReflect.Descriptor instead.
 func (*RunSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RunSummary) GetId() string {
@@ -6201,7 +6529,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\fmemory_grows\x18\x94\x05 \x01(\bR\vmemoryGrows\x12\x19\n" +
 	"\avacated\x18\x9a\x05 \x03(\rR\avacated\x12%\n" +
 	"\x05where\x18\x9b\x05 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
-	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xd2\x13\n" +
+	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\"\xfc\x13\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -6273,11 +6601,35 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\bstall_ms\x18\xec\x04 \x01(\x04R\astallMs\x12\x15\n" +
 	"\x05notes\x18\xed\x04 \x03(\tR\x05notes\x12(\n" +
 	"\x06stream\x18\xaa\x06 \x01(\v2\x0f.weir.v1.StreamR\x06stream\x12'\n" +
-	"\x06spikes\x18\xba\t \x03(\v2\x0e.weir.v1.SpikeR\x06spikes\x1a:\n" +
+	"\x06spikes\x18\xba\t \x03(\v2\x0e.weir.v1.SpikeR\x06spikes\x12(\n" +
+	"\x06replay\x18\x9e\n" +
+	" \x01(\v2\x0f.weir.v1.ReplayR\x06replay\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x0e\n" +
-	"\f_preemptible\"_\n" +
+	"\f_preemptible\"\xde\x01\n" +
+	"\x06Replay\x12%\n" +
+	"\x0everified_steps\x18\x01 \x01(\x04R\rverifiedSteps\x129\n" +
+	"\n" +
+	"difference\x18\x02 \x01(\v2\x19.weir.v1.ReplayDifferenceR\n" +
+	"difference\x12\x18\n" +
+	"\alineage\x18\x03 \x01(\rR\alineage\x12\x1b\n" +
+	"\tlast_step\x18\x04 \x01(\x04R\blastStep\x12#\n" +
+	"\rfirst_lineage\x18\x05 \x01(\rR\ffirstLineage\x12\x16\n" +
+	"\x06config\x18\x06 \x01(\tR\x06config\"@\n" +
+	"\x10ReplayDifference\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xdf\x01\n" +
+	"\fReplayReport\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
+	"\alineage\x18\x02 \x01(\rR\alineage\x12%\n" +
+	"\x0everified_steps\x18\x03 \x01(\x04R\rverifiedSteps\x12\x1d\n" +
+	"\n" +
+	"first_step\x18\x04 \x01(\x04R\tfirstStep\x12\x1b\n" +
+	"\tlast_step\x18\x05 \x01(\x04R\blastStep\x129\n" +
+	"\n" +
+	"difference\x18\x06 \x01(\v2\x19.weir.v1.ReplayDifferenceR\n" +
+	"difference\"_\n" +
 	"\x05Spike\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x12\n" +
 	"\x04loss\x18\x02 \x01(\x01R\x04loss\x12\x14\n" +
@@ -6498,7 +6850,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xec\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9b\x02\n" +
 	"\x04Fork\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -6509,7 +6861,13 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"checkpoint\x12'\n" +
 	"\x04best\x18\x06 \x01(\v2\x13.weir.v1.CheckpointR\x04best\x12\x1c\n" +
 	"\tpublishes\x18\a \x01(\bR\tpublishes\x12\x1a\n" +
-	"\binspects\x18\b \x01(\bR\binspects\"{\n" +
+	"\binspects\x18\b \x01(\bR\binspects\x12-\n" +
+	"\x06record\x18\t \x01(\v2\x15.weir.v1.ParentRecordR\x06record\"\x8d\x01\n" +
+	"\fParentRecord\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
+	"\btraining\x18\x02 \x01(\tR\btraining\x12\x1b\n" +
+	"\tlast_step\x18\x03 \x01(\x04R\blastStep\x12,\n" +
+	"\x12last_required_step\x18\x04 \x01(\x04R\x10lastRequiredStep\"{\n" +
 	"\aNameUse\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -6791,7 +7149,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x14PRIORITY_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fPRIORITY_LOW\x10\x01\x12\x13\n" +
 	"\x0fPRIORITY_NORMAL\x10\x02\x12\x11\n" +
-	"\rPRIORITY_HIGH\x10\x03*\xf0\x02\n" +
+	"\rPRIORITY_HIGH\x10\x03*\x88\x03\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eEVENT_KIND_RUN\x10\x01\x12\x13\n" +
@@ -6806,7 +7164,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x12EVENT_KIND_RESIZED\x10\xed\x04\x12\x19\n" +
 	"\x14EVENT_KIND_STRAGGLER\x10\xe8\a\x12\x19\n" +
 	"\x14EVENT_KIND_RESTARTED\x10\xcc\b\x12\x15\n" +
-	"\x10EVENT_KIND_SPIKE\x10\xba\tB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x10EVENT_KIND_SPIKE\x10\xba\t\x12\x16\n" +
+	"\x11EVENT_KIND_REPLAY\x10\x9e\n" +
+	"B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_run_proto_rawDescOnce sync.Once
@@ -6821,7 +7181,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -6836,248 +7196,256 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Failure)(nil),               // 10: weir.v1.Failure
 	(*TaskGroup)(nil),             // 11: weir.v1.TaskGroup
 	(*Step)(nil),                  // 12: weir.v1.Step
-	(*Spike)(nil),                 // 13: weir.v1.Spike
-	(*SpikeReport)(nil),           // 14: weir.v1.SpikeReport
-	(*Children)(nil),              // 15: weir.v1.Children
-	(*Child)(nil),                 // 16: weir.v1.Child
-	(*Member)(nil),                // 17: weir.v1.Member
-	(*Assignment)(nil),            // 18: weir.v1.Assignment
-	(*Copies)(nil),                // 19: weir.v1.Copies
-	(*Checkpoint)(nil),            // 20: weir.v1.Checkpoint
-	(*Fault)(nil),                 // 21: weir.v1.Fault
-	(*Event)(nil),                 // 22: weir.v1.Event
-	(*InputFile)(nil),             // 23: weir.v1.InputFile
-	(*InputFiles)(nil),            // 24: weir.v1.InputFiles
-	(*Content)(nil),               // 25: weir.v1.Content
-	(*CodeFolder)(nil),            // 26: weir.v1.CodeFolder
-	(*Run)(nil),                   // 27: weir.v1.Run
-	(*Fork)(nil),                  // 28: weir.v1.Fork
-	(*NameUse)(nil),               // 29: weir.v1.NameUse
-	(*Lineage)(nil),               // 30: weir.v1.Lineage
-	(*NamedVersion)(nil),          // 31: weir.v1.NamedVersion
-	(*Progress)(nil),              // 32: weir.v1.Progress
-	(*ModelVersion)(nil),          // 33: weir.v1.ModelVersion
-	(*Deployment)(nil),            // 34: weir.v1.Deployment
-	(*DeploymentSettings)(nil),    // 35: weir.v1.DeploymentSettings
-	(*DeploymentNote)(nil),        // 36: weir.v1.DeploymentNote
-	(*Exchange)(nil),              // 37: weir.v1.Exchange
-	(*Node)(nil),                  // 38: weir.v1.Node
-	(*NodeFault)(nil),             // 39: weir.v1.NodeFault
-	(*NodeHealth)(nil),            // 40: weir.v1.NodeHealth
-	(*Coordinator)(nil),           // 41: weir.v1.Coordinator
-	(*RunRecord)(nil),             // 42: weir.v1.RunRecord
-	(*RunBatch)(nil),              // 43: weir.v1.RunBatch
-	(*RunSummary)(nil),            // 44: weir.v1.RunSummary
-	nil,                           // 45: weir.v1.Resources.DevicesEntry
-	nil,                           // 46: weir.v1.Task.OutputsEntry
-	nil,                           // 47: weir.v1.Step.OutputsEntry
-	nil,                           // 48: weir.v1.Child.OutputsEntry
-	nil,                           // 49: weir.v1.Run.InputsEntry
-	nil,                           // 50: weir.v1.Run.WorkflowsEntry
-	nil,                           // 51: weir.v1.Run.AroundEntry
-	nil,                           // 52: weir.v1.Run.ResultsEntry
-	nil,                           // 53: weir.v1.Run.OutputsEntry
-	nil,                           // 54: weir.v1.Run.TagsEntry
-	nil,                           // 55: weir.v1.Progress.ContributionsEntry
-	nil,                           // 56: weir.v1.Node.LabelsEntry
-	nil,                           // 57: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 58: weir.v1.RunSummary.TagsEntry
-	nil,                           // 59: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 60: weir.v1.RunSummary.MetricsEntry
-	(*timestamppb.Timestamp)(nil), // 61: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 62: weir.v1.Idle
-	(*Straggler)(nil),             // 63: weir.v1.Straggler
-	(*Where)(nil),                 // 64: weir.v1.Where
-	(*SecretUse)(nil),             // 65: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 66: weir.v1.CommandGang
-	(*Ledger)(nil),                // 67: weir.v1.Ledger
-	(*JobSpec)(nil),               // 68: weir.v1.JobSpec
-	(*Yield)(nil),                 // 69: weir.v1.Yield
-	(*Software)(nil),              // 70: weir.v1.Software
-	(*CachedResult)(nil),          // 71: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 72: weir.v1.CommandProgress
-	(*Approval)(nil),              // 73: weir.v1.Approval
-	(*Verdict)(nil),               // 74: weir.v1.Verdict
-	(*Footprint)(nil),             // 75: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 76: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 77: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 78: weir.v1.Stream
-	(*LoopPages)(nil),             // 79: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 80: weir.v1.FailureLimit
-	(*Search)(nil),                // 81: weir.v1.Search
-	(*SegmentLosses)(nil),         // 82: weir.v1.SegmentLosses
-	(*LogicalTime)(nil),           // 83: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 84: weir.v1.Subscription
-	(*Logged)(nil),                // 85: weir.v1.Logged
-	(*JobControl)(nil),            // 86: weir.v1.JobControl
-	(*Trial)(nil),                 // 87: weir.v1.Trial
-	(*ServedVersion)(nil),         // 88: weir.v1.ServedVersion
-	(*Layout)(nil),                // 89: weir.v1.Layout
-	(*Measures)(nil),              // 90: weir.v1.Measures
-	(*LabelWindow)(nil),           // 91: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 92: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 93: weir.v1.DriftSettings
-	(*RemovedRun)(nil),            // 94: weir.v1.RemovedRun
+	(*Replay)(nil),                // 13: weir.v1.Replay
+	(*ReplayDifference)(nil),      // 14: weir.v1.ReplayDifference
+	(*ReplayReport)(nil),          // 15: weir.v1.ReplayReport
+	(*Spike)(nil),                 // 16: weir.v1.Spike
+	(*SpikeReport)(nil),           // 17: weir.v1.SpikeReport
+	(*Children)(nil),              // 18: weir.v1.Children
+	(*Child)(nil),                 // 19: weir.v1.Child
+	(*Member)(nil),                // 20: weir.v1.Member
+	(*Assignment)(nil),            // 21: weir.v1.Assignment
+	(*Copies)(nil),                // 22: weir.v1.Copies
+	(*Checkpoint)(nil),            // 23: weir.v1.Checkpoint
+	(*Fault)(nil),                 // 24: weir.v1.Fault
+	(*Event)(nil),                 // 25: weir.v1.Event
+	(*InputFile)(nil),             // 26: weir.v1.InputFile
+	(*InputFiles)(nil),            // 27: weir.v1.InputFiles
+	(*Content)(nil),               // 28: weir.v1.Content
+	(*CodeFolder)(nil),            // 29: weir.v1.CodeFolder
+	(*Run)(nil),                   // 30: weir.v1.Run
+	(*Fork)(nil),                  // 31: weir.v1.Fork
+	(*ParentRecord)(nil),          // 32: weir.v1.ParentRecord
+	(*NameUse)(nil),               // 33: weir.v1.NameUse
+	(*Lineage)(nil),               // 34: weir.v1.Lineage
+	(*NamedVersion)(nil),          // 35: weir.v1.NamedVersion
+	(*Progress)(nil),              // 36: weir.v1.Progress
+	(*ModelVersion)(nil),          // 37: weir.v1.ModelVersion
+	(*Deployment)(nil),            // 38: weir.v1.Deployment
+	(*DeploymentSettings)(nil),    // 39: weir.v1.DeploymentSettings
+	(*DeploymentNote)(nil),        // 40: weir.v1.DeploymentNote
+	(*Exchange)(nil),              // 41: weir.v1.Exchange
+	(*Node)(nil),                  // 42: weir.v1.Node
+	(*NodeFault)(nil),             // 43: weir.v1.NodeFault
+	(*NodeHealth)(nil),            // 44: weir.v1.NodeHealth
+	(*Coordinator)(nil),           // 45: weir.v1.Coordinator
+	(*RunRecord)(nil),             // 46: weir.v1.RunRecord
+	(*RunBatch)(nil),              // 47: weir.v1.RunBatch
+	(*RunSummary)(nil),            // 48: weir.v1.RunSummary
+	nil,                           // 49: weir.v1.Resources.DevicesEntry
+	nil,                           // 50: weir.v1.Task.OutputsEntry
+	nil,                           // 51: weir.v1.Step.OutputsEntry
+	nil,                           // 52: weir.v1.Child.OutputsEntry
+	nil,                           // 53: weir.v1.Run.InputsEntry
+	nil,                           // 54: weir.v1.Run.WorkflowsEntry
+	nil,                           // 55: weir.v1.Run.AroundEntry
+	nil,                           // 56: weir.v1.Run.ResultsEntry
+	nil,                           // 57: weir.v1.Run.OutputsEntry
+	nil,                           // 58: weir.v1.Run.TagsEntry
+	nil,                           // 59: weir.v1.Progress.ContributionsEntry
+	nil,                           // 60: weir.v1.Node.LabelsEntry
+	nil,                           // 61: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 62: weir.v1.RunSummary.TagsEntry
+	nil,                           // 63: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 64: weir.v1.RunSummary.MetricsEntry
+	(*timestamppb.Timestamp)(nil), // 65: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 66: weir.v1.Idle
+	(*Straggler)(nil),             // 67: weir.v1.Straggler
+	(*Where)(nil),                 // 68: weir.v1.Where
+	(*SecretUse)(nil),             // 69: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 70: weir.v1.CommandGang
+	(*Ledger)(nil),                // 71: weir.v1.Ledger
+	(*JobSpec)(nil),               // 72: weir.v1.JobSpec
+	(*Yield)(nil),                 // 73: weir.v1.Yield
+	(*Software)(nil),              // 74: weir.v1.Software
+	(*CachedResult)(nil),          // 75: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 76: weir.v1.CommandProgress
+	(*Approval)(nil),              // 77: weir.v1.Approval
+	(*Verdict)(nil),               // 78: weir.v1.Verdict
+	(*Footprint)(nil),             // 79: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 80: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 81: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 82: weir.v1.Stream
+	(*LoopPages)(nil),             // 83: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 84: weir.v1.FailureLimit
+	(*Search)(nil),                // 85: weir.v1.Search
+	(*SegmentLosses)(nil),         // 86: weir.v1.SegmentLosses
+	(*LogicalTime)(nil),           // 87: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 88: weir.v1.Subscription
+	(*Logged)(nil),                // 89: weir.v1.Logged
+	(*JobControl)(nil),            // 90: weir.v1.JobControl
+	(*Trial)(nil),                 // 91: weir.v1.Trial
+	(*ServedVersion)(nil),         // 92: weir.v1.ServedVersion
+	(*Layout)(nil),                // 93: weir.v1.Layout
+	(*Measures)(nil),              // 94: weir.v1.Measures
+	(*LabelWindow)(nil),           // 95: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 96: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 97: weir.v1.DriftSettings
+	(*RemovedRun)(nil),            // 98: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
-	45,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
+	49,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
 	3,   // 1: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 2: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	8,   // 3: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	61,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	61,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	65,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	65,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	65,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	7,   // 7: weir.v1.Task.resources:type_name -> weir.v1.Resources
-	46,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	61,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	62,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	63,  // 11: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	50,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
+	65,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	66,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	67,  // 11: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
 	9,   // 12: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 13: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	7,   // 14: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	64,  // 15: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	68,  // 15: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
 	11,  // 16: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 17: weir.v1.Step.state:type_name -> weir.v1.StepState
 	9,   // 18: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	47,  // 19: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
-	18,  // 20: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	61,  // 21: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	61,  // 22: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 23: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
-	21,  // 24: weir.v1.Step.faults:type_name -> weir.v1.Fault
-	20,  // 25: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	61,  // 26: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
-	15,  // 27: weir.v1.Step.children:type_name -> weir.v1.Children
-	65,  // 28: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	64,  // 29: weir.v1.Step.where:type_name -> weir.v1.Where
-	66,  // 30: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	67,  // 31: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	68,  // 32: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	69,  // 33: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	70,  // 34: weir.v1.Step.software:type_name -> weir.v1.Software
-	71,  // 35: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	72,  // 36: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	73,  // 37: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	74,  // 38: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	75,  // 39: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	61,  // 40: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	76,  // 41: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	77,  // 42: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	78,  // 43: weir.v1.Step.stream:type_name -> weir.v1.Stream
-	13,  // 44: weir.v1.Step.spikes:type_name -> weir.v1.Spike
-	13,  // 45: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
-	16,  // 46: weir.v1.Children.list:type_name -> weir.v1.Child
-	79,  // 47: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	80,  // 48: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	81,  // 49: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 50: weir.v1.Child.state:type_name -> weir.v1.RunState
-	48,  // 51: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	6,   // 52: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	17,  // 53: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	17,  // 54: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	20,  // 55: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	19,  // 56: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	61,  // 57: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	6,   // 58: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	6,   // 59: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	6,   // 60: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	61,  // 61: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	82,  // 62: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 63: weir.v1.Fault.role:type_name -> weir.v1.Role
-	61,  // 64: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	5,   // 65: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	8,   // 66: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	6,   // 67: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	23,  // 68: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	25,  // 69: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	49,  // 70: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	23,  // 71: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 72: weir.v1.Run.state:type_name -> weir.v1.RunState
-	12,  // 73: weir.v1.Run.steps:type_name -> weir.v1.Step
-	10,  // 74: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	22,  // 75: weir.v1.Run.events:type_name -> weir.v1.Event
-	61,  // 76: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	61,  // 77: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 78: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	50,  // 79: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	51,  // 80: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	52,  // 81: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	53,  // 82: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	54,  // 83: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	29,  // 84: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	61,  // 85: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	83,  // 86: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	61,  // 87: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	25,  // 88: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	26,  // 89: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	84,  // 90: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	85,  // 91: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 92: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	86,  // 93: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	28,  // 94: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	20,  // 95: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	20,  // 96: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	29,  // 97: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	61,  // 98: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	30,  // 99: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	55,  // 100: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	6,   // 101: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	67,  // 102: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	61,  // 103: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	30,  // 104: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	9,   // 105: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	61,  // 106: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	61,  // 107: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	7,   // 108: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	37,  // 109: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	87,  // 110: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	88,  // 111: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	36,  // 112: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	35,  // 113: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	89,  // 114: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	64,  // 115: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	90,  // 116: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	91,  // 117: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	84,  // 118: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	92,  // 119: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	93,  // 120: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	61,  // 121: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	88,  // 122: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	7,   // 123: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	61,  // 124: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	64,  // 125: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	7,   // 126: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	7,   // 127: weir.v1.Node.used:type_name -> weir.v1.Resources
-	61,  // 128: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	61,  // 129: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	61,  // 130: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	61,  // 131: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	56,  // 132: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	57,  // 133: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	7,   // 134: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	39,  // 135: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	61,  // 136: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	61,  // 137: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	39,  // 138: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	27,  // 139: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	20,  // 140: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	42,  // 141: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	94,  // 142: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 143: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	61,  // 144: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	61,  // 145: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	61,  // 146: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	58,  // 147: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	59,  // 148: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	60,  // 149: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	83,  // 150: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 151: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	29,  // 152: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	153, // [153:153] is the sub-list for method output_type
-	153, // [153:153] is the sub-list for method input_type
-	153, // [153:153] is the sub-list for extension type_name
-	153, // [153:153] is the sub-list for extension extendee
-	0,   // [0:153] is the sub-list for field type_name
+	51,  // 19: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	21,  // 20: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
+	65,  // 21: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	65,  // 22: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	65,  // 23: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	24,  // 24: weir.v1.Step.faults:type_name -> weir.v1.Fault
+	23,  // 25: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
+	65,  // 26: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	18,  // 27: weir.v1.Step.children:type_name -> weir.v1.Children
+	69,  // 28: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	68,  // 29: weir.v1.Step.where:type_name -> weir.v1.Where
+	70,  // 30: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	71,  // 31: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	72,  // 32: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	73,  // 33: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	74,  // 34: weir.v1.Step.software:type_name -> weir.v1.Software
+	75,  // 35: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	76,  // 36: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	77,  // 37: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	78,  // 38: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	79,  // 39: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	65,  // 40: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	80,  // 41: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	81,  // 42: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	82,  // 43: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	16,  // 44: weir.v1.Step.spikes:type_name -> weir.v1.Spike
+	13,  // 45: weir.v1.Step.replay:type_name -> weir.v1.Replay
+	14,  // 46: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
+	14,  // 47: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
+	16,  // 48: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	19,  // 49: weir.v1.Children.list:type_name -> weir.v1.Child
+	83,  // 50: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	84,  // 51: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	85,  // 52: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 53: weir.v1.Child.state:type_name -> weir.v1.RunState
+	52,  // 54: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	6,   // 55: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	20,  // 56: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	20,  // 57: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	23,  // 58: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	22,  // 59: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	65,  // 60: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	6,   // 61: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	6,   // 62: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	6,   // 63: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	65,  // 64: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	86,  // 65: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 66: weir.v1.Fault.role:type_name -> weir.v1.Role
+	65,  // 67: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	5,   // 68: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	8,   // 69: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	6,   // 70: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	26,  // 71: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	28,  // 72: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	53,  // 73: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	26,  // 74: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 75: weir.v1.Run.state:type_name -> weir.v1.RunState
+	12,  // 76: weir.v1.Run.steps:type_name -> weir.v1.Step
+	10,  // 77: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	25,  // 78: weir.v1.Run.events:type_name -> weir.v1.Event
+	65,  // 79: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	65,  // 80: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	65,  // 81: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	54,  // 82: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	55,  // 83: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	56,  // 84: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	57,  // 85: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	58,  // 86: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	33,  // 87: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	65,  // 88: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	87,  // 89: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	65,  // 90: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	28,  // 91: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	29,  // 92: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	88,  // 93: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	89,  // 94: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 95: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	90,  // 96: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	31,  // 97: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	23,  // 98: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	23,  // 99: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	32,  // 100: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	33,  // 101: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	65,  // 102: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	34,  // 103: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	59,  // 104: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	6,   // 105: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	71,  // 106: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	65,  // 107: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	34,  // 108: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	9,   // 109: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	65,  // 110: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	65,  // 111: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	7,   // 112: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	41,  // 113: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	91,  // 114: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	92,  // 115: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	40,  // 116: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	39,  // 117: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	93,  // 118: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	68,  // 119: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	94,  // 120: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	95,  // 121: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	88,  // 122: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	96,  // 123: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	97,  // 124: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	65,  // 125: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	92,  // 126: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	7,   // 127: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	65,  // 128: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	68,  // 129: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	7,   // 130: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	7,   // 131: weir.v1.Node.used:type_name -> weir.v1.Resources
+	65,  // 132: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	65,  // 133: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	65,  // 134: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	65,  // 135: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	60,  // 136: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	61,  // 137: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	7,   // 138: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	43,  // 139: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	65,  // 140: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	65,  // 141: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	43,  // 142: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	30,  // 143: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	23,  // 144: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	46,  // 145: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	98,  // 146: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 147: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	65,  // 148: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	65,  // 149: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	65,  // 150: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	62,  // 151: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	63,  // 152: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	64,  // 153: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	87,  // 154: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 155: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	33,  // 156: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	157, // [157:157] is the sub-list for method output_type
+	157, // [157:157] is the sub-list for method input_type
+	157, // [157:157] is the sub-list for extension type_name
+	157, // [157:157] is the sub-list for extension extendee
+	0,   // [0:157] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -7105,15 +7473,15 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_store_proto_init()
 	file_weir_v1_stream_proto_init()
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[13].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[14].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[16].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[17].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   55,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

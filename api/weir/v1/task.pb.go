@@ -992,6 +992,8 @@ type TaskSpec struct {
 	InheritedBest *Checkpoint `protobuf:"bytes,1200,opt,name=inherited_best,json=inheritedBest,proto3" json:"inherited_best,omitempty"`
 	// The training step of the checkpoint that a fork has inherited, or 0. Since log format 9.
 	InheritedStep uint64 `protobuf:"varint,1207,opt,name=inherited_step,json=inheritedStep,proto3" json:"inherited_step,omitempty"`
+	// Set if a training job must compare the steps that it repeats, and the leader accepts TaskReport.replay.
+	Replay        *ReplayPlan `protobuf:"bytes,1310,opt,name=replay,proto3" json:"replay,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1355,6 +1357,68 @@ func (x *TaskSpec) GetInheritedStep() uint64 {
 	return 0
 }
 
+func (x *TaskSpec) GetReplay() *ReplayPlan {
+	if x != nil {
+		return x.Replay
+	}
+	return nil
+}
+
+// ReplayPlan specifies the records with which a training job compares the steps that it repeats. Since log format 9.
+type ReplayPlan struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// See Replay.first_lineage.
+	FirstLineage uint32 `protobuf:"varint,1,opt,name=first_lineage,json=firstLineage,proto3" json:"first_lineage,omitempty"`
+	// Set for a fork.
+	Parent        *ParentRecord `protobuf:"bytes,2,opt,name=parent,proto3" json:"parent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplayPlan) Reset() {
+	*x = ReplayPlan{}
+	mi := &file_weir_v1_task_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplayPlan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplayPlan) ProtoMessage() {}
+
+func (x *ReplayPlan) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_task_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplayPlan.ProtoReflect.Descriptor instead.
+func (*ReplayPlan) Descriptor() ([]byte, []int) {
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ReplayPlan) GetFirstLineage() uint32 {
+	if x != nil {
+		return x.FirstLineage
+	}
+	return 0
+}
+
+func (x *ReplayPlan) GetParent() *ParentRecord {
+	if x != nil {
+		return x.Parent
+	}
+	return nil
+}
+
 // TaskFolder describes the work directory of a command.
 type TaskFolder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1366,7 +1430,7 @@ type TaskFolder struct {
 
 func (x *TaskFolder) Reset() {
 	*x = TaskFolder{}
-	mi := &file_weir_v1_task_proto_msgTypes[10]
+	mi := &file_weir_v1_task_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1442,7 @@ func (x *TaskFolder) String() string {
 func (*TaskFolder) ProtoMessage() {}
 
 func (x *TaskFolder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[10]
+	mi := &file_weir_v1_task_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1455,7 @@ func (x *TaskFolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFolder.ProtoReflect.Descriptor instead.
 func (*TaskFolder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TaskFolder) GetCode() *Content {
@@ -1409,7 +1473,7 @@ type GetScopeRequest struct {
 
 func (x *GetScopeRequest) Reset() {
 	*x = GetScopeRequest{}
-	mi := &file_weir_v1_task_proto_msgTypes[11]
+	mi := &file_weir_v1_task_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1421,7 +1485,7 @@ func (x *GetScopeRequest) String() string {
 func (*GetScopeRequest) ProtoMessage() {}
 
 func (x *GetScopeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[11]
+	mi := &file_weir_v1_task_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1434,7 +1498,7 @@ func (x *GetScopeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetScopeRequest.ProtoReflect.Descriptor instead.
 func (*GetScopeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{12}
 }
 
 // TaskReport carries exactly one of its fields.
@@ -1464,6 +1528,7 @@ type TaskReport struct {
 	//	*TaskReport_Footprint
 	//	*TaskReport_Spikes
 	//	*TaskReport_ConfirmLease
+	//	*TaskReport_Replay
 	Report isTaskReport_Report `protobuf_oneof:"report"`
 	// With list_source: SourceFiles.cursor of the previous response, or empty for the first page. If it is unset, the
 	// response has all files.
@@ -1474,7 +1539,7 @@ type TaskReport struct {
 
 func (x *TaskReport) Reset() {
 	*x = TaskReport{}
-	mi := &file_weir_v1_task_proto_msgTypes[12]
+	mi := &file_weir_v1_task_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1486,7 +1551,7 @@ func (x *TaskReport) String() string {
 func (*TaskReport) ProtoMessage() {}
 
 func (x *TaskReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[12]
+	mi := &file_weir_v1_task_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1499,7 +1564,7 @@ func (x *TaskReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskReport.ProtoReflect.Descriptor instead.
 func (*TaskReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TaskReport) GetNumber() uint64 {
@@ -1687,6 +1752,15 @@ func (x *TaskReport) GetConfirmLease() bool {
 	return false
 }
 
+func (x *TaskReport) GetReplay() *ReplayReport {
+	if x != nil {
+		if x, ok := x.Report.(*TaskReport_Replay); ok {
+			return x.Replay
+		}
+	}
+	return nil
+}
+
 func (x *TaskReport) GetSourceCursor() string {
 	if x != nil && x.SourceCursor != nil {
 		return *x.SourceCursor
@@ -1781,6 +1855,11 @@ type TaskReport_ConfirmLease struct {
 	ConfirmLease bool `protobuf:"varint,1230,opt,name=confirm_lease,json=confirmLease,proto3,oneof"`
 }
 
+type TaskReport_Replay struct {
+	// Only if TaskSpec.replay is set.
+	Replay *ReplayReport `protobuf:"bytes,1310,opt,name=replay,proto3,oneof"`
+}
+
 func (*TaskReport_Hello) isTaskReport_Report() {}
 
 func (*TaskReport_Progress) isTaskReport_Report() {}
@@ -1819,6 +1898,8 @@ func (*TaskReport_Spikes) isTaskReport_Report() {}
 
 func (*TaskReport_ConfirmLease) isTaskReport_Report() {}
 
+func (*TaskReport_Replay) isTaskReport_Report() {}
+
 // CopyReport is a primary's report about a copy of its partition.
 type CopyReport struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1840,7 +1921,7 @@ type CopyReport struct {
 
 func (x *CopyReport) Reset() {
 	*x = CopyReport{}
-	mi := &file_weir_v1_task_proto_msgTypes[13]
+	mi := &file_weir_v1_task_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1852,7 +1933,7 @@ func (x *CopyReport) String() string {
 func (*CopyReport) ProtoMessage() {}
 
 func (x *CopyReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[13]
+	mi := &file_weir_v1_task_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1865,7 +1946,7 @@ func (x *CopyReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyReport.ProtoReflect.Descriptor instead.
 func (*CopyReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CopyReport) GetTraining() string {
@@ -1944,7 +2025,7 @@ type TaskHello struct {
 
 func (x *TaskHello) Reset() {
 	*x = TaskHello{}
-	mi := &file_weir_v1_task_proto_msgTypes[14]
+	mi := &file_weir_v1_task_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1956,7 +2037,7 @@ func (x *TaskHello) String() string {
 func (*TaskHello) ProtoMessage() {}
 
 func (x *TaskHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[14]
+	mi := &file_weir_v1_task_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1969,7 +2050,7 @@ func (x *TaskHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskHello.ProtoReflect.Descriptor instead.
 func (*TaskHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TaskHello) GetTaskId() string {
@@ -2057,7 +2138,7 @@ type CheckpointPart struct {
 
 func (x *CheckpointPart) Reset() {
 	*x = CheckpointPart{}
-	mi := &file_weir_v1_task_proto_msgTypes[15]
+	mi := &file_weir_v1_task_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2069,7 +2150,7 @@ func (x *CheckpointPart) String() string {
 func (*CheckpointPart) ProtoMessage() {}
 
 func (x *CheckpointPart) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[15]
+	mi := &file_weir_v1_task_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2082,7 +2163,7 @@ func (x *CheckpointPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointPart.ProtoReflect.Descriptor instead.
 func (*CheckpointPart) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CheckpointPart) GetTraining() string {
@@ -2139,7 +2220,7 @@ type CheckpointDamage struct {
 
 func (x *CheckpointDamage) Reset() {
 	*x = CheckpointDamage{}
-	mi := &file_weir_v1_task_proto_msgTypes[16]
+	mi := &file_weir_v1_task_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2151,7 +2232,7 @@ func (x *CheckpointDamage) String() string {
 func (*CheckpointDamage) ProtoMessage() {}
 
 func (x *CheckpointDamage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[16]
+	mi := &file_weir_v1_task_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2164,7 +2245,7 @@ func (x *CheckpointDamage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointDamage.ProtoReflect.Descriptor instead.
 func (*CheckpointDamage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CheckpointDamage) GetTraining() string {
@@ -2218,7 +2299,7 @@ type CheckpointDigest struct {
 
 func (x *CheckpointDigest) Reset() {
 	*x = CheckpointDigest{}
-	mi := &file_weir_v1_task_proto_msgTypes[17]
+	mi := &file_weir_v1_task_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2230,7 +2311,7 @@ func (x *CheckpointDigest) String() string {
 func (*CheckpointDigest) ProtoMessage() {}
 
 func (x *CheckpointDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[17]
+	mi := &file_weir_v1_task_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2243,7 +2324,7 @@ func (x *CheckpointDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointDigest.ProtoReflect.Descriptor instead.
 func (*CheckpointDigest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CheckpointDigest) GetTraining() string {
@@ -2303,7 +2384,7 @@ type TaskOutputs struct {
 
 func (x *TaskOutputs) Reset() {
 	*x = TaskOutputs{}
-	mi := &file_weir_v1_task_proto_msgTypes[18]
+	mi := &file_weir_v1_task_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2315,7 +2396,7 @@ func (x *TaskOutputs) String() string {
 func (*TaskOutputs) ProtoMessage() {}
 
 func (x *TaskOutputs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[18]
+	mi := &file_weir_v1_task_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2328,7 +2409,7 @@ func (x *TaskOutputs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskOutputs.ProtoReflect.Descriptor instead.
 func (*TaskOutputs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TaskOutputs) GetOutputs() map[string]string {
@@ -2365,7 +2446,7 @@ type TaskFailure struct {
 
 func (x *TaskFailure) Reset() {
 	*x = TaskFailure{}
-	mi := &file_weir_v1_task_proto_msgTypes[19]
+	mi := &file_weir_v1_task_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2458,7 @@ func (x *TaskFailure) String() string {
 func (*TaskFailure) ProtoMessage() {}
 
 func (x *TaskFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[19]
+	mi := &file_weir_v1_task_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2471,7 @@ func (x *TaskFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFailure.ProtoReflect.Descriptor instead.
 func (*TaskFailure) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TaskFailure) GetMessage() string {
@@ -2446,7 +2527,7 @@ type Obstacle struct {
 
 func (x *Obstacle) Reset() {
 	*x = Obstacle{}
-	mi := &file_weir_v1_task_proto_msgTypes[20]
+	mi := &file_weir_v1_task_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2458,7 +2539,7 @@ func (x *Obstacle) String() string {
 func (*Obstacle) ProtoMessage() {}
 
 func (x *Obstacle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[20]
+	mi := &file_weir_v1_task_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2471,7 +2552,7 @@ func (x *Obstacle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Obstacle.ProtoReflect.Descriptor instead.
 func (*Obstacle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Obstacle) GetReason() string {
@@ -2493,7 +2574,7 @@ type Accusation struct {
 
 func (x *Accusation) Reset() {
 	*x = Accusation{}
-	mi := &file_weir_v1_task_proto_msgTypes[21]
+	mi := &file_weir_v1_task_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2505,7 +2586,7 @@ func (x *Accusation) String() string {
 func (*Accusation) ProtoMessage() {}
 
 func (x *Accusation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[21]
+	mi := &file_weir_v1_task_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2518,7 +2599,7 @@ func (x *Accusation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Accusation.ProtoReflect.Descriptor instead.
 func (*Accusation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Accusation) GetTaskId() string {
@@ -2559,7 +2640,7 @@ type ServingStatus struct {
 
 func (x *ServingStatus) Reset() {
 	*x = ServingStatus{}
-	mi := &file_weir_v1_task_proto_msgTypes[22]
+	mi := &file_weir_v1_task_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2571,7 +2652,7 @@ func (x *ServingStatus) String() string {
 func (*ServingStatus) ProtoMessage() {}
 
 func (x *ServingStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[22]
+	mi := &file_weir_v1_task_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2584,7 +2665,7 @@ func (x *ServingStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingStatus.ProtoReflect.Descriptor instead.
 func (*ServingStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ServingStatus) GetVersion() uint64 {
@@ -2641,7 +2722,7 @@ type TaskOrder struct {
 
 func (x *TaskOrder) Reset() {
 	*x = TaskOrder{}
-	mi := &file_weir_v1_task_proto_msgTypes[23]
+	mi := &file_weir_v1_task_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2653,7 +2734,7 @@ func (x *TaskOrder) String() string {
 func (*TaskOrder) ProtoMessage() {}
 
 func (x *TaskOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[23]
+	mi := &file_weir_v1_task_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2666,7 +2747,7 @@ func (x *TaskOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskOrder.ProtoReflect.Descriptor instead.
 func (*TaskOrder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TaskOrder) GetOrder() isTaskOrder_Order {
@@ -2911,7 +2992,7 @@ type StopTask struct {
 
 func (x *StopTask) Reset() {
 	*x = StopTask{}
-	mi := &file_weir_v1_task_proto_msgTypes[24]
+	mi := &file_weir_v1_task_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2923,7 +3004,7 @@ func (x *StopTask) String() string {
 func (*StopTask) ProtoMessage() {}
 
 func (x *StopTask) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_task_proto_msgTypes[24]
+	mi := &file_weir_v1_task_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2936,7 +3017,7 @@ func (x *StopTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopTask.ProtoReflect.Descriptor instead.
 func (*StopTask) Descriptor() ([]byte, []int) {
-	return file_weir_v1_task_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_task_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *StopTask) GetReason() string {
@@ -3017,7 +3098,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05fault\x18\xed\x04 \x01(\v2\x15.weir.v1.CommandFaultR\x05fault\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xc2\x0e\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xf0\x0e\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -3071,14 +3152,20 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x11reports_footprint\x18\xe9\a \x01(\bR\x10reportsFootprint\x12&\n" +
 	"\x0ereports_spikes\x18\xba\t \x01(\bR\rreportsSpikes\x12;\n" +
 	"\x0einherited_best\x18\xb0\t \x01(\v2\x13.weir.v1.CheckpointR\rinheritedBest\x12&\n" +
-	"\x0einherited_step\x18\xb7\t \x01(\x04R\rinheritedStep\x1a>\n" +
+	"\x0einherited_step\x18\xb7\t \x01(\x04R\rinheritedStep\x12,\n" +
+	"\x06replay\x18\x9e\n" +
+	" \x01(\v2\x13.weir.v1.ReplayPlanR\x06replay\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"`\n" +
+	"\n" +
+	"ReplayPlan\x12#\n" +
+	"\rfirst_lineage\x18\x01 \x01(\rR\ffirstLineage\x12-\n" +
+	"\x06parent\x18\x02 \x01(\v2\x15.weir.v1.ParentRecordR\x06parent\"2\n" +
 	"\n" +
 	"TaskFolder\x12$\n" +
 	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\x11\n" +
-	"\x0fGetScopeRequest\"\xe8\a\n" +
+	"\x0fGetScopeRequest\"\x9a\b\n" +
 	"\n" +
 	"TaskReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
@@ -3104,7 +3191,9 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x06timing\x18\xe9\a \x01(\v2\x15.weir.v1.TimingReportH\x00R\x06timing\x123\n" +
 	"\tfootprint\x18\xea\a \x01(\v2\x12.weir.v1.FootprintH\x00R\tfootprint\x12/\n" +
 	"\x06spikes\x18\xba\t \x01(\v2\x14.weir.v1.SpikeReportH\x00R\x06spikes\x12&\n" +
-	"\rconfirm_lease\x18\xce\t \x01(\bH\x00R\fconfirmLease\x12)\n" +
+	"\rconfirm_lease\x18\xce\t \x01(\bH\x00R\fconfirmLease\x120\n" +
+	"\x06replay\x18\x9e\n" +
+	" \x01(\v2\x15.weir.v1.ReplayReportH\x00R\x06replay\x12)\n" +
 	"\rsource_cursor\x18\xe8\a \x01(\tH\x01R\fsourceCursor\x88\x01\x01B\b\n" +
 	"\x06reportB\x10\n" +
 	"\x0e_source_cursor\"\xc8\x01\n" +
@@ -3220,7 +3309,7 @@ func file_weir_v1_task_proto_rawDescGZIP() []byte {
 	return file_weir_v1_task_proto_rawDescData
 }
 
-var file_weir_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_weir_v1_task_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_weir_v1_task_proto_goTypes = []any{
 	(*NodeReport)(nil),            // 0: weir.v1.NodeReport
 	(*FilesSought)(nil),           // 1: weir.v1.FilesSought
@@ -3232,69 +3321,72 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*NodeOrder)(nil),             // 7: weir.v1.NodeOrder
 	(*TaskSize)(nil),              // 8: weir.v1.TaskSize
 	(*TaskSpec)(nil),              // 9: weir.v1.TaskSpec
-	(*TaskFolder)(nil),            // 10: weir.v1.TaskFolder
-	(*GetScopeRequest)(nil),       // 11: weir.v1.GetScopeRequest
-	(*TaskReport)(nil),            // 12: weir.v1.TaskReport
-	(*CopyReport)(nil),            // 13: weir.v1.CopyReport
-	(*TaskHello)(nil),             // 14: weir.v1.TaskHello
-	(*CheckpointPart)(nil),        // 15: weir.v1.CheckpointPart
-	(*CheckpointDamage)(nil),      // 16: weir.v1.CheckpointDamage
-	(*CheckpointDigest)(nil),      // 17: weir.v1.CheckpointDigest
-	(*TaskOutputs)(nil),           // 18: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),           // 19: weir.v1.TaskFailure
-	(*Obstacle)(nil),              // 20: weir.v1.Obstacle
-	(*Accusation)(nil),            // 21: weir.v1.Accusation
-	(*ServingStatus)(nil),         // 22: weir.v1.ServingStatus
-	(*TaskOrder)(nil),             // 23: weir.v1.TaskOrder
-	(*StopTask)(nil),              // 24: weir.v1.StopTask
-	nil,                           // 25: weir.v1.TaskStatus.OutputsEntry
-	nil,                           // 26: weir.v1.TaskSpec.EnvironmentEntry
-	nil,                           // 27: weir.v1.TaskOutputs.OutputsEntry
-	(*ServingLoad)(nil),           // 28: weir.v1.ServingLoad
-	(*ExaminationAnswer)(nil),     // 29: weir.v1.ExaminationAnswer
-	(*TaskWaits)(nil),             // 30: weir.v1.TaskWaits
-	(*NodeHealth)(nil),            // 31: weir.v1.NodeHealth
-	(*RoutesApplied)(nil),         // 32: weir.v1.RoutesApplied
-	(*GaugeSeries)(nil),           // 33: weir.v1.GaugeSeries
-	(*InputFile)(nil),             // 34: weir.v1.InputFile
-	(*Node)(nil),                  // 35: weir.v1.Node
-	(*NodeFault)(nil),             // 36: weir.v1.NodeFault
-	(TaskState)(0),                // 37: weir.v1.TaskState
-	(*Exit)(nil),                  // 38: weir.v1.Exit
-	(*Checkpoint)(nil),            // 39: weir.v1.Checkpoint
-	(*JobReport)(nil),             // 40: weir.v1.JobReport
-	(*Software)(nil),              // 41: weir.v1.Software
-	(*Idle)(nil),                  // 42: weir.v1.Idle
-	(*Routes)(nil),                // 43: weir.v1.Routes
-	(*Examination)(nil),           // 44: weir.v1.Examination
-	(*JobOrder)(nil),              // 45: weir.v1.JobOrder
-	(*StackRequest)(nil),          // 46: weir.v1.StackRequest
-	(*CommandFault)(nil),          // 47: weir.v1.CommandFault
-	(*Resources)(nil),             // 48: weir.v1.Resources
-	(Role)(0),                     // 49: weir.v1.Role
-	(*timestamppb.Timestamp)(nil), // 50: google.protobuf.Timestamp
-	(*Content)(nil),               // 51: weir.v1.Content
-	(*TaskSecret)(nil),            // 52: weir.v1.TaskSecret
-	(*TaskScope)(nil),             // 53: weir.v1.TaskScope
-	(*Doors)(nil),                 // 54: weir.v1.Doors
-	(*GangPlace)(nil),             // 55: weir.v1.GangPlace
-	(*JobPlace)(nil),              // 56: weir.v1.JobPlace
-	(*SoftwareCheck)(nil),         // 57: weir.v1.SoftwareCheck
-	(*StallCheck)(nil),            // 58: weir.v1.StallCheck
-	(*Progress)(nil),              // 59: weir.v1.Progress
-	(*StreamAppend)(nil),          // 60: weir.v1.StreamAppend
-	(*TimingReport)(nil),          // 61: weir.v1.TimingReport
-	(*Footprint)(nil),             // 62: weir.v1.Footprint
-	(*SpikeReport)(nil),           // 63: weir.v1.SpikeReport
-	(*Fence)(nil),                 // 64: weir.v1.Fence
-	(*SegmentLosses)(nil),         // 65: weir.v1.SegmentLosses
-	(*HeldStatus)(nil),            // 66: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 67: weir.v1.Assignment
-	(*Deployment)(nil),            // 68: weir.v1.Deployment
-	(*HeldModels)(nil),            // 69: weir.v1.HeldModels
-	(*Yield)(nil),                 // 70: weir.v1.Yield
-	(*Stream)(nil),                // 71: weir.v1.Stream
-	(*SourceFiles)(nil),           // 72: weir.v1.SourceFiles
+	(*ReplayPlan)(nil),            // 10: weir.v1.ReplayPlan
+	(*TaskFolder)(nil),            // 11: weir.v1.TaskFolder
+	(*GetScopeRequest)(nil),       // 12: weir.v1.GetScopeRequest
+	(*TaskReport)(nil),            // 13: weir.v1.TaskReport
+	(*CopyReport)(nil),            // 14: weir.v1.CopyReport
+	(*TaskHello)(nil),             // 15: weir.v1.TaskHello
+	(*CheckpointPart)(nil),        // 16: weir.v1.CheckpointPart
+	(*CheckpointDamage)(nil),      // 17: weir.v1.CheckpointDamage
+	(*CheckpointDigest)(nil),      // 18: weir.v1.CheckpointDigest
+	(*TaskOutputs)(nil),           // 19: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),           // 20: weir.v1.TaskFailure
+	(*Obstacle)(nil),              // 21: weir.v1.Obstacle
+	(*Accusation)(nil),            // 22: weir.v1.Accusation
+	(*ServingStatus)(nil),         // 23: weir.v1.ServingStatus
+	(*TaskOrder)(nil),             // 24: weir.v1.TaskOrder
+	(*StopTask)(nil),              // 25: weir.v1.StopTask
+	nil,                           // 26: weir.v1.TaskStatus.OutputsEntry
+	nil,                           // 27: weir.v1.TaskSpec.EnvironmentEntry
+	nil,                           // 28: weir.v1.TaskOutputs.OutputsEntry
+	(*ServingLoad)(nil),           // 29: weir.v1.ServingLoad
+	(*ExaminationAnswer)(nil),     // 30: weir.v1.ExaminationAnswer
+	(*TaskWaits)(nil),             // 31: weir.v1.TaskWaits
+	(*NodeHealth)(nil),            // 32: weir.v1.NodeHealth
+	(*RoutesApplied)(nil),         // 33: weir.v1.RoutesApplied
+	(*GaugeSeries)(nil),           // 34: weir.v1.GaugeSeries
+	(*InputFile)(nil),             // 35: weir.v1.InputFile
+	(*Node)(nil),                  // 36: weir.v1.Node
+	(*NodeFault)(nil),             // 37: weir.v1.NodeFault
+	(TaskState)(0),                // 38: weir.v1.TaskState
+	(*Exit)(nil),                  // 39: weir.v1.Exit
+	(*Checkpoint)(nil),            // 40: weir.v1.Checkpoint
+	(*JobReport)(nil),             // 41: weir.v1.JobReport
+	(*Software)(nil),              // 42: weir.v1.Software
+	(*Idle)(nil),                  // 43: weir.v1.Idle
+	(*Routes)(nil),                // 44: weir.v1.Routes
+	(*Examination)(nil),           // 45: weir.v1.Examination
+	(*JobOrder)(nil),              // 46: weir.v1.JobOrder
+	(*StackRequest)(nil),          // 47: weir.v1.StackRequest
+	(*CommandFault)(nil),          // 48: weir.v1.CommandFault
+	(*Resources)(nil),             // 49: weir.v1.Resources
+	(Role)(0),                     // 50: weir.v1.Role
+	(*timestamppb.Timestamp)(nil), // 51: google.protobuf.Timestamp
+	(*Content)(nil),               // 52: weir.v1.Content
+	(*TaskSecret)(nil),            // 53: weir.v1.TaskSecret
+	(*TaskScope)(nil),             // 54: weir.v1.TaskScope
+	(*Doors)(nil),                 // 55: weir.v1.Doors
+	(*GangPlace)(nil),             // 56: weir.v1.GangPlace
+	(*JobPlace)(nil),              // 57: weir.v1.JobPlace
+	(*SoftwareCheck)(nil),         // 58: weir.v1.SoftwareCheck
+	(*StallCheck)(nil),            // 59: weir.v1.StallCheck
+	(*ParentRecord)(nil),          // 60: weir.v1.ParentRecord
+	(*Progress)(nil),              // 61: weir.v1.Progress
+	(*StreamAppend)(nil),          // 62: weir.v1.StreamAppend
+	(*TimingReport)(nil),          // 63: weir.v1.TimingReport
+	(*Footprint)(nil),             // 64: weir.v1.Footprint
+	(*SpikeReport)(nil),           // 65: weir.v1.SpikeReport
+	(*ReplayReport)(nil),          // 66: weir.v1.ReplayReport
+	(*Fence)(nil),                 // 67: weir.v1.Fence
+	(*SegmentLosses)(nil),         // 68: weir.v1.SegmentLosses
+	(*HeldStatus)(nil),            // 69: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 70: weir.v1.Assignment
+	(*Deployment)(nil),            // 71: weir.v1.Deployment
+	(*HeldModels)(nil),            // 72: weir.v1.HeldModels
+	(*Yield)(nil),                 // 73: weir.v1.Yield
+	(*Stream)(nil),                // 74: weir.v1.Stream
+	(*SourceFiles)(nil),           // 75: weir.v1.SourceFiles
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3302,91 +3394,94 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	4,  // 2: weir.v1.NodeReport.heartbeat:type_name -> weir.v1.NodeHeartbeat
 	5,  // 3: weir.v1.NodeReport.goodbye:type_name -> weir.v1.NodeGoodbye
 	2,  // 4: weir.v1.NodeReport.files_seen:type_name -> weir.v1.FilesSeen
-	28, // 5: weir.v1.NodeReport.serving_load:type_name -> weir.v1.ServingLoad
-	29, // 6: weir.v1.NodeReport.examined:type_name -> weir.v1.ExaminationAnswer
-	30, // 7: weir.v1.NodeReport.waits:type_name -> weir.v1.TaskWaits
-	31, // 8: weir.v1.NodeReport.health:type_name -> weir.v1.NodeHealth
-	32, // 9: weir.v1.NodeReport.routes_applied:type_name -> weir.v1.RoutesApplied
-	33, // 10: weir.v1.NodeReport.usage:type_name -> weir.v1.GaugeSeries
-	34, // 11: weir.v1.FilesSought.files:type_name -> weir.v1.InputFile
-	35, // 12: weir.v1.NodeHello.node:type_name -> weir.v1.Node
+	29, // 5: weir.v1.NodeReport.serving_load:type_name -> weir.v1.ServingLoad
+	30, // 6: weir.v1.NodeReport.examined:type_name -> weir.v1.ExaminationAnswer
+	31, // 7: weir.v1.NodeReport.waits:type_name -> weir.v1.TaskWaits
+	32, // 8: weir.v1.NodeReport.health:type_name -> weir.v1.NodeHealth
+	33, // 9: weir.v1.NodeReport.routes_applied:type_name -> weir.v1.RoutesApplied
+	34, // 10: weir.v1.NodeReport.usage:type_name -> weir.v1.GaugeSeries
+	35, // 11: weir.v1.FilesSought.files:type_name -> weir.v1.InputFile
+	36, // 12: weir.v1.NodeHello.node:type_name -> weir.v1.Node
 	6,  // 13: weir.v1.NodeHello.tasks:type_name -> weir.v1.TaskStatus
-	36, // 14: weir.v1.NodeHello.fault:type_name -> weir.v1.NodeFault
-	37, // 15: weir.v1.TaskStatus.state:type_name -> weir.v1.TaskState
-	38, // 16: weir.v1.TaskStatus.exit:type_name -> weir.v1.Exit
-	25, // 17: weir.v1.TaskStatus.outputs:type_name -> weir.v1.TaskStatus.OutputsEntry
-	39, // 18: weir.v1.TaskStatus.saved:type_name -> weir.v1.Checkpoint
-	40, // 19: weir.v1.TaskStatus.job:type_name -> weir.v1.JobReport
-	41, // 20: weir.v1.TaskStatus.software:type_name -> weir.v1.Software
-	42, // 21: weir.v1.TaskStatus.idle:type_name -> weir.v1.Idle
+	37, // 14: weir.v1.NodeHello.fault:type_name -> weir.v1.NodeFault
+	38, // 15: weir.v1.TaskStatus.state:type_name -> weir.v1.TaskState
+	39, // 16: weir.v1.TaskStatus.exit:type_name -> weir.v1.Exit
+	26, // 17: weir.v1.TaskStatus.outputs:type_name -> weir.v1.TaskStatus.OutputsEntry
+	40, // 18: weir.v1.TaskStatus.saved:type_name -> weir.v1.Checkpoint
+	41, // 19: weir.v1.TaskStatus.job:type_name -> weir.v1.JobReport
+	42, // 20: weir.v1.TaskStatus.software:type_name -> weir.v1.Software
+	43, // 21: weir.v1.TaskStatus.idle:type_name -> weir.v1.Idle
 	9,  // 22: weir.v1.NodeOrder.tasks:type_name -> weir.v1.TaskSpec
 	1,  // 23: weir.v1.NodeOrder.files_sought:type_name -> weir.v1.FilesSought
-	43, // 24: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
-	44, // 25: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
+	44, // 24: weir.v1.NodeOrder.routes:type_name -> weir.v1.Routes
+	45, // 25: weir.v1.NodeOrder.examine:type_name -> weir.v1.Examination
 	8,  // 26: weir.v1.NodeOrder.sizes:type_name -> weir.v1.TaskSize
-	45, // 27: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
-	46, // 28: weir.v1.NodeOrder.stack_requests:type_name -> weir.v1.StackRequest
-	47, // 29: weir.v1.NodeOrder.fault:type_name -> weir.v1.CommandFault
-	48, // 30: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
-	49, // 31: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
-	26, // 32: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
-	48, // 33: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
-	34, // 34: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
-	50, // 35: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
-	51, // 36: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
-	10, // 37: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
-	39, // 38: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
-	52, // 39: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
-	53, // 40: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
-	54, // 41: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
-	55, // 42: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
-	56, // 43: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
-	57, // 44: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
-	51, // 45: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
-	58, // 46: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
-	39, // 47: weir.v1.TaskSpec.inherited_best:type_name -> weir.v1.Checkpoint
-	51, // 48: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
-	14, // 49: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
-	59, // 50: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
-	15, // 51: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
-	17, // 52: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
-	18, // 53: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
-	19, // 54: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
-	21, // 55: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
-	22, // 56: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
-	16, // 57: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
-	20, // 58: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
-	13, // 59: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	60, // 60: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
-	61, // 61: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
-	62, // 62: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
-	63, // 63: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
-	64, // 64: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	65, // 65: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
-	27, // 66: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	64, // 67: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	64, // 68: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	66, // 69: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 70: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	67, // 71: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	39, // 72: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	68, // 73: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	24, // 74: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	69, // 75: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	70, // 76: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	71, // 77: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	72, // 78: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	0,  // 79: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	12, // 80: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	11, // 81: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
-	7,  // 82: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	23, // 83: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	53, // 84: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
-	82, // [82:85] is the sub-list for method output_type
-	79, // [79:82] is the sub-list for method input_type
-	79, // [79:79] is the sub-list for extension type_name
-	79, // [79:79] is the sub-list for extension extendee
-	0,  // [0:79] is the sub-list for field type_name
+	46, // 27: weir.v1.NodeOrder.jobs:type_name -> weir.v1.JobOrder
+	47, // 28: weir.v1.NodeOrder.stack_requests:type_name -> weir.v1.StackRequest
+	48, // 29: weir.v1.NodeOrder.fault:type_name -> weir.v1.CommandFault
+	49, // 30: weir.v1.TaskSize.resources:type_name -> weir.v1.Resources
+	50, // 31: weir.v1.TaskSpec.role:type_name -> weir.v1.Role
+	27, // 32: weir.v1.TaskSpec.environment:type_name -> weir.v1.TaskSpec.EnvironmentEntry
+	49, // 33: weir.v1.TaskSpec.resources:type_name -> weir.v1.Resources
+	35, // 34: weir.v1.TaskSpec.files:type_name -> weir.v1.InputFile
+	51, // 35: weir.v1.TaskSpec.step_started_at:type_name -> google.protobuf.Timestamp
+	52, // 36: weir.v1.TaskSpec.file_list:type_name -> weir.v1.Content
+	11, // 37: weir.v1.TaskSpec.folder:type_name -> weir.v1.TaskFolder
+	40, // 38: weir.v1.TaskSpec.saved:type_name -> weir.v1.Checkpoint
+	53, // 39: weir.v1.TaskSpec.secrets:type_name -> weir.v1.TaskSecret
+	54, // 40: weir.v1.TaskSpec.scope:type_name -> weir.v1.TaskScope
+	55, // 41: weir.v1.TaskSpec.doors:type_name -> weir.v1.Doors
+	56, // 42: weir.v1.TaskSpec.gang:type_name -> weir.v1.GangPlace
+	57, // 43: weir.v1.TaskSpec.job:type_name -> weir.v1.JobPlace
+	58, // 44: weir.v1.TaskSpec.software_check:type_name -> weir.v1.SoftwareCheck
+	52, // 45: weir.v1.TaskSpec.python_lock:type_name -> weir.v1.Content
+	59, // 46: weir.v1.TaskSpec.stall_check:type_name -> weir.v1.StallCheck
+	40, // 47: weir.v1.TaskSpec.inherited_best:type_name -> weir.v1.Checkpoint
+	10, // 48: weir.v1.TaskSpec.replay:type_name -> weir.v1.ReplayPlan
+	60, // 49: weir.v1.ReplayPlan.parent:type_name -> weir.v1.ParentRecord
+	52, // 50: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
+	15, // 51: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
+	61, // 52: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
+	16, // 53: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
+	18, // 54: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
+	19, // 55: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
+	20, // 56: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
+	22, // 57: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
+	23, // 58: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
+	17, // 59: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
+	21, // 60: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
+	14, // 61: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
+	62, // 62: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
+	63, // 63: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
+	64, // 64: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
+	65, // 65: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
+	66, // 66: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
+	67, // 67: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	68, // 68: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	28, // 69: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	67, // 70: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	67, // 71: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	69, // 72: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 73: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	70, // 74: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	40, // 75: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	71, // 76: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	25, // 77: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	72, // 78: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	73, // 79: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	74, // 80: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	75, // 81: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	0,  // 82: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	13, // 83: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	12, // 84: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
+	7,  // 85: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	24, // 86: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	54, // 87: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
+	85, // [85:88] is the sub-list for method output_type
+	82, // [82:85] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
@@ -3423,7 +3518,7 @@ func file_weir_v1_task_proto_init() {
 		(*NodeReport_RoutesApplied)(nil),
 		(*NodeReport_Usage)(nil),
 	}
-	file_weir_v1_task_proto_msgTypes[12].OneofWrappers = []any{
+	file_weir_v1_task_proto_msgTypes[13].OneofWrappers = []any{
 		(*TaskReport_Hello)(nil),
 		(*TaskReport_Progress)(nil),
 		(*TaskReport_Part)(nil),
@@ -3443,10 +3538,11 @@ func file_weir_v1_task_proto_init() {
 		(*TaskReport_Footprint)(nil),
 		(*TaskReport_Spikes)(nil),
 		(*TaskReport_ConfirmLease)(nil),
+		(*TaskReport_Replay)(nil),
 	}
-	file_weir_v1_task_proto_msgTypes[16].OneofWrappers = []any{}
-	file_weir_v1_task_proto_msgTypes[19].OneofWrappers = []any{}
-	file_weir_v1_task_proto_msgTypes[23].OneofWrappers = []any{
+	file_weir_v1_task_proto_msgTypes[17].OneofWrappers = []any{}
+	file_weir_v1_task_proto_msgTypes[20].OneofWrappers = []any{}
+	file_weir_v1_task_proto_msgTypes[24].OneofWrappers = []any{
 		(*TaskOrder_Spec)(nil),
 		(*TaskOrder_Assignment)(nil),
 		(*TaskOrder_Checkpoint)(nil),
@@ -3468,7 +3564,7 @@ func file_weir_v1_task_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_task_proto_rawDesc), len(file_weir_v1_task_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -14,6 +14,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/series"
@@ -73,6 +74,9 @@ func (r Resolver) Resolve(ctx context.Context, task stateview.Task) (*weirv1.Tas
 	}
 	if err := g.allowCheckpoint(ctx, task.Spec.GetInheritedBest().GetManifest(), scope.Team); err != nil {
 		return nil, err
+	}
+	if training := task.Spec.GetReplay().GetParent().GetTraining(); training != "" { // It is set only for a parent of the same team.
+		scope.Readable = append(scope.Readable, modelspec.Prefix(training))
 	}
 	return scope, g.allowCheckpoint(ctx, task.Checkpoint.GetManifest(), scope.Team)
 }

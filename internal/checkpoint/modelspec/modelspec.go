@@ -10,7 +10,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
-	"path"
 	"slices"
 	"strings"
 
@@ -51,8 +50,11 @@ func Key(taskID string, purpose any) (string, error) {
 		return "", err
 	}
 	sum := sha256.Sum256(content)
-	return path.Join("checkpoints", parts[0], parts[1], "programs", hex.EncodeToString(sum[:16])), nil
+	return Prefix(parts[0]+"/"+parts[1]) + hex.EncodeToString(sum[:16]), nil
 }
+
+// Prefix returns the key prefix of all descriptions of a training job, "<run>/<step>".
+func Prefix(training string) string { return "checkpoints/" + training + "/programs/" }
 
 // KeyOf returns the Key for a train step. With a warm start, config must already be adapted to the base model.
 func KeyOf(spec *weirv1.TaskSpec, config *workflow.TrainConfig) (string, error) {

@@ -3,8 +3,9 @@ package inspection
 import (
 	"fmt"
 	"maps"
-	"math"
 	"slices"
+
+	"github.com/weir-ml/weir/internal/run/replay"
 )
 
 // Series holds the metrics of a training job, by step and name.
@@ -70,31 +71,12 @@ func Diverge(series [2]Series, shared uint64, inspect func(step uint64) ([2]Insp
 	return d, nil
 }
 
-// tolerances has the relative difference up to which two values of a metric count as equal. Each partition sums the
-// squares of its gradient in float32, so the same gradient has a slightly different norm with other partitions. A real
-// difference below the tolerance is still found if it changes the parameters, because Diverge compares their digests.
-var tolerances = map[string]float64{"loss": 0, "gradient_norm": 1e-5}
-
-// isClose reports whether a and b are equal within a relative tolerance, or are both NaN.
-func isClose(a, b, tolerance float64) bool {
-	if math.IsNaN(a) || math.IsNaN(b) {
-		return math.IsNaN(a) && math.IsNaN(b)
-	}
-	if math.IsInf(a, 0) || math.IsInf(b, 0) {
-		return a == b
-	}
-	return math.Abs(a-b) <= tolerance*max(math.Abs(a), math.Abs(b))
-}
-
-// firstDifference returns the first step at which both series have a loss or a gradient norm that differs, or 0.
+// firstDifference returns the first step at which both series have a loss or a gradient norm that differs, or 0. A
+// difference of the norms below the tolerance is still found if it changes the parameters, whose digests Diverge compares.
 func firstDifference(series [2]Series) uint64 {
 	for _, step := range slices.Sorted(maps.Keys(series[0])) {
-		for name, tolerance := range tolerances {
-			a, inFirst := series[0][step][name]
-			b, inSecond := series[1][step][name]
-			if inFirst && inSecond && !isClose(a, b, tolerance) {
-				return step
-			}
+		if d, _ := replay.Compare(step, series[0][step], series[1][step]); d != nil {
+			return step
 		}
 	}
 	return 0

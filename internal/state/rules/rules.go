@@ -291,4 +291,7 @@ const (
 	// ForkReplays: a fork returns to step 0 if its best model precedes the checkpoint that it inherited, and was not kept. It
 	// added CheckpointDamage.replay_lineage.
 	ForkReplays Rule = 9
+	// VerifiedReplays: a training job compares the steps that it repeats with their records. It added Entry.replay,
+	// Step.replay, Fork.record and EVENT_KIND_REPLAY.
+	VerifiedReplays Rule = 9
 )

@@ -55,6 +55,7 @@ func TaskOf(m *state.Machine, taskID string) (Task, error) {
 		task.Spec.ReportsTiming = proc.IsTraining(o.Step) && m.Has(rules.Stragglers)
 		task.Spec.ReportsFootprint = proc.IsTraining(o.Step) && m.Has(rules.Footprints)
 		task.Spec.ReportsSpikes = proc.IsTraining(o.Step) && m.Has(rules.Spikes)
+		task.Spec.Replay = replayPlan(o)
 		if o.Run.Packs && o.Run.Parent != "" {
 			task.Spec.WholeOutputs = inlineOutputs(m, o.Run)
 		}
@@ -174,6 +175,19 @@ func specOf(o proc.Ref) *weirv1.TaskSpec {
 		spec.Environment = workflow.WithTimeVariables(spec.Environment, o.Run, o.Step)
 	}
 	return spec
+}
+
+// replayPlan returns the records with which a task compares the training steps that it repeats, or nil if it compares none.
+// The retries of a run from an earlier log format may have changed its settings without a trace.
+func replayPlan(o proc.Ref) *weirv1.ReplayPlan {
+	if !proc.IsTraining(o.Step) || rules.Rule(o.Run.LogFormat) < rules.VerifiedReplays {
+		return nil
+	}
+	plan := &weirv1.ReplayPlan{FirstLineage: o.Step.Replay.GetFirstLineage()}
+	if o.Run.Fork.GetStep() == o.Step.Name && plan.FirstLineage == 0 {
+		plan.Parent = proto.CloneOf(o.Run.Fork.Record)
+	}
+	return plan
 }
 
 // StepSpec returns the spec of the first process of a step, whether or not it is running. Its secrets have no values.

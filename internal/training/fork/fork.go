@@ -40,6 +40,9 @@ type Settings struct {
 type Branch struct {
 	// Added are the settings, as JSON by name, that the fork needs besides its own changes.
 	Added map[string]string
+	// LastShared is the last training step whose loss follows from the same settings and records as in the parent.
+	// LastRequired is the last of them that the fork needs in order to be what was requested.
+	LastShared, LastRequired uint64
 
 	config workflow.TrainConfig
 	at     uint64
@@ -109,7 +112,24 @@ func Plan(operator string, s Settings, request *weirv1.ForkRequest) (*Branch, er
 	} else if string(encoded) != "{}" {
 		added["fork"] = string(encoded)
 	}
-	return &Branch{Added: added, config: child, at: request.GetAt()}, nil
+	branch := &Branch{Added: added, config: child, at: request.GetAt()}
+	branch.LastShared, branch.LastRequired = sharedSteps(request, changed != (changes{}) || child.Epochs != parent.Epochs)
+	return branch, nil
+}
+
+// sharedSteps returns Branch.LastShared and Branch.LastRequired. hasChanges is set if the fork has other settings after its step.
+func sharedSteps(request *weirv1.ForkRequest, hasChanges bool) (shared, required uint64) {
+	at := request.GetAt()
+	skipsNext := slices.ContainsFunc(request.GetSkipSteps(), func(r *weirv1.StepRange) bool { return r.GetFirst() == at+1 })
+	switch {
+	case skipsNext || len(request.GetSkipRecords()) > 0:
+		return at, at
+	case request.GetInspect():
+		return at + 1, at + 1
+	case hasChanges || len(request.GetSkipSteps()) > 0:
+		return at + 1, at // A step's loss precedes its update, so it shows whether the fork has restored all state.
+	}
+	return workflow.MaxLoopSteps, workflow.MaxLoopSteps
 }
 
 // resolveAfter returns the settings with which the fork will run, before Plan's additions.

@@ -132,7 +132,11 @@ func (tr *trial) checkReproduction() {
 }
 
 func (tr *trial) checkFork() {
-	tr.compare("the unchanged fork", tr.finish(tr.submit(tr.drawFork())), tr.original)
+	fork := tr.finish(tr.submit(tr.drawFork()))
+	tr.compare("the unchanged fork", fork, tr.original)
+	if fork.State == weirv1.RunState_RUN_STATE_SUCCEEDED && runview.Step(fork, "train").Replay.GetVerifiedSteps() == 0 {
+		tr.t.Fatalf("the unchanged fork has verified none of its steps\n%s", describe(fork))
+	}
 }
 
 // checkChangedFork compares a fork, which restores a checkpoint, with its reproduction, which starts at step 0.
@@ -154,13 +158,19 @@ func (tr *trial) reproduce(run *weirv1.Run) *weirv1.Run {
 	return tr.finish(tr.submit(&weirv1.SubmitRunRequest{Like: run.Id, Anew: true}))
 }
 
-// finish waits for a run, which must succeed. It may fail only because a planted record makes it diverge.
+// finish waits for a run, which must succeed. It may fail only because a planted record makes it diverge, and the steps
+// that it repeats must match their records.
 func (tr *trial) finish(id string) *weirv1.Run {
 	run := tr.watch(id, func(*weirv1.Run) {})
 	mayDiverge := tr.job.Has("data.overflow") || tr.job.Has("data.spike")
 	hasDiverged := strings.Contains(run.GetFailure().GetMessage(), "not finite")
 	if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED && !(mayDiverge && hasDiverged) {
 		tr.t.Fatalf("an accepted job failed: %s\n%s", run.GetFailure().GetMessage(), describe(run))
+	}
+	for _, step := range run.Steps {
+		if difference := step.Replay.GetDifference(); difference != nil {
+			tr.t.Fatalf("step %s raised a false alarm: %s\n%s", step.Name, difference.Message, describe(run))
+		}
 	}
 	return run
 }

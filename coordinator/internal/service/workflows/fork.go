@@ -1,7 +1,6 @@
 package workflows
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +15,6 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/runview"
-	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/runnames"
@@ -24,8 +22,6 @@ import (
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
 // beginFork makes a request for a fork one that derives from its parent, like --from-run.
@@ -99,7 +95,14 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 	if request.Fork.GetInspect() {
 		makeInspection(run, branch)
 	}
-	return run, c.inheritCheckpoint(ctx, plan, run, branch, parent, trunk)
+	origin, job := c.originOf(ctx, parent, trunk)
+	if origin == nil {
+		return run, nil
+	}
+	if err := c.inheritRecord(ctx, plan, run, origin, job); err != nil {
+		return nil, err
+	}
+	return run, c.inheritCheckpoint(ctx, plan, run, branch, parent, origin, job)
 }
 
 // checkNamesVisible returns an error unless the team of the call may still use the versions that a run has resolved. A fork
@@ -235,50 +238,4 @@ func nestedSideEffects(request *weirv1.SubmitRunRequest, names *nameResolver) (s
 		}
 	}
 	return steps
-}
-
-// inheritCheckpoint lets a fork's training step start from a checkpoint of its parent, with the metrics up to it. Without
-// one, the step reaches the same state from step 0.
-func (c *call) inheritCheckpoint(ctx context.Context, plan *fork.Branch, run *weirv1.Run, branch *weirv1.Step, parent *weirv1.Run, trunk *weirv1.Step) error {
-	for name := range workflow.Upstream(run.Steps, branch.Name) {
-		if step := runview.Step(run, name); step.ReusedFrom == "" && !step.NeedsApproval && runview.Step(parent, name).GetOutputs() != nil {
-			return nil // It may produce other data this time.
-		}
-	}
-	if !c.isOwnTeam(parent) {
-		return nil
-	}
-	if number, step, isReused := strings.Cut(trunk.ReusedFrom, "/"); isReused { // Another run has the checkpoints and metrics.
-		source, err := c.runs().Find(ctx, number)
-		if err != nil || !c.isOwnTeam(source) {
-			return nil //nolint:nilerr // That run was removed.
-		}
-		original := runview.Step(source, step)
-		if original.GetOutputs()["digest"] != trunk.Outputs["digest"] {
-			return nil // It has been retried since.
-		}
-		parent, trunk = source, original
-	}
-	checkpoints, err := c.runs().Checkpoints(ctx, parent.Id)
-	if err != nil {
-		return err
-	}
-	checkpoints = slices.DeleteFunc(checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training != parent.Id+"/"+trunk.Name })
-	if from := parent.GetFork(); from.GetStep() == trunk.Name { // Its own checkpoints come last, so that its own best one wins.
-		checkpoints = append([]*weirv1.Checkpoint{from.Checkpoint, from.Best}, checkpoints...)
-	}
-	canReplay := rules.Rule(run.LogFormat) >= rules.ForkReplays && edition.Edition(run.Edition).Has(edition.ForkReplays)
-	newest, best := plan.Start(checkpoints, canReplay)
-	for _, needed := range []*weirv1.Checkpoint{newest, cmp.Or(best, newest)} {
-		if needed == nil {
-			return nil
-		}
-		if gone, err := c.isCheckpointGone(ctx, needed.Manifest); gone || err != nil {
-			return err
-		}
-	}
-	run.Fork.Checkpoint, run.Fork.Best = newest, best
-	branch.Checkpoint, branch.Software = proto.CloneOf(newest), trunk.Software
-	branch.Checkpoint.CommittedAt, branch.Checkpoint.Best = timestamppb.Now(), false
-	return series.Copy(ctx, c.Blobs(), parent.Id, trunk.Name, run.Id, branch.Name, newest.Version)
 }

@@ -2,7 +2,7 @@
 
 import { type CSSProperties, useEffect, useState } from 'react'
 import { Link } from 'wouter'
-import { formatDuration, formatNumber, MiddleEllipsis, StateMark, stateLabel } from '../../ui'
+import { formatDuration, formatNumber, MiddleEllipsis, Notice, StateMark, stateLabel } from '../../ui'
 import { Axis, type Span } from './axis'
 import { type Item, LoopItems } from './items'
 import { Segments } from './segments'
@@ -81,7 +81,25 @@ export function Steps({ run, times, fetchedAt, selected, onSelect }: StepsProps)
             )}
           </p>
         ))}
+      {steps.map((step) => (
+        <Replay key={step.name} step={step} />
+      ))}
     </section>
+  )
+}
+
+/** Replay shows how the training steps that a job has repeated compare with their records. */
+function Replay({ step: { name, replay } }: { step: Step }) {
+  const verified = Number(replay?.verified_steps ?? 0)
+  return (
+    <>
+      {verified > 0 && (
+        <p className="faint">
+          {name}: {formatNumber(verified)} repeated {verified === 1 ? 'step' : 'steps'} verified against the recorded losses
+        </p>
+      )}
+      {replay?.difference && <Notice>{`${name} differs from its record: ${replay.difference.message}`}</Notice>}
+    </>
   )
 }
 

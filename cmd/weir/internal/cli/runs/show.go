@@ -79,6 +79,7 @@ func (opts *showOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 			return err
 		}
 		printGoodput(w, run)
+		printReplays(w, run)
 		// The rest is useful without the records in the store, which an earlier release does not add up.
 		measured, _ := client.GetRunUsage(ctx, &weirv1.GetRunUsageRequest{Run: run.GetId(), Limit: maxUsageProcesses})
 		printUsage(w, run, measured)
@@ -96,6 +97,15 @@ func printGoodput(w io.Writer, run *weirv1.Run) {
 		}
 		if v := step.GetVerdict(); v != nil {
 			fmt.Fprintf(w, "  %s\n  details  weir run profile %d --step %s\n", v.GetText(), run.GetNumber(), step.GetName())
+		}
+	}
+}
+
+// printReplays prints how many of the steps that each training job has repeated were verified.
+func printReplays(w io.Writer, run *weirv1.Run) {
+	for _, step := range run.GetSteps() {
+		if text := explain.VerifiedSteps(step); text != "" {
+			fmt.Fprintf(w, "\n%s: %s\n", step.GetName(), text)
 		}
 	}
 }
@@ -165,7 +175,7 @@ func printProvenance(w io.Writer, run *weirv1.Run, verbose bool) {
 func printWarnings(w io.Writer, run *weirv1.Run) {
 	var text strings.Builder
 	for _, step := range run.GetSteps() {
-		warnings := []string{explain.Degraded(step), explain.Leak(run, step), softwareWarning(step), explain.Spikes(run, step)}
+		warnings := []string{explain.Degraded(step), explain.Leak(run, step), softwareWarning(step), explain.Spikes(run, step), explain.ReplayWarning(step)}
 		for _, warning := range append(warnings, step.GetNotes()...) {
 			if warning != "" {
 				fmt.Fprintf(&text, "warning   %s: %s\n", step.GetName(), output.OneLine(warning))

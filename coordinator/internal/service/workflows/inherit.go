@@ -1,0 +1,98 @@
+package workflows
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/training/fork"
+	"github.com/weir-ml/weir/workflow"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+)
+
+// originOf returns the run and the step that have the checkpoints and metrics of a training step: its own, or those whose
+// result it has reused. It returns nil if they are gone.
+func (c *call) originOf(ctx context.Context, run *weirv1.Run, step *weirv1.Step) (*weirv1.Run, *weirv1.Step) {
+	number, name, isReused := strings.Cut(step.ReusedFrom, "/")
+	if !isReused {
+		return run, step
+	}
+	source, err := c.runs().Find(ctx, number)
+	if err != nil || access.TeamName(source.Team) != access.TeamName(run.Team) {
+		return nil, nil // That run was removed.
+	}
+	original := runview.Step(source, name)
+	if original.GetOutputs()["digest"] != step.Outputs["digest"] {
+		return nil, nil // It has been retried since.
+	}
+	return source, original
+}
+
+// inheritRecord gives a fork the metrics with which it compares the steps that it repeats, and the job whose initial values
+// it starts from. origin and trunk are the result of originOf.
+func (c *call) inheritRecord(ctx context.Context, plan *fork.Branch, run, origin *weirv1.Run, trunk *weirv1.Step) error {
+	if rules.Rule(run.LogFormat) < rules.VerifiedReplays {
+		return nil
+	}
+	record := &weirv1.ParentRecord{Number: origin.Number, LastStep: plan.LastShared, LastRequiredStep: plan.LastRequired}
+	if c.isOwnTeam(origin) {
+		record.Training = origin.Id + "/" + trunk.Name
+	}
+	if trunk.Replay.GetDifference() != nil { // The parent is known not to repeat its own steps.
+		record.LastRequiredStep = 0
+	}
+	stored, err := series.NewestLineage(ctx, c.Blobs(), origin.Id, trunk.Name)
+	if err != nil {
+		return err
+	}
+	if stored < trunk.Assignment.GetLineage() { // The points after its checkpoint may be from before a retry with other settings.
+		record.LastStep = min(record.LastStep, trunk.Checkpoint.GetVersion())
+	}
+	run.Fork.Record = record
+	return series.Copy(ctx, c.Blobs(), origin.Id, trunk.Name, run.Id, series.ParentRecord(run.Fork.Step), record.LastStep)
+}
+
+// inheritCheckpoint lets a fork's training step start from a checkpoint of its parent, with the metrics up to it. Without
+// one, the step reaches the same state from step 0. origin and trunk are the result of originOf.
+func (c *call) inheritCheckpoint(
+	ctx context.Context, plan *fork.Branch, run *weirv1.Run, branch *weirv1.Step, parent, origin *weirv1.Run, trunk *weirv1.Step,
+) error {
+	for name := range workflow.Upstream(run.Steps, branch.Name) {
+		if step := runview.Step(run, name); step.ReusedFrom == "" && !step.NeedsApproval && runview.Step(parent, name).GetOutputs() != nil {
+			return nil // It may produce other data this time.
+		}
+	}
+	if !c.isOwnTeam(parent) {
+		return nil
+	}
+	checkpoints, err := c.runs().Checkpoints(ctx, origin.Id)
+	if err != nil {
+		return err
+	}
+	checkpoints = slices.DeleteFunc(checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training != origin.Id+"/"+trunk.Name })
+	if from := origin.GetFork(); from.GetStep() == trunk.Name { // Its own checkpoints come last, so that its own best one wins.
+		checkpoints = append([]*weirv1.Checkpoint{from.Checkpoint, from.Best}, checkpoints...)
+	}
+	canReplay := rules.Rule(run.LogFormat) >= rules.ForkReplays && edition.Edition(run.Edition).Has(edition.ForkReplays)
+	newest, best := plan.Start(checkpoints, canReplay)
+	for _, needed := range []*weirv1.Checkpoint{newest, cmp.Or(best, newest)} {
+		if needed == nil {
+			return nil
+		}
+		if gone, err := c.isCheckpointGone(ctx, needed.Manifest); gone || err != nil {
+			return err
+		}
+	}
+	run.Fork.Checkpoint, run.Fork.Best = newest, best
+	branch.Checkpoint, branch.Software = proto.CloneOf(newest), trunk.Software
+	branch.Checkpoint.CommittedAt, branch.Checkpoint.Best = timestamppb.Now(), false
+	return series.Copy(ctx, c.Blobs(), origin.Id, trunk.Name, run.Id, branch.Name, newest.Version)
+}

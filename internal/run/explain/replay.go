@@ -1,0 +1,26 @@
+package explain
+
+import (
+	"fmt"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/humanize"
+)
+
+// VerifiedSteps reports how many of the training steps that a job has repeated matched their records. It returns "" if none did.
+func VerifiedSteps(step *weirv1.Step) string {
+	count := int(step.GetReplay().GetVerifiedSteps())
+	if count == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s verified against the recorded losses", humanize.Amount(count, "repeated step"))
+}
+
+// ReplayWarning describes the first repeated training step of a job that did not match its record, or returns "".
+func ReplayWarning(step *weirv1.Step) string {
+	difference := step.GetReplay().GetDifference()
+	if difference == nil {
+		return ""
+	}
+	return "the replay differs from its record: " + difference.GetMessage()
+}
