@@ -13,17 +13,19 @@ from typing import Any
 
 import torch
 
-from weir.training import device, labels, processing, sizing, stages, tokens
+from weir.training import device, isolation, labels, processing, sizing, stages, tokens
 from weir.training.boundary import Boundary, canonical
 from weir.training.errors import UserError
 from weir.training.forward import as_matrix, expand_logits, logits_of
 from weir.training.module import Request, UserModule
 from weir.training.seeds import seed_all
+from weir.training.snapshot import Snapshot
 from weir.training.spill import Spill
 from weir.training.stages import Stage
 from weir.training.step import Step
 
 _NO_GRADIENT = Boundary(None, [])
+_RETURN_IT = "return it from stage to stage instead, also if it is an auxiliary loss (see docs/guides/pipelines.md)"
 
 
 @dataclass
@@ -75,7 +77,9 @@ class PipelineModule(UserModule):
             vars(self.module)["forward"] = self._forward_for_check
         if self.sample:  # The check holds the activations of all stages.
             self.sample.limit = request["sample"].get("micro_batch", self.sample.limit)
+        shared = self._check_isolation(request)
         findings, notes = self._check(request, trainable, self._backward_for_check)
+        notes += shared
         if findings.changes_module and self._initial:
             notes.append(
                 "this training job may not be bit-for-bit reproducible: the first call of a stage changes an attribute, or draws "
@@ -92,6 +96,33 @@ class PipelineModule(UserModule):
                 raise UserError(f"the buffer {name} is random or depends on a parameter, so it must be stored; remove persistent=False")
             if name in self.tensors and not initial.is_floating_point() and not torch.equal(initial.float().to(initial.dtype), initial):
                 raise UserError(f"the buffer {name} has integers that float32 cannot store; register it with persistent=False")
+
+    def _check_isolation(self, request: Request) -> list[str]:
+        """Reject a stage that reads what another has stored, unless they always run in turn on the same records. Return warnings."""
+        is_sharded, sample = request["pipeline_shards"] > 1, self.sample
+        if not self._initial or sample is None or not (is_sharded or labels.unlabeled):
+            return []
+        records, size = len(sample.target), min(sample.limit, 2)
+        features = sample.inputs(self.embeddings, records)[0]
+        batches = [torch.arange(size), torch.arange(records - size, records)]
+
+        def run(stage: Stage, inputs: Boundary | None, batch: int) -> Boundary:
+            rows = batches[batch]
+            groups = torch.zeros_like(rows) if request.get("groups") else None
+            seed_all(batch * len(self.stages) + stage.index)
+            with self._initially(stage):
+                outputs = self._forward(stage, inputs or features[rows], [sample.target[rows], None, groups]).outputs.detached()
+                # The last stage has the loss also in its structure, which is compared exactly. A tensor may be a view of a parameter.
+                structure = None if stage is self.stages[-1] else outputs.structure
+                return Boundary(structure, [canonical(tensor) for tensor in outputs.tensors])
+
+        self.module.train()
+        problem = isolation.find_reader(self.stages, run, Snapshot(self.module, self.tensors.values()))
+        if problem and is_sharded:
+            raise UserError(f"{problem}, but each shard may run in another process; {_RETURN_IT}")
+        if problem:
+            return [f"{problem}, so validation and evaluation, which run one stage on many records, are incorrect; {_RETURN_IT}"]
+        return []
 
     def write_initial(self, request: Request) -> dict[str, Any]:
         """Write the initial values of a stage."""
@@ -154,7 +185,15 @@ class PipelineModule(UserModule):
             if output is not None and gradient is not None and output.requires_grad
         ]
         if pairs:
-            torch.autograd.backward([output for output, _ in pairs], [gradient for _, gradient in pairs])
+            try:
+                torch.autograd.backward([output for output, _ in pairs], [gradient for _, gradient in pairs])
+            except RuntimeError as error:
+                if "backward through the graph a second time" not in str(error):
+                    raise
+                raise UserError(
+                    f"{stage.name} shares a stored tensor with another stage, the loss function or an earlier call, but each stage has "
+                    f"its own backward pass; {_RETURN_IT}"
+                ) from error
         leaves = segment.inputs.tensors if segment.inputs else []
         return Boundary(gradients.structure, [leaf if leaf is None else leaf.grad for leaf in leaves], gradients.spoiled_by)
 
@@ -294,6 +333,9 @@ def _collect(stage: Stage, current: _Pass) -> None:
     for name, tensor in stage.tensors.items():
         if tensor.grad is not None:
             place, gradient = current.gradients[name], tensor.grad.cpu()
-            place.add_(gradient) if name in current.written else place.copy_(gradient.to_dense())
+            if name in current.written:
+                place.add_(gradient)
+            else:
+                place.copy_(gradient.to_dense())
             current.written.add(name)
             tensor.grad = None
