@@ -158,7 +158,7 @@ type Coordinators interface {
 
 // Agent runs the tasks of one node.
 type Agent struct {
-	runner       // Run sets its workdirs, forkServer and serving
+	runner       // Run sets its workdirs, fork servers and serving
 	coordinators Coordinators
 	connected    atomic.Bool // a leader has responded on the current stream
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
@@ -66,7 +66,7 @@ func (r *runner) enterEnvironment(
 	if spec.GetRole() == weirv1.Role_ROLE_COMMAND {
 		launch.Environment, launch.Arguments = environment.Activate(launch.Environment), environment.Command(launch.Arguments, cache.Interpreter)
 	} else { // The worker has the node's credentials, so only its programs get the environment's PATH.
-		launch.ForkServer, releaseServer = r.forkServerOf(environment.Venv)
+		launch.ForkServer, releaseServer = r.forkServerOf(environment.Venv, kernelsOf(spec))
 		launch.Environment = append(launch.Environment, pyenv.VenvVariable+"="+string(environment.Venv), "WEIR_PARENT="+launch.ForkServer.Address())
 	}
 	return func() {
@@ -86,33 +86,27 @@ type forkServers struct {
 
 type venvServer struct {
 	*plugin.ForkServer
-	venv  pyenv.Venv
-	tasks int
-	stop  func()
+	venv    pyenv.Venv
+	kernels edition.Edition // see kernelsOf
+	tasks   int
+	stop    func()
 }
 
 // forkServerOf returns the fork server of an environment until release is called, or nil if there is none. With per-run
 // users there is none, because it would import the team's packages as root.
-func (r *runner) forkServerOf(venv pyenv.Venv) (_ *plugin.ForkServer, release func()) {
+func (r *runner) forkServerOf(venv pyenv.Venv, kernels edition.Edition) (_ *plugin.ForkServer, release func()) {
 	if r.forkServer == nil || r.users != nil {
 		return nil, func() {}
 	}
 	s := &r.venvServers
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	server := &venvServer{venv: venv}
-	if i := slices.IndexFunc(s.open, func(other *venvServer) bool { return other.venv == venv }); i >= 0 {
+	server := &venvServer{venv: venv, kernels: kernels}
+	if i := slices.IndexFunc(s.open, func(other *venvServer) bool { return other.venv == venv && other.kernels == kernels }); i >= 0 {
 		server = s.open[i]
 		s.open = slices.Delete(s.open, i, i+1)
-	} else if dir, err := os.MkdirTemp(r.cfg.Directory, "fork-"); err == nil {
-		var stop func()
-		server.ForkServer, stop = r.openForkServer(dir, venv)
-		server.stop = func() {
-			stop()
-			_ = os.RemoveAll(dir) // the next agent removes any leftovers
-		}
 	} else {
-		return nil, func() {}
+		server.ForkServer, server.stop = r.openFurtherForkServer(venv, kernels)
 	}
 	s.open = append(s.open, server)
 	server.tasks++

@@ -27,7 +27,7 @@ import (
 func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.Dir) (process.Launch, error) {
 	switch spec.GetRole() {
 	case weirv1.Role_ROLE_WORKER:
-		environment := append(r.platformEnvironment(spec, 0), pyenv.OwnerVariable+"="+ownerOf(spec))
+		environment := append(r.platformEnvironment(spec, 0), pyenv.OwnerVariable+"="+ownerOf(spec), kernelsVariable(kernelsOf(spec)))
 		environment = append(environment, r.cfg.programVariables()...)
 		if spec.GetFolder() != nil { // The worker unpacks the user's code there.
 			var err error
@@ -44,7 +44,7 @@ func (r *runner) prepare(ctx context.Context, spec *weirv1.TaskSpec, w *workdir.
 		if err != nil {
 			return process.Launch{}, err
 		}
-		return process.Launch{Spec: spec, Arguments: []string{"worker"}, Environment: append(environment, box...), ForkServer: r.forkServer}, nil
+		return process.Launch{Spec: spec, Arguments: []string{"worker"}, Environment: append(environment, box...), ForkServer: r.ownForkServer(spec)}, nil
 	case weirv1.Role_ROLE_PS:
 		return process.Launch{Spec: spec, Arguments: []string{"ps"}, Environment: r.platformEnvironment(spec, 0)}, nil
 	case weirv1.Role_ROLE_SERVE:
@@ -143,7 +143,7 @@ func (r *runner) platformEnvironment(spec *weirv1.TaskSpec, port int) []string {
 		"WEIR_FAULT="+spec.GetFault(),
 		"WEIR_PORT="+strconv.Itoa(port),
 		"WEIR_PORTS="+r.cfg.TaskPorts.String(),
-		"WEIR_PARENT="+r.forkServer.Address(),
+		"WEIR_PARENT="+r.ownForkServer(spec).Address(),
 	), r.watchdogEnvironment(r.isDetached(spec))...)
 }
 

@@ -7,10 +7,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/workdir"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/python"
@@ -60,23 +64,60 @@ func withInterpreter(command, node []string) []string {
 	return command
 }
 
-// startForkServer opens the fork server of the node's own interpreter. stop also closes those of environments.
+// startForkServer opens the fork servers of the node's own interpreter. stop also closes those of environments.
 func (r *runner) startForkServer() (stop func()) {
 	if _, isLocal := r.launcher.(process.Local); !isLocal {
 		return func() {} // fake processes do not use it
 	}
-	var stopOwn func()
-	r.forkServer, stopOwn = r.openForkServer(r.cfg.Directory, "")
+	var stopUnpinned, stopPinned func()
+	r.forkServer, stopUnpinned = r.openForkServer(r.cfg.Directory, "", edition.First)
+	r.pinnedForkServer, stopPinned = r.openFurtherForkServer("", edition.PinnedKernels)
 	return func() {
 		r.venvServers.trim(0)
-		stopOwn()
+		stopPinned()
+		stopUnpinned()
+	}
+}
+
+// kernelsOf returns the first edition that selects the same kernels as the programs of a task. Libraries select them when
+// they are loaded, so each such edition needs its own fork server.
+func kernelsOf(spec *weirv1.TaskSpec) edition.Edition {
+	if spec.GetRole() == weirv1.Role_ROLE_WORKER && edition.Edition(spec.GetEdition()).Has(edition.PinnedKernels) {
+		return edition.PinnedKernels
+	}
+	return edition.First
+}
+
+// kernelsVariable returns the variable that makes plugin.Environment select the kernels of an edition.
+func kernelsVariable(kernels edition.Edition) string {
+	return plugin.EditionVariable + "=" + strconv.Itoa(int(kernels))
+}
+
+// ownForkServer returns the fork server for a task that uses the node's own interpreter, or nil.
+func (r *runner) ownForkServer(spec *weirv1.TaskSpec) *plugin.ForkServer {
+	if kernelsOf(spec) == edition.PinnedKernels {
+		return r.pinnedForkServer
+	}
+	return r.forkServer
+}
+
+// openFurtherForkServer is openForkServer in a new directory.
+func (r *runner) openFurtherForkServer(venv pyenv.Venv, kernels edition.Edition) (_ *plugin.ForkServer, stop func()) {
+	dir, err := os.MkdirTemp(r.cfg.Directory, "fork-")
+	if err != nil {
+		return nil, func() {}
+	}
+	server, stopServer := r.openForkServer(dir, venv, kernels)
+	return server, func() {
+		stopServer()
+		_ = os.RemoveAll(dir) // the next agent removes any leftovers
 	}
 }
 
 // openForkServer opens a fork server in dir, which has PyTorch imported so that the workers' programs start quickly. Its
 // process starts on the first request, and exits when it has been idle for a while or when stop is called. On any
 // failure it returns nil, and workers start their programs themselves.
-func (r *runner) openForkServer(dir string, venv pyenv.Venv) (_ *plugin.ForkServer, stop func()) {
+func (r *runner) openForkServer(dir string, venv pyenv.Venv, kernels edition.Edition) (_ *plugin.ForkServer, stop func()) {
 	source, err := plugin.PythonPackage()
 	if err != nil {
 		return nil, func() {}
@@ -87,9 +128,10 @@ func (r *runner) openForkServer(dir string, venv pyenv.Venv) (_ *plugin.ForkServ
 			return nil, func() {}
 		}
 	}
+	node := append(slices.Clone(r.cfg.Environment), kernelsVariable(kernels))
 	parent, err := plugin.OpenForkServer(plugin.ForkServerConfig{
 		Dir: dir, Command: venv.Command([]string{plugin.Interpreter(), "-m", "weir.training.parent"}, plugin.Interpreter()),
-		Environment: venv.Activate(plugin.Environment(r.cfg.Environment, packagePath, plugin.Capability())), Logger: r.logger,
+		Environment: venv.Activate(plugin.Environment(node, packagePath, plugin.Capability())), Logger: r.logger,
 	})
 	if err != nil {
 		r.logger.Debug("fork server unavailable; each worker starts its own model process", "error", err)

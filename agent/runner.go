@@ -38,19 +38,20 @@ type runner struct {
 	// addresses returns the current host:port addresses of the coordinators, for tasks.
 	addresses func() []string
 	// authority returns the pins by which tasks authenticate the coordinators (see pki.ParsePins), or "" without TLS.
-	authority   func() string
-	store       blob.Store
-	launcher    process.Launcher
-	logger      *slog.Logger
-	ports       *portTable
-	devices     *device.Allocator // nil if the machine has none
-	telemetry   *telemetry.Tasks
-	workdirs    *workdir.Manager // creates the work directories of commands
-	python      pythonPackage
-	jobs        job.Manager
-	users       *userPool          // nil if runs use the agent's user
-	forkServer  *plugin.ForkServer // forks the workers' programs; may be nil
-	venvServers forkServers        // replace forkServer for steps with a Python environment
+	authority        func() string
+	store            blob.Store
+	launcher         process.Launcher
+	logger           *slog.Logger
+	ports            *portTable
+	devices          *device.Allocator // nil if the machine has none
+	telemetry        *telemetry.Tasks
+	workdirs         *workdir.Manager // creates the work directories of commands
+	python           pythonPackage
+	jobs             job.Manager
+	users            *userPool          // nil if runs use the agent's user
+	forkServer       *plugin.ForkServer // forks the workers' programs; may be nil
+	pinnedForkServer *plugin.ForkServer // replaces forkServer from edition.PinnedKernels on
+	venvServers      forkServers        // replace forkServer for steps with a Python environment
 	// serving is the state directory of detached processes, or nil if there are none.
 	serving *servingDir
 	health  *nodehealth.Monitor // nil on a machine that an engine provides

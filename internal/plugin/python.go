@@ -105,7 +105,8 @@ func ModelEnvironment(machine []string) []string {
 }
 
 // Environment returns the environment for a training program, derived from hostEnv. It prepends
-// packagePath, if not empty, to PYTHONPATH, and pins the instruction set to capability; see Capability.
+// packagePath, if not empty, to PYTHONPATH, and pins the instruction set to capability; see Capability. The edition in
+// hostEnv's EditionVariable decides which libraries are pinned.
 func Environment(hostEnv []string, packagePath, capability string) []string {
 	names := capabilities[capability]
 	var secrets []string
@@ -125,6 +126,9 @@ func Environment(hostEnv []string, packagePath, capability string) []string {
 		// The program raises the thread count itself if it needs to.
 		"OMP_NUM_THREADS=1", "MKL_NUM_THREADS=1", "OPENBLAS_NUM_THREADS=1", "TOKENIZERS_PARALLELISM=false",
 		"ATEN_CPU_CAPABILITY=" + names[0], "MKL_CBWR=" + names[1], "ONEDNN_MAX_CPU_ISA=" + names[2],
+	}
+	if pinsKernels(hostEnv) {
+		environment = append(environment, kernelVariables(thisProcessor(), capability, secrets)...)
 	}
 	for _, variable := range hostEnv {
 		name, value, _ := strings.Cut(variable, "=")

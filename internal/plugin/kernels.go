@@ -1,0 +1,102 @@
+package plugin
+
+import (
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/cpu"
+
+	"github.com/weir-ml/weir/internal/edition"
+)
+
+// EditionVariable has the edition whose kernels the programs of a worker use. The agent sets it. A process without it,
+// such as a serving process, follows the first edition.
+const EditionVariable = "WEIR_KERNELS_EDITION"
+
+// NumPy refuses to start if both are set.
+const (
+	numpyEnabled  = "NPY_ENABLE_CPU_FEATURES"
+	numpyDisabled = "NPY_DISABLE_CPU_FEATURES"
+)
+
+// kernelSelectors are the variables by which libraries select their kernels when they are loaded.
+var kernelSelectors = []string{"ATEN_CPU_CAPABILITY", "MKL_CBWR", "ONEDNN_MAX_CPU_ISA", "OPENBLAS_CORETYPE", numpyEnabled, numpyDisabled}
+
+// pinsKernels reports whether the environment of a worker or fork server asks for edition.PinnedKernels.
+func pinsKernels(hostEnv []string) bool {
+	for _, variable := range slices.Backward(hostEnv) {
+		if value, found := strings.CutPrefix(variable, EditionVariable+"="); found {
+			number, err := strconv.ParseUint(value, 10, 16)
+			return err == nil && edition.Edition(number).Has(edition.PinnedKernels)
+		}
+	}
+	return false
+}
+
+// OverridesKernels reports whether a worker's programs must use kernels that the user has selected, which a fork server
+// has not loaded. Before edition.PinnedKernels, a forked program ignores that choice.
+func OverridesKernels(hostEnv []string) bool {
+	return pinsKernels(hostEnv) && slices.ContainsFunc(hostEnv, func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		name, isPassed := strings.CutPrefix(name, SecretPrefix)
+		return isPassed && slices.Contains(kernelSelectors, name)
+	})
+}
+
+// processor has what the choice of kernels depends on.
+type processor struct {
+	arch  string // as in GOARCH
+	level int    // the x86-64 microarchitecture level, from 1 to 4
+}
+
+func thisProcessor() processor {
+	x := &cpu.X86
+	p := processor{arch: runtime.GOARCH, level: 1}
+	for _, hasNextLevel := range []bool{
+		x.HasSSSE3 && x.HasSSE41 && x.HasSSE42 && x.HasPOPCNT,
+		x.HasAVX2 && x.HasFMA && x.HasBMI1 && x.HasBMI2,
+		x.HasAVX512F && x.HasAVX512CD && x.HasAVX512BW && x.HasAVX512DQ && x.HasAVX512VL,
+	} {
+		if !hasNextLevel {
+			break
+		}
+		p.level++
+	}
+	return p
+}
+
+// The features that NumPy may use at each level. It ignores the names of its other releases. They are listed as enabled,
+// because NumPy fails if a disabled feature is one that it was compiled for.
+const (
+	numpyLevel2 = "X86_V2 SSSE3 SSE41 POPCNT SSE42"
+	numpyLevel3 = numpyLevel2 + " X86_V3 AVX F16C FMA3 AVX2"
+	numpyLevel4 = numpyLevel3 + " X86_V4 AVX512F AVX512CD AVX512_SKX"
+)
+
+// kernelVariables returns the variables of edition.PinnedKernels. userNames are those that the user sets. OpenBLAS does
+// not check that the processor can run the kernels, so they are never above its level.
+func kernelVariables(p processor, capability string, userNames []string) []string {
+	if p.arch == "arm64" {
+		return []string{"OPENBLAS_CORETYPE=ARMV8"}
+	}
+	if p.arch != "amd64" {
+		return nil
+	}
+	var core, features string
+	switch {
+	case capability == avx512 && p.level >= 4:
+		core, features = "SkylakeX", numpyLevel4
+	case capability != portable && p.level >= 3:
+		core, features = "Haswell", numpyLevel3
+	case p.level >= 2:
+		core, features = "Nehalem", numpyLevel2
+	default:
+		return []string{"OPENBLAS_CORETYPE=Prescott"}
+	}
+	if slices.Contains(userNames, numpyDisabled) {
+		return []string{"OPENBLAS_CORETYPE=" + core}
+	}
+	return []string{"OPENBLAS_CORETYPE=" + core, numpyEnabled + "=" + features}
+}

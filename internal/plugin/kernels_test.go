@@ -1,0 +1,64 @@
+package plugin
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestKernelsAreNeverAboveTheProcessor(t *testing.T) {
+	for _, test := range []struct {
+		processor      processor
+		capability     string
+		core, features string
+	}{
+		{processor{"amd64", 4}, avx2, "Haswell", numpyLevel3},
+		{processor{"amd64", 3}, avx2, "Haswell", numpyLevel3},
+		{processor{"amd64", 4}, avx512, "SkylakeX", numpyLevel4},
+		{processor{"amd64", 3}, avx512, "Haswell", numpyLevel3}, // Xeon Phi has only a part of AVX-512.
+		{processor{"amd64", 2}, avx2, "Nehalem", numpyLevel2},   // A hypervisor may hide FMA.
+		{processor{"amd64", 4}, portable, "Nehalem", numpyLevel2},
+		{processor{"amd64", 1}, portable, "Prescott", ""},
+		{processor{"arm64", 1}, portable, "ARMV8", ""},
+		{processor{"riscv64", 1}, portable, "", ""},
+	} {
+		got := kernelVariables(test.processor, test.capability, nil)
+		if valueOf(got, "OPENBLAS_CORETYPE") != test.core || valueOf(got, numpyEnabled) != test.features {
+			t.Errorf("%+v: got %q", test, got)
+		}
+	}
+}
+
+// valueOf returns the value of a variable that a process gets.
+func valueOf(environment []string, name string) string {
+	for _, variable := range slices.Backward(environment) {
+		if value, found := strings.CutPrefix(variable, name+"="); found {
+			return value
+		}
+	}
+	return ""
+}
+
+func TestEditionAndUserSelectTheKernels(t *testing.T) {
+	const core, old, pinning = "OPENBLAS_CORETYPE", EditionVariable + "=5", EditionVariable + "=6"
+	pinned := valueOf(kernelVariables(thisProcessor(), Capability(), nil), core)
+	for name, test := range map[string]struct {
+		host       []string
+		want       string
+		isOverride bool
+	}{
+		"no edition":                 {[]string{core + "=Zen"}, "", false},
+		"edition 5":                  {[]string{old}, "", false},
+		"edition 5 with a choice":    {[]string{old, SecretPrefix + core + "=Zen"}, "Zen", false},
+		"edition 6 ignores the host": {[]string{pinning, core + "=Zen"}, pinned, false},
+		"edition 6 with a choice":    {[]string{pinning, SecretPrefix + core + "=Zen"}, "Zen", true},
+	} {
+		got := valueOf(Environment(test.host, "", Capability()), core)
+		if got != test.want || OverridesKernels(test.host) != test.isOverride {
+			t.Errorf("%s: got %q and the override %v", name, got, OverridesKernels(test.host))
+		}
+	}
+	if got := Environment([]string{pinning, SecretPrefix + numpyDisabled + "=X86_V4"}, "", Capability()); valueOf(got, numpyEnabled) != "" {
+		t.Errorf("NumPy refuses %q", got)
+	}
+}
