@@ -165,7 +165,11 @@ func (s *host) classifyError(err error, p *partition, g *gang) error {
 	if !errors.Is(err, shard.ErrMismatch) && !errors.Is(err, shard.ErrNotFinite) && !errors.Is(err, shard.ErrFull) {
 		return err
 	}
-	err = permanentError{g.nameSuspects(err)}
+	err = g.nameSuspects(err)
+	if errors.Is(err, shard.ErrMismatch) && s.spec.Config.Model.Program != nil {
+		err = fmt.Errorf("%w; if a worker has logged that the nodes round differently, select one kind of processor with 'where'", err)
+	}
+	err = permanentError{err}
 	if g.Replicated {
 		return partitionError{err, p.index, g.GetCopies()[p.index].GetFence()}
 	}

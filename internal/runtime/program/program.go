@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-ml/weir/internal/checkpoint/probe"
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
@@ -126,8 +127,8 @@ func (p *Program) start() (err error) {
 		if cfg.ForkServer = p.cfg.Parent; p.cfg.Python == "" && cfg.ForkServer == "" {
 			cfg.ForkServer = os.Getenv("WEIR_PARENT")
 		}
-		// The fork server is fixed to this machine's default instruction set, and CUDA may have cached its visible devices.
-		if capability != plugin.Capability() || strings.HasPrefix(p.cfg.Device, "cuda") {
+		// The fork server is fixed to this machine's default kernels, and CUDA may have cached its visible devices.
+		if capability != plugin.Capability() || plugin.OverridesKernels(os.Environ()) || strings.HasPrefix(p.cfg.Device, "cuda") {
 			cfg.ForkServer = ""
 		}
 	}
@@ -165,6 +166,20 @@ func (p *Program) Share(memory *shm.Memory) error {
 		return nil
 	}
 	return err
+}
+
+// Probe returns the measured numerics class of a module that trains, and nil for other programs. It must follow Describe
+// or Join.
+func (p *Program) Probe() (*probe.Result, error) {
+	if p.cfg.Program.Class == "" {
+		return nil, nil
+	}
+	var reply struct {
+		plugin.Reply
+		Probe *probe.Result `json:"probe"`
+	}
+	err := p.call(map[string]string{"verb": "probe"}, &reply)
+	return reply.Probe, err
 }
 
 // SetTimeout changes Config.Timeout for subsequent requests.

@@ -49,6 +49,7 @@ def main() -> None:
     with contextlib.suppress(ImportError):  # The child reports missing packages.
         import torch.onnx._internal.torchscript_exporter.utils  # noqa: F401
 
+        import weir.probe
         import weir.training.module  # noqa: F401
     gc.collect()
     gc.freeze()  # Keep the garbage collector from touching pages that the children share copy-on-write.

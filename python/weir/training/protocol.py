@@ -8,7 +8,7 @@ import math
 import os
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any, cast
 
@@ -39,10 +39,11 @@ class Handlers:
         self.respond = respond
         self.module: TrainedModule | TowerModule | None = None
         self.pipeline: PipelineModule | None = None  # in place of the module, with its own handlers
+        self.probe: Mapping[str, Any] | None = None  # see _measure
         self.steps: dict[bytes, Any] = {}  # cached by the request's text without the step and seed
         self.verbs: dict[str, Callable[[Request], Request]] = {
             "outputs": self.outputs, "describe": self.describe, "network": self.network, "share": self.share,
-            "tower": self.tower, "build": self.build, "release": self.release,
+            "tower": self.tower, "build": self.build, "release": self.release, "probe": lambda _: {"probe": self.probe},
         }  # fmt: skip
 
     def build(self, request: Request) -> Request:
@@ -81,9 +82,20 @@ class Handlers:
 
         if "towers" in request:
             self.module = towers.TowerModule(request, MEMORY)
+            self._measure(request)
             return self.module.describe()
         built = self.module if isinstance(self.module, module.TrainedModule) else self.pipeline
-        return (built or self._open(request)).describe(request)
+        built = built or self._open(request)
+        self._measure(request)
+        return built.describe(request)
+
+    def _measure(self, request: Request) -> None:
+        """Probe a process that trains. This precedes the module's check, which only one process runs, and which may change settings."""
+        from weir import probe
+        from weir.training import device
+
+        if "sample" in request:
+            self.probe = probe.measure(device.current)
 
     def release(self, request: Request) -> Request:
         from weir.training import sizing
