@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
+	"github.com/weir-ml/weir/internal/checkpoint/probe"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/model/sparse"
@@ -39,6 +40,7 @@ type processPool struct {
 	store     blob.Store
 	base      model.Base      // the stored frozen tensors that processes load; zero until known
 	findings  json.RawMessage // of the job's check; see program.Join
+	numerics  *probe.Check    // set by startFirst
 	gpus      int             // if not 0, process i computes on GPU i
 	maxProcs  int
 	replicas  int // of the job

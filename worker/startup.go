@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
+	"github.com/weir-ml/weir/internal/checkpoint/probe"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/runtime/program"
@@ -53,6 +54,7 @@ func (pool *processPool) startFirst(
 		load := pool.load(size, pool.share(config.Workers))
 		return cmp.Or(requireFit(step.Spec, load), requireMemory(step.Spec, load))
 	}
+	pool.numerics = probe.NewCheck(pool.store, key, step.Spec.GetNode(), step.Notes.Notef)
 	var limit int64
 	switch d, err = modelspec.Read(ctx, pool.store, key); {
 	case err == nil:
@@ -87,6 +89,10 @@ func (pool *processPool) startFirst(
 	if d.Layout.Base != desc.Layout.Base { // Another worker stored other frozen values first.
 		_ = first.Close() // It has computed nothing.
 		return pool.startFirst(ctx, step, o, config, key)
+	}
+	if err := pool.compareNumerics(ctx, first); err != nil {
+		_ = first.Close() // It has computed nothing.
+		return d, nil, err
 	}
 	pool.adopt(d)
 	pool.add(first)
@@ -138,11 +144,31 @@ func (pool *processPool) start(ctx context.Context, index int) (*program.Program
 	if err == nil {
 		err = pool.checkLayout(&desc.Layout)
 	}
+	if err == nil {
+		err = pool.compareNumerics(ctx, p)
+	}
 	if err != nil {
 		_ = p.Close() // err is more informative.
 		return nil, err
 	}
 	return p, nil
+}
+
+// compareNumerics compares the probe of a process with the job's, before the process computes a gradient.
+func (pool *processPool) compareNumerics(ctx context.Context, p *program.Program) error {
+	result, err := p.Probe()
+	if err != nil {
+		return operator.ProgramError(err)
+	}
+	return pool.numerics.Compare(ctx, result)
+}
+
+// numerics returns the comparison of the job's processes, or nil if it has none.
+func (t *trainer) numerics() *probe.Check {
+	if t.pool != nil {
+		return t.pool.numerics
+	}
+	return nil
 }
 
 // join prepares a process for a job that has a description.

@@ -191,7 +191,11 @@ func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
 	if t.step.Spec.GetReportsTiming() {
 		t.reports.Go(func() { t.meter.Run(ctx, t.tellTiming) })
 	}
-	return t.run(ctx)
+	outputs, err := t.run(ctx)
+	if err != nil {
+		return outputs, err
+	}
+	return outputs, t.numerics().Refresh(ctx) // Only the lead worker's notes reach the run.
 }
 
 // inBackground starts work that the job may come to wait for, such as the completion of a checkpoint.
