@@ -100,3 +100,11 @@ func kernelVariables(p processor, capability string, userNames []string) []strin
 	}
 	return []string{"OPENBLAS_CORETYPE=" + core, numpyEnabled + "=" + features}
 }
+
+// CommandEnvironment is Environment for a user's own command, in which it leaves NumPy's features alone. NumPy warns of the
+// names that it does not know, which would fail a script that has turned warnings into errors. A module is loaded after NumPy.
+func CommandEnvironment(hostEnv []string, packagePath, capability string) []string {
+	return slices.DeleteFunc(Environment(hostEnv, packagePath, capability), func(variable string) bool {
+		return strings.HasPrefix(variable, numpyEnabled+"="+numpyLevel2) && !slices.Contains(hostEnv, SecretPrefix+variable)
+	})
+}

@@ -61,4 +61,7 @@ func TestEditionAndUserSelectTheKernels(t *testing.T) {
 	if got := Environment([]string{pinning, SecretPrefix + numpyDisabled + "=X86_V4"}, "", Capability()); valueOf(got, numpyEnabled) != "" {
 		t.Errorf("NumPy refuses %q", got)
 	}
+	if got := CommandEnvironment([]string{pinning}, "", Capability()); valueOf(got, numpyEnabled) != "" || valueOf(got, core) != pinned {
+		t.Errorf("a script gets %q", got)
+	}
 }

@@ -117,12 +117,12 @@ func (p *Program) start() (err error) {
 	}
 	capability := capabilityOf(p.cfg.Numerics)
 	cfg := plugin.Config{Command: p.cfg.Program.Command, Dir: p.cfg.Dir, Output: p.cfg.Output, Memory: p.memory.File(), Venv: p.cfg.Venv}
-	path := ""
+	cfg.Environment = plugin.CommandEnvironment(os.Environ(), "", capability)
 	if p.cfg.Program.Class != "" {
 		if p.source, err = plugin.PythonPackage(); err != nil {
 			return err
 		}
-		path = plugin.PackagePath(p.source)
+		cfg.Environment = plugin.Environment(os.Environ(), plugin.PackagePath(p.source), capability)
 		cfg.Command = []string{cmp.Or(p.cfg.Python, plugin.Interpreter()), "-m", "weir.training"}
 		if cfg.ForkServer = p.cfg.Parent; p.cfg.Python == "" && cfg.ForkServer == "" {
 			cfg.ForkServer = os.Getenv("WEIR_PARENT")
@@ -132,7 +132,6 @@ func (p *Program) start() (err error) {
 			cfg.ForkServer = ""
 		}
 	}
-	cfg.Environment = plugin.Environment(os.Environ(), path, capability)
 	if p.process, err = plugin.Start(cfg); err != nil {
 		return fmt.Errorf("start %s: %w", strings.Join(cfg.Command, " "), err)
 	}
