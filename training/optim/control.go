@@ -22,6 +22,24 @@ type Control struct {
 	GroupOf []int   `json:"group_of,omitempty"`
 	// Writes replace values before the update, even if the step is skipped.
 	Writes []Write `json:"writes,omitempty"`
+	// Summed is a range of running averages that are instead replaced by the sum of the gradients, even if the step is skipped.
+	// A replica stores a value exactly if all others send -0 for it. Unlike a write, that needs no further memory.
+	Summed Range `json:"summed,omitzero"`
+}
+
+// Range is the values [First, First+Count) of a vector.
+type Range struct {
+	First int `json:"first"`
+	Count int `json:"count"`
+}
+
+// Within returns the part of r in [first, end), relative to first. It is zero if there is none.
+func (r Range) Within(first, end int) Range {
+	from, to := max(r.First, first), min(r.First+r.Count, end)
+	if from >= to {
+		return Range{}
+	}
+	return Range{First: from - first, Count: to - from}
 }
 
 // Write replaces the values [First, First+Count) of a vector.
@@ -70,6 +88,9 @@ func (c *Control) Validate(length int) error {
 			return fmt.Errorf("parameter group index %d in 'group_of' is out of range (%d groups)", group, len(c.Groups))
 		}
 	}
+	if r := c.Summed; r.First < 0 || r.Count < 0 || r.First > length-r.Count {
+		return fmt.Errorf("invalid range in 'summed' (%d values at offset %d): it exceeds the vector length %d", r.Count, r.First, length)
+	}
 	end := 0
 	for _, w := range c.Writes {
 		if w.First < end || w.Count < 0 || w.First > length-w.Count {
@@ -88,7 +109,7 @@ func (c *Control) Validate(length int) error {
 //	float32  the values of all writes, little-endian
 func (c *Control) Encode(first, end int) []byte {
 	part := *c
-	part.Writes = nil
+	part.Writes, part.Summed = nil, c.Summed.Within(first, end)
 	for _, w := range c.Writes {
 		if from, to := max(w.First, first), min(w.First+w.Count, end); from < to {
 			part.Writes = append(part.Writes, Write{First: from - first, Count: to - from, Values: w.Values[from-w.First : to-w.First]})

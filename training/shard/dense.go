@@ -30,6 +30,9 @@ func (p *Partition) advance(u *Update, next *Values, scale float32) {
 	}
 	if scale == 0 {
 		copy(next.Data, current)
+		if u.Control != nil && u.Control.Summed.Count > 0 {
+			p.advanceAverages(u, next, current, true)
+		}
 		return
 	}
 	if format.Rounds() {
@@ -48,21 +51,37 @@ func (p *Partition) advance(u *Update, next *Values, scale float32) {
 		copy(next.Data[first:end], current[first:end])
 		p.updateBlock(u, first, next.Data[first:end], p.changeState(first, end), gradient, next.ChangeOf(format, first, end))
 	}
-	for first, end := numTrainable, 0; first < p.Len(); first = end {
+	p.advanceAverages(u, next, current, false)
+	if isWritten && u.Control.Writes[0].First < numTrainable { // A worker does not have the values that it leads from.
+		next.Change = next.Change[:0]
+	}
+}
+
+// advanceAverages is the part of advance for the running averages. A skipped step changes only the summed values.
+func (p *Partition) advanceAverages(u *Update, next *Values, current []float32, isSkipped bool) {
+	format := p.cfg.Format()
+	for first, end := p.Len()-p.cfg.Averages, 0; first < p.Len(); first = end {
 		end = min(first+blockValues, p.Len())
-		distances := p.gradient(u, first, end)
+		values, distances := next.Data[first:end], p.gradient(u, first, end)
 		if u.OnBlock != nil {
 			u.OnBlock(first, distances)
 		}
-		kernel.Scale(1/float32(u.Records), distances)
-		copy(next.Data[first:end], current[first:end])
-		optim.UpdateAverages(next.Data[first:end], distances)
-		if format.Rounds() {
-			format.Encode(next.ChangeOf(format, first, end), next.Data[first:end], first)
+		var summed optim.Range
+		if u.Control != nil {
+			summed = u.Control.Summed.Within(first, end)
 		}
-	}
-	if isWritten && u.Control.Writes[0].First < numTrainable { // A worker does not have the values that it leads from.
-		next.Change = next.Change[:0]
+		copy(values, current[first:end])
+		copy(values[summed.First:][:summed.Count], distances[summed.First:])
+		if isSkipped {
+			continue
+		}
+		for _, part := range [2][2]int{{0, summed.First}, {summed.First + summed.Count, len(values)}} {
+			kernel.Scale(1/float32(u.Records), distances[part[0]:part[1]])
+			optim.UpdateAverages(values[part[0]:part[1]], distances[part[0]:part[1]])
+		}
+		if format.Rounds() {
+			format.Encode(next.ChangeOf(format, first, end), values, first)
+		}
 	}
 }
 
