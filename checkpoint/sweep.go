@@ -9,11 +9,13 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/loopfiles"
 )
 
 // Sweep garbage collects the checkpoints of a training job. It deletes all manifests except those in retained, which
 // are keys of committed manifests, and then every chunk that no kept manifest references. It deletes nothing if a kept
 // manifest is unreadable. Objects of versions after the latest kept one remain, because they may yet be committed.
+// The output files of a custom training loop are deleted with their checkpoints.
 //
 // Writers need not coordinate with Sweep, and retained may be stale, provided that whenever the caller keeps a
 // checkpoint, it also keeps all committed checkpoints from that one's Base on. This is safe because a checkpoint
@@ -24,6 +26,7 @@ import (
 //     protects the chunk, or it is newer than kept, and the same argument applies to it.
 func Sweep(ctx context.Context, store blob.Store, training string, retained []string) (deleted []blob.Object, err error) {
 	var newest uint64
+	var points []loopfiles.Point
 	referenced := make(map[string]bool)
 	for _, key := range retained {
 		m, err := Read(ctx, store, key)
@@ -31,6 +34,7 @@ func Sweep(ctx context.Context, store blob.Store, training string, retained []st
 			return nil, fmt.Errorf("sweep: %w", err)
 		}
 		newest = max(newest, m.Version)
+		points = append(points, loopfiles.Point{Lineage: m.Lineage, Version: m.Version})
 		for i := range m.Parts {
 			for chunk, err := range m.chunksOf(ctx, store, i) {
 				if err != nil {
@@ -68,7 +72,15 @@ func Sweep(ctx context.Context, store blob.Store, training string, retained []st
 			return nil, fmt.Errorf("checkpoint: sweep: %w", err)
 		}
 	}
-	return append(manifests, chunks...), nil
+	deleted = append(manifests, chunks...)
+	if !slices.ContainsFunc(objects, func(o blob.Object) bool { return strings.HasPrefix(o.Key, loopfiles.Prefix(training)) }) {
+		return deleted, nil
+	}
+	files, err := loopfiles.Sweep(ctx, store, training, points)
+	if err != nil {
+		return nil, fmt.Errorf("checkpoint: sweep the output files: %w", err)
+	}
+	return append(deleted, files...), nil
 }
 
 func deleteAll(ctx context.Context, store blob.Store, objects []blob.Object) error {

@@ -28,7 +28,7 @@ var areas = []area{
 	// The domain.
 	{"model", "model internal/model", "platform"},
 	{"data", "dataloader internal/data", "platform model"},
-	{"checkpoint", "checkpoint", "platform model"},
+	{"checkpoint", "checkpoint internal/checkpoint/loopfiles", "platform model"},
 	{"training", "training internal/transport/relay", "platform model"},
 	{"slurm", "slurm internal/slurm", ""},
 	{"inference", "internal/serve serve/internal serve/door serve/protocol serve/traffic", "platform model"},
