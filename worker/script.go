@@ -31,6 +31,9 @@ type script struct {
 	joined    bool
 	startedAt time.Time
 	gradients uint64 // how many it has submitted
+	// If hasVersion is set, version is that of the latest response.
+	version    uint64
+	hasVersion bool
 	// lent locates the worker's buffers that the script uses, and is zero while it uses its own memory.
 	lent lentBuffers
 	// If hasGradient is set, the script has submitted the gradient of this training step.
@@ -58,6 +61,11 @@ type scriptRequest struct {
 	Numerics string `json:"numerics"`
 	// Shares means that the script can use the worker's buffers; see scriptResponse. It is not part of the public protocol.
 	Shares bool `json:"shares"`
+	// Restores means that the script sends "restore" whenever it resumes.
+	Restores bool `json:"restores"`
+	// For "restore": the output files that the script has open for writing, and those of them that must not change.
+	Open []string `json:"open"`
+	Busy []string `json:"busy"`
 	// For "step": sums over the gradient's records. The loss is optional.
 	Records int      `json:"records"`
 	Loss    *float64 `json:"loss"`
@@ -67,6 +75,8 @@ type scriptRequest struct {
 	Loading float64 `json:"loading"`
 	// Indices are those of the step's records in the script's dataset. A script may send them for the step in $WEIR_INSPECT.
 	Indices []int64 `json:"indices"`
+	// Notes are new warnings for the run.
+	Notes []string `json:"notes"`
 }
 
 // scriptResponse is one JSON line sent to a script.
@@ -100,6 +110,13 @@ func (s *scriptPool) start(replica int) (*script, error) {
 	_ = s.user.Do(func() error { return os.Remove(s.interruptedFile(replica)) }) // It exists only if the previous script was interrupted.
 	if replica == 0 {
 		environment = append(environment, "WEIR_OUTPUTS="+s.outputsFile(), "WEIR_NOTES="+s.notesFile())
+	}
+	if replica == 0 && s.files != nil {
+		variable, err := s.prepareFiles()
+		if err != nil {
+			return nil, errors.Join(err, memory.Close())
+		}
+		environment = append(environment, variable)
 	}
 	if fork := s.config.Fork; fork != nil && fork.Inspect > 0 {
 		environment = append(environment, "WEIR_INSPECT="+strconv.FormatUint(fork.Inspect, 10))
@@ -151,6 +168,13 @@ func (s *scriptPool) respond(p *script, r *replica, response scriptResponse, par
 		p.memory.Discard()
 	}
 	p.lent, p.hasGradient, p.consumed = response.Shared, false, false
+	resumes := !p.hasVersion || (response.Version != p.version+1 && !response.Again)
+	p.version, p.hasVersion = response.Version, true
+	if resumes && !p.request.Restores {
+		if err := s.restoreFiles(p); err != nil {
+			return err
+		}
+	}
 	if err := p.process.Send(response); err != nil {
 		return s.scriptError(p, err)
 	}
@@ -190,9 +214,21 @@ func (s *scriptPool) receive(p *script) error {
 	for {
 		end := p.request.Steps
 		p.request.Verb, p.request.Records, p.request.Loss, p.request.Control, p.request.Loading = "", 0, nil, nil, 0
-		p.request.Indices = nil
+		p.request.Indices, p.request.Notes, p.request.Open, p.request.Busy = nil, nil, nil, nil
 		if err := p.process.Receive(&p.request, 0); err != nil {
 			return s.scriptError(p, err)
+		}
+		if err := s.addNotes(p.request.Notes); err != nil {
+			return err
+		}
+		if p.request.Verb == "restore" && p.hasVersion {
+			if err := s.restoreFiles(p); err != nil {
+				return err
+			}
+			if err := p.process.Send(scriptResponse{Version: p.version}); err != nil {
+				return s.scriptError(p, err)
+			}
+			continue
 		}
 		if p.request.Verb != "extend" || !p.joined || !s.isExtensible() {
 			return nil
@@ -262,7 +298,13 @@ func (s *scriptPool) takeControl(p *script) error {
 		return nil
 	}
 	if p.replica != 0 {
-		*c = optim.Control{Absent: c.Absent}
+		*c = optim.Control{Absent: c.Absent, Summed: c.Summed}
+	}
+	if c.Summed != (optim.Range{}) && !s.edition.Has(edition.SummedState) {
+		return fmt.Errorf("'summed' requires Weir edition %d, but the run uses edition %d", edition.SummedState, s.edition)
+	}
+	if c.Summed.Count > 0 && c.Summed.First < len(p.values())-p.request.Reserved {
+		return errors.New("'summed' must be within the reserved values")
 	}
 	if len(c.GroupOf) > 0 && len(c.GroupOf) != s.numTrainable {
 		return fmt.Errorf("'group_of' has %d entries, expected one per trained tensor (%d)", len(c.GroupOf), s.numTrainable)

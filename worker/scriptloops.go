@@ -29,6 +29,7 @@ type scriptJob struct {
 
 // join forgets all loops but the first, because the job may have rolled back.
 func (j *scriptJob) join(ctx context.Context) (uint64, error) {
+	j.scripts.assignment = j.assignment
 	version, err := j.job.join(ctx)
 	if err == nil && j.scripts.isExtensible() {
 		j.end = uint64(j.scripts.loop.Steps)
@@ -55,6 +56,16 @@ func (j *scriptJob) compute(ctx context.Context, step *trainingStep) error {
 	j.meter.Shift(timing.Compute, timing.Start, j.scripts.takeRestartTime())
 	j.meter.Shift(timing.Compute, timing.Data, j.scripts.takeLoadTime()/time.Duration(len(j.assigned)))
 	return nil
+}
+
+// wantsCheckpoint also stores the output files, which are exact in a checkpoint. A script has no overlap, so this follows
+// compute, and precedes the push.
+func (j *scriptJob) wantsCheckpoint(version uint64) (bool, error) {
+	wanted, err := j.job.wantsCheckpoint(version)
+	if err != nil || !j.isLead {
+		return wanted, err
+	}
+	return wanted, j.scripts.saveFiles(j.assignment, version, wanted)
 }
 
 // finish lets the scripts run to their end with the last version, and adds their outputs.

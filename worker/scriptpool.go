@@ -15,8 +15,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/loopfiles"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/sandbox"
@@ -24,8 +26,10 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/training/warmstart"
+	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/codec"
+	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -36,6 +40,8 @@ import (
 type scriptPool struct {
 	loadTime    atomic.Int64 // see takeLoadTime
 	restartTime atomic.Int64 // see takeRestartTime
+	noted       sync.Map     // has the notes that addNotes has seen as keys
+	numNotes    atomic.Int64
 
 	ctx          context.Context // of the task
 	store        blob.Store
@@ -51,8 +57,10 @@ type scriptPool struct {
 	numTrainable int // number of tensors that the optimizer updates
 	rates        *loggedRates
 	footprint    *footprintReporter
-	key          string // blob key of the job's description
-	stop         uint64 // step at which successive halving pauses the loop; 0 runs it to its end
+	key          string             // blob key of the job's description
+	stop         uint64             // step at which successive halving pauses the loop; 0 runs it to its end
+	files        *loopfiles.Tracker // nil unless the step has output files
+	assignment   *weirv1.Assignment // under which the loop has joined
 
 	mu      sync.Mutex // guards running
 	running map[int]*script
@@ -77,7 +85,8 @@ func replicate(ctx context.Context, cfg Config, step Step, session Session, o *o
 	}
 	defer s.close()
 	s.footprint = &t.footprint
-	if t.config, err = s.describe(ctx, cfg, step, o, int(t.assignedIndices(a)[0])); err != nil {
+	runsReplicaZero := func() bool { return slices.Contains(t.assignedIndices(o.latest()), 0) }
+	if t.config, err = s.describe(ctx, cfg, step, int(t.assignedIndices(a)[0]), runsReplicaZero); err != nil {
 		return nil, err
 	}
 	if t.warmStart, err = warmstart.Open(ctx, cfg.Store, &t.config); err != nil {
@@ -130,6 +139,7 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 	}
 	run, rest, _ := strings.Cut(step.Spec.GetTaskId(), "/")
 	name, _, _ := strings.Cut(rest, "/")
+	s.trackFiles(run + "/" + name)
 	s.environment = append(plugin.Environment(os.Environ(), plugin.PackagePath(s.source), plugin.Capability()),
 		"WEIR_RUN_ID="+run, "WEIR_STEP="+name, "WEIR_WORLD_SIZE="+strconv.Itoa(s.config.Replicas), "WEIR_SEED="+strconv.FormatUint(step.Spec.GetSeed(), 10))
 	s.environment = append(s.environment, "WEIR_EDITION="+strconv.Itoa(int(s.edition)))
@@ -142,9 +152,9 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 	return s, nil
 }
 
-// describe returns the job's settings. They derive from the stored description, which the first script to join
-// provides. For a large model, only the first worker's does.
-func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, o *orderState, replica int) (config workflow.TrainConfig, err error) {
+// describe returns the job's settings. They derive from the stored description, which the script of replica 0
+// provides. Until it is stored, this worker starts the script of one of its replicas.
+func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, replica int, runsReplicaZero func() bool) (config workflow.TrainConfig, err error) {
 	key, err := modelspec.KeyOfLoop(step.Spec)
 	if err != nil {
 		return config, Permanent(err)
@@ -161,11 +171,12 @@ func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, o *ord
 		if err := s.requireMemory(step.Spec, new(p.layout()), peakPrivateBytes(p.process.PID())); err != nil {
 			return config, err
 		}
-		if err = blob.ErrNotFound; len(p.values()) >= minAwaitedValues {
-			d, err = awaitDescription(ctx, cfg.Store, o, step.Spec.GetTaskId(), key)
-		}
+		d, err = s.awaitReplicaZero(runsReplicaZero)
 	}
 	if errors.Is(err, blob.ErrNotFound) {
+		if p, err = s.scriptFor(0); err != nil {
+			return config, err
+		}
 		if d.Loop, err = json.Marshal(workflow.Loop{Optimizer: p.request.Optimizer, Steps: p.request.Steps}); err != nil {
 			return config, err
 		}
@@ -195,6 +206,20 @@ func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, o *ord
 		}
 	}
 	return config, nil
+}
+
+// awaitReplicaZero returns the job's description, or blob.ErrNotFound once this worker runs replica 0 and so must store it.
+func (s *scriptPool) awaitReplicaZero(runsReplicaZero func() bool) (modelspec.Description, error) {
+	const minPause, maxPause = 5 * time.Millisecond, 250 * time.Millisecond
+	for pause := minPause; ; pause = min(pause+pause/4, maxPause) {
+		d, err := modelspec.Read(s.ctx, s.store, s.key)
+		if !errors.Is(err, blob.ErrNotFound) || runsReplicaZero() {
+			return d, err
+		}
+		if !wait.Sleep(s.ctx, pause) {
+			return d, context.Cause(s.ctx)
+		}
+	}
 }
 
 // retain stops the scripts of all replicas except the assigned ones.
@@ -270,7 +295,7 @@ func (s *scriptPool) check(p *script) error {
 	}
 	if layout.Reserved != s.layout.Reserved {
 		return Permanent(fmt.Errorf("%s reserves %d values for checkpointed state, but the other replicas reserve %d; "+
-			"create the same schedulers and call opt.keep with the same objects in every replica",
+			"create the same schedulers and call opt.keep with objects of the same size in every replica",
 			p.title(), layout.Reserved, s.layout.Reserved))
 	}
 	size := int64(4 * (sizeOf(s.layout) + layout.Reserved))
@@ -321,7 +346,12 @@ func (s *scriptPool) gradient(r *replica, t uint64, parameters []float32) error 
 		r.loss = *p.request.Loss
 	}
 	if fork := s.config.Fork; fork != nil && fork.HasStep(t+1) { // A step without records changes nothing but the script's state.
-		raw.Clear(r.gradient)
+		var summed optim.Range
+		if r.control != nil {
+			summed = r.control.Summed
+		}
+		raw.Clear(r.gradient[:summed.First])
+		raw.Clear(r.gradient[summed.First+summed.Count:])
 		r.loss, r.count = 0, 0
 	}
 	return nil
@@ -461,7 +491,7 @@ func (s *scriptPool) readOutputs() (map[string]any, error) {
 	} else if !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
-	return outputs, errors.Join(s.readNotes(), s.storeFiles(outputs))
+	return outputs, errors.Join(s.readNotes(), s.collectNotes(), s.storeFiles(outputs))
 }
 
 // readNotes adds the warnings of replica 0 to the notes of the step.
@@ -520,6 +550,9 @@ func (s *scriptPool) close() {
 	defer s.mu.Unlock()
 	for _, p := range s.running {
 		p.stop()
+	}
+	if s.files != nil {
+		s.files.Close()
 	}
 	_ = s.source.Close() // Nothing reads it any more.
 	s.cleanup()

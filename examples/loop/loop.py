@@ -17,7 +17,7 @@ net = torch.nn.Sequential(torch.nn.Linear(2, 16), torch.nn.BatchNorm1d(16), torc
 opt = weir.DistributedOptimizer(torch.optim.AdamW(net.parameters()))
 
 # Each replica gets its share of the batches. After a failure, it resumes at the same batch and learning rate.
-batches = opt.batches(DataLoader(train, batch_size=64, shuffle=True), epochs=20)
+batches = opt.batches(DataLoader(train, batch_size=64, shuffle=True), epochs=20, seed=0)
 scheduler = torch.optim.lr_scheduler.OneCycleLR(opt, max_lr=0.1, total_steps=len(batches))
 
 for _step, (x, y) in batches:

@@ -19,6 +19,7 @@ from typing import Any, TextIO
 import numpy as np
 
 from weir.optimizers import Optimizer, Values
+from weir.replica.files import OpenFiles
 from weir.replica.window import Window
 
 # File descriptors in a replicate step: responses from the worker, requests to it, and the shared memory.
@@ -26,6 +27,11 @@ RESPONSES, REQUESTS, MEMORY = 3, 4, 5
 AVERAGE_RATE = 0.1  # The servers move a running average by this fraction of the mean distance that the replicas send.
 CONTROL_EDITION = 3
 EXTEND_EDITION = 4
+SUMS_EDITION = 6
+ONE_OPTIMIZER = (
+    "use one optimizer with several parameter groups, or run the script with DistributedDataParallel as a gang "
+    "(a command step with 'processes'; see docs/guides/distributed-scripts.md)"
+)
 
 
 @dataclass(frozen=True)
@@ -58,13 +64,15 @@ class Gang:
     indices: Sequence[int] = ()  # those of the current step's records in their dataset, if Weir inspects that step
     controls = True  # whether step accepts a control message; false in editions 1 and 2
     extensible = True  # whether extend may be called; false before edition 4
+    sums = True  # whether a step's control may have the field summed; false before edition 6
+    notes: Sequence[str] = ()  # the warnings that the next step sends
 
     def allocate(self, size: int) -> Values:
         """Create the vectors, and return the zeros that the caller replaces with the initial values before `join`."""
         raise NotImplementedError
 
     def join(self, tensors: Sequence[Tensor], optimizer: Mapping[str, Any], steps: int, averages: int = 0) -> None:
-        """Join the job at its current step and adopt its parameters. The first replica to join supplies the initial values.
+        """Join the job at its current step and adopt its parameters. Replica 0 supplies the initial values.
 
         The last `averages` values of the tensors are running averages. The rest of the vector is reserved for the loop's
         state.
@@ -73,6 +81,9 @@ class Gang:
 
     def extend(self, steps: int) -> None:
         """Announce a further loop, after which the job has `steps` steps."""
+
+    def restore_files(self) -> None:
+        """Return the step's output files to their state at the current version."""
 
     def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
         """Send the gradient, summed over `records` records, and receive the updated parameters."""
@@ -121,6 +132,8 @@ class ClusterGang(Gang):
         self.rank, self.size, self.version = int(os.environ["WEIR_RANK"]), int(os.environ["WEIR_WORLD_SIZE"]), 0
         edition = int(os.environ.get("WEIR_EDITION", "0"))
         self.controls, self.extensible = edition >= CONTROL_EDITION, edition >= EXTEND_EDITION
+        self.sums = edition >= SUMS_EDITION
+        self._files = OpenFiles(json.loads(os.environ["WEIR_FILES"])) if "WEIR_FILES" in os.environ else None
         self._responses: TextIO = os.fdopen(RESPONSES, encoding="utf-8")
         self._requests: TextIO = os.fdopen(REQUESTS, "w", encoding="utf-8", buffering=1)
         os.set_inheritable(REQUESTS, False)  # The worker learns from the end of this pipe that the script has exited.
@@ -129,7 +142,7 @@ class ClusterGang(Gang):
 
     def allocate(self, size: int) -> Values:
         if hasattr(self, "values"):
-            raise RuntimeError("a second optimizer began a training loop; use one optimizer with several parameter groups, or two steps")
+            raise RuntimeError(f"a second optimizer began a training loop; {ONE_OPTIMIZER}")
         self._values, self._gradient, self._scratch = Window(size), Window(size), Window(size)
         self.values, self.gradient, self.scratch = self._values.values, self._gradient.values, self._scratch.values
         self.writes = np.frombuffer(mmap.mmap(MEMORY, 4 * size), np.float32)
@@ -149,13 +162,20 @@ class ClusterGang(Gang):
             values={"offset": 0, "bytes": self.values.nbytes},
             gradient={"offset": self._gradient_offset, "bytes": self.values.nbytes},
             shares=self.rewrite is not None and _can_open_worker(),
+            restores=True,
         )
         self.version, self.stop = response["version"], response.get("stop", math.inf)
+        self.restore_files()
         if self.rewrite:
             os.register_at_fork(before=self._scratch.detach)  # A child keeps the parameters that it was forked with.
 
     def extend(self, steps: int) -> None:
         self._requests.write(json.dumps({"verb": "extend", "steps": steps}) + "\n")
+
+    def restore_files(self) -> None:
+        if self._files:
+            with self._files.restoring() as (opened, busy):
+                self._call("restore", open=opened, busy=busy)
 
     def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
         loading, self.loading = self.loading, 0.0
@@ -167,11 +187,22 @@ class ClusterGang(Gang):
         }
         if self.indices:
             request["indices"], self.indices = self.indices, ()
+        if self.notes:
+            request["notes"], self.notes = self.notes, ()
+        if self._files:
+            self._files.flush()
         while (response := self._request("step", **request)).get("again") and self.rewrite:
             self.rewrite()
         self.version = response["version"]
 
     def _request(self, verb: str, **content: Any) -> dict[str, Any]:
+        """Send a request whose response brings a version of the parameters."""
+        response = self._call(verb, **content)
+        self._select(response.get("shared"))
+        self._scratch.show(self._descriptor, self._offset, private=True)
+        return response
+
+    def _call(self, verb: str, **content: Any) -> dict[str, Any]:
         self._requests.write(json.dumps({"verb": verb, **content}) + "\n")
         line = self._responses.readline()
         if not line:  # The worker closed the pipe, because this replica was reassigned.
@@ -179,8 +210,6 @@ class ClusterGang(Gang):
         response: dict[str, Any] = json.loads(line)
         if "error" in response:
             raise RuntimeError(response["error"])
-        self._select(response.get("shared"))
-        self._scratch.show(self._descriptor, self._offset, private=True)
         return response
 
     def _select(self, shared: dict[str, Any] | None) -> None:

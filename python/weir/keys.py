@@ -34,6 +34,7 @@ class KeyValue:
         self._exhausted = False  # whether a loop has ended without a break
         self._pushed: set[str] = set()
         self._exchanged = False  # whether this step's pushes have been sent
+        self._rolled_back = False  # whether they were answered with an earlier version
         self._optimizer: dict[str, Any] = {"name": REPLACE, "rate": 1.0}
 
     @property
@@ -47,7 +48,7 @@ class KeyValue:
         return self._gang.size
 
     def init(self, key: Key | Sequence[Key], value: Any) -> None:
-        """Set a key's initial value. The values of one replica are used for all replicas.
+        """Set a key's initial value. The values of replica 0 are used for all replicas.
 
         Raises:
             KeyError: The key is already initialized.
@@ -89,6 +90,8 @@ class KeyValue:
             self._exchanged = False
             yield self._gang.version
             self.barrier()
+            if self._rolled_back:
+                self._gang.restore_files()
         self._exhausted = True
 
     def push(self, key: Key | Sequence[Key], value: Any, priority: int = 0) -> None:
@@ -139,7 +142,9 @@ class KeyValue:
         """Finish this step's pushes and wait for all other replicas to do the same."""
         if not self._spans or self._exchanged:
             return
+        expected = self._gang.version + 1
         self._gang.step(1 if self.rank == 0 else 0, float("nan"))  # A total weight of 1 makes the servers' mean a sum.
+        self._rolled_back = self._gang.version != expected
         self._clear()
         self._pushed.clear()
         self._exchanged = True

@@ -2,27 +2,31 @@
 
 from __future__ import annotations
 
+import atexit
 import math
 import pickle
 import warnings
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 import torch
 
 from weir import aliases, gpu
-from weir.gang import ClusterGang, Gang, gang
-from weir.optimizers import COMMON, TORCH_SLOTS, check
-from weir.replica import find, groups, optimizer_state, state
-from weir.replica.batches import Batches, derive_seed, seed_all
+from weir.gang import ONE_OPTIMIZER, ClusterGang, Gang, gang
+from weir.optimizers import COMMON, TORCH_SLOTS, Values, check
+from weir.replica import find, groups, optimizer_state, schedules, state
+from weir.replica.batches import Batches, derive_seed, has_own_seed, seed_all
+from weir.replica.comparison import Comparison
 from weir.replica.gradients import CarryDetector, ChangeDetector
 from weir.replica.loops import Loop, were_written
 from weir.replica.lost_state import LostStateDetector
 from weir.replica.notes import FLAGS, Note, Notes
+from weir.replica.other_optimizers import OtherOptimizers
 from weir.replica.vector import Vector
 
 _MAX_FROZEN_BYTES = 1 << 20  # Exchanging fewer frozen values is not worth a note.
+_SCHEDULE_STEP = 4  # By this step, it is evident whether a scheduler advances with every step.
 
 
 class DistributedOptimizer(torch.optim.Optimizer):
@@ -80,7 +84,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             )
         else:
             self._spec = check(optimizer, rate, settings)
-            named = _named(parameters)
+            named = groups.named(parameters)
             self._parameters = {name: parameter for name, parameter in named.items() if parameter.requires_grad}
             self._frozen = [parameter for parameter in named.values() if not parameter.requires_grad]
             self._groups = [{"params": list(self._parameters.values()), "lr": float(rate)}]
@@ -91,6 +95,9 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._notes = Notes()
         self._watch_states()  # The script may keep a reference to a state, so replace it before the loop starts.
         self._kept: dict[str, Any] = {}
+        self._kept_per_replica: list[Any] = []
+        self._schedulers: list[Any] = []  # set with several replicas
+        self._unsharded_steps = 0  # the steps that the loops so far would have with one replica
         self._joined = False
         self._loop = Loop(0, 0, 0, 0)  # the latest loop, once the replica has joined
         self._calls = 0  # calls of step in this iteration
@@ -115,28 +122,39 @@ class DistributedOptimizer(torch.optim.Optimizer):
         """The parameter groups. Each step uses their current hyperparameters."""
         return self._groups if self._wrapped is None else self._wrapped.param_groups
 
-    def keep(self, *objects: Any) -> None:
+    def keep(self, *objects: Any, per_replica: bool = False) -> None:
         """Save the state of additional objects with every step, so that it survives a restart. Call this before the loop.
 
-        All replicas share the state. The trained modules and their schedulers are saved automatically.
+        The trained modules and their schedulers are saved automatically.
 
         Args:
             *objects: Modules, such as an exponential moving average of the model, or objects with `state_dict` and
-                `load_state_dict`, such as a `GradScaler`.
+                `load_state_dict`, such as the best score so far.
+            per_replica: Whether each replica keeps its own state, as a data reader or a running loss needs. By default,
+                all replicas share one state, and the run gets a note if theirs differ.
 
         Raises:
             RuntimeError: The loop has started.
             TypeError: An object is an optimizer or has no `state_dict`.
+            ValueError: An object is kept both with and without `per_replica`.
         """
         if self._joined:
             raise RuntimeError("opt.keep: the training loop has already started; call it before opt.steps or opt.batches")
+        if per_replica and not self._gang.sums:
+            raise RuntimeError("opt.keep: per_replica needs the training rules of edition 6; upgrade the cluster and submit a new run")
         for item in objects:
             if isinstance(item, torch.optim.Optimizer) or not (hasattr(item, "state_dict") and hasattr(item, "load_state_dict")):
                 raise TypeError(
                     f"opt.keep: {type(item).__name__} cannot be saved and restored; "
                     "pass a module, or a scheduler or other object with a state_dict"
                 )
-            if not any(item is other for other in self._kept.values()):
+            is_shared = any(item is other for other in self._kept.values())
+            is_private = any(item is other for other in self._kept_per_replica)
+            if is_shared if per_replica else is_private:
+                raise ValueError(f"opt.keep: {type(item).__name__} is kept both with and without per_replica; remove one of the calls")
+            if per_replica and not is_private:
+                self._kept_per_replica.append(item)
+            elif not per_replica and not is_shared:
                 self._kept[f"kept{len(self._kept)}"] = item
 
     def steps(self, count: int, *, seed: int | None = None) -> Iterator[int]:
@@ -153,7 +171,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         Raises:
             RuntimeError: An iteration did not call `step`.
         """
-        loop = self._enter(count, 0)
+        loop = self._enter(count, 0, count)
         if 0 < loop.first < count and not isinstance(self._gang, ClusterGang):
             warnings.warn(f"opt.steps: this loop runs {count} steps in addition to the {loop.first} of earlier loops", stacklevel=2)
         for step in self._iterations(loop, seeded=seed is not None):
@@ -161,7 +179,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 seed_all(derive_seed(seed, step, self.rank))
             yield step
 
-    def batches(self, loader: torch.utils.data.DataLoader, epochs: int = 1, *, seed: int = 0) -> Batches:
+    def batches(self, loader: torch.utils.data.DataLoader, epochs: int = 1, *, seed: int | None = None) -> Batches:
         """Shard a loader's batches across the replicas, and resume at the same batch after a failure.
 
         Each loop over the result runs further epochs, so ten loops of one epoch train like one loop of ten.
@@ -169,7 +187,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
         Args:
             loader: A `DataLoader` of a map-style dataset.
             epochs: The number of passes over the dataset.
-            seed: The seed for shuffling, random transforms and each step, as in `steps`.
+            seed: The seed for shuffling, random transforms and each step, as in `steps`. It replaces the script's own
+                seed. The default is 0, with a warning if the script has set another.
 
         Returns:
             An iterable of `(step, batch)` whose `len()` is the number of steps in its epochs.
@@ -177,16 +196,23 @@ class DistributedOptimizer(torch.optim.Optimizer):
         Raises:
             TypeError: The loader is not a `DataLoader` of a map-style dataset.
         """
-        return Batches(
+
+        def enter(count: int, epochs: int) -> Loop:
+            return self._enter(count, epochs, batches.unsharded_steps)
+
+        replaces_seed = seed is None and has_own_seed(loader)
+        batches = Batches(
             loader,
             epochs,
-            seed,
+            seed or 0,
             self.rank,
             self.size,
             lambda _: self._iterations(self._loop, seeded=True),
-            enter=self._enter,
+            enter=enter,
             gang=self._gang,
+            on_random=(lambda: self._notes.add(Note.SEED)) if replaces_seed else None,
         )
+        return batches
 
     def zero_grad(self, set_to_none: bool = True) -> None:
         """Reset the gradients."""
@@ -215,12 +241,14 @@ class DistributedOptimizer(torch.optim.Optimizer):
             RuntimeError: The call is not inside a loop over `steps` or `batches`.
         """
         if not self._joined:
+            if isinstance(self._gang, ClusterGang) and hasattr(self._gang, "values"):
+                raise RuntimeError(f"opt.step: the loop belongs to another optimizer; {ONE_OPTIMIZER}")
             raise RuntimeError(
                 "opt.step: called outside a loop, so the number of steps is unknown; "
                 "write the loop as 'for step in opt.steps(1000):' or 'for step, batch in opt.batches(loader):'"
             )
         if self._vector.values is not self._gang.values:
-            raise RuntimeError("opt.step: another optimizer has started its own loop; use one optimizer with several parameter groups")
+            raise RuntimeError(f"opt.step: another optimizer has started its own loop; {ONE_OPTIMIZER}")
         if callable(loss):
             closure = loss
         result = None
@@ -268,10 +296,10 @@ class DistributedOptimizer(torch.optim.Optimizer):
         for group, saved in zip(self.param_groups, state_dict["param_groups"], strict=True):
             group.update({key: value for key, value in saved.items() if key != "params"})
 
-    def _enter(self, count: int, epochs: int) -> Loop:
-        """Begin a loop of `count` steps."""
+    def _enter(self, count: int, epochs: int, unsharded_steps: int) -> Loop:
+        """Begin a loop of `count` steps, which would have `unsharded_steps` with one replica."""
         if not self._joined:
-            self._loop = Loop(0, count, 0, epochs)
+            self._loop, self._unsharded_steps = Loop(0, count, 0, epochs), unsharded_steps
             with torch.no_grad():
                 self._join(count)
             return self._loop
@@ -282,6 +310,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             return loop
         self._check_extensible()
         self._gang.extend(loop.end)
+        self._unsharded_steps += unsharded_steps
         if min(self._gang.version, loop.end) > loop.first:  # This replica has restarted, and is catching up with the job.
             self._needs_restore = True
             self._notes.add(Note.LOOPS)
@@ -316,7 +345,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 with torch.no_grad():
                     self._restore()
                 self._needs_restore, self._replaying = False, self._gang.version > 0
-                self._lost_state = LostStateDetector(self._positions.keys(), self._state.keys, seeded)
+                self._lost_state = LostStateDetector(self._positions.keys(), self._stored_keys, seeded)
             step, self._calls = min(self._gang.version, loop.end) - self._replaying, 0
             yield step
             if self._calls == 0:
@@ -346,7 +375,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
 
     def _wrapped_parameters(self) -> dict[str, torch.Tensor]:
         """Return the parameters of all groups. Frozen ones are included, since they may be unfrozen later."""
-        named = _named([parameter for group in self.param_groups for parameter in group["params"]])
+        named = groups.named([parameter for group in self.param_groups for parameter in group["params"]])
         return {name: p for name, p in named.items() if p.requires_grad or self._gang.controls and p.is_floating_point()}
 
     def _join(self, steps: int) -> None:
@@ -368,18 +397,32 @@ class DistributedOptimizer(torch.optim.Optimizer):
         modules = find.modules(list(self._parameters.values())) if self._module is None else [self._module]
         kept = self._kept | self._find_schedulers()
         self._has_plateau = any(isinstance(item, torch.optim.lr_scheduler.ReduceLROnPlateau) for item in kept.values())
-        self._state = state.State(self._parameters, modules, self._module is not None, kept)
+        self._state = state.State(self._parameters, modules, self._module is not None, kept, pooled=self._gang.sums)
+        self._private = state.PrivateState(self._kept_per_replica)
+        if any(self._state.has_module(module) for module in self._private.modules):
+            raise ValueError("opt.keep: a module with per_replica=True is part of a trained or shared module; keep only separate modules")
+        private = [member for module in self._private.modules for member in state.members(module, parameters=True)]
+        self._stored_keys = self._state.keys | {member.key for member in private}
         if self._gang.controls:
             self._first_state = self._state.dump(self.param_groups, 0)
-            reserved = FLAGS + state.capacity(self._first_state)
-            self._vector = Vector(self._gang, self._parameters, self._state.averages, reserved, self._spec, steps, self._rewrite)
+            self._first_pool = self._state.pool.copy()
+            reserved = FLAGS + state.capacity(self._first_state) + self._state.pool.extra_capacity
+            summed = self._state.pool.size + self.size * self._private.slot_size
+            self._vector = Vector(self._gang, self._parameters, self._state.averages, reserved, self._spec, steps, self._rewrite, summed)
             self._needs_restore = isinstance(self._gang, ClusterGang) and self._gang.version > 0
         else:
             self._vector = Vector(self._gang, self._parameters, {}, 0, self._spec, steps, self._rewrite)
             if self._kept or self._state.averages:
                 self._notes.add(Note.EDITION)
         self._vector.read()
+        others = None
+        if isinstance(self._gang, ClusterGang):
+            stored = [*self._parameters.values(), *(member.tensor for member in (*self._state.averages.values(), *private))]
+            others = OtherOptimizers([self, self._wrapped], list(self._parameters.values()), modules, stored, self._gang, self._notes)
+        self._comparison = Comparison(self._gang, self._state, self._kept, others, self._notes)
         if self.size > 1:
+            self._schedulers = [item for item in kept.values() if isinstance(item, torch.optim.lr_scheduler.LRScheduler)]
+            atexit.register(self._check_schedules)  # Until the script exits, further loops may follow.
             self._change_detector = ChangeDetector(self._parameters.values())
             self._change_detector.start()
         self._watch_states()
@@ -406,7 +449,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._incomplete = False  # whether a restart loses the state of a scheduler
         found: dict[str, Any] = {}
         for scheduler in find.schedulers([self] if self._wrapped is None else [self, self._wrapped]):
-            if not any(scheduler is item for item in self._kept.values()):
+            if not any(scheduler is item for item in (*self._kept.values(), *self._kept_per_replica)):
                 try:
                     name = f"{type(scheduler).__name__} {derive_seed(state.dumps(scheduler.state_dict()))}"
                 except (pickle.PicklingError, AttributeError, RecursionError, TypeError, ValueError):
@@ -415,6 +458,11 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 self._incomplete |= name in found
                 found[name] = scheduler
         return dict(sorted(found.items()))
+
+    def _check_schedules(self) -> None:
+        """Warn about a schedule that advances with every step, but has the length of a job with one replica."""
+        if self._unsharded_steps > self._loop.end and schedules.any_lasts(self._schedulers, self._unsharded_steps, self._gang.version):
+            self._notes.add(Note.SCHEDULE)
 
     def _settings(self) -> list[dict[str, Any]]:
         if self._wrapped is None:
@@ -462,6 +510,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         complete = vector.write_gradients(records)
         vector.keep_aliases()
         if not self._gang.controls:
+            self._gang.notes = self._notes.take_new()
             self._gang.step(records, loss)
             vector.read()
             return
@@ -472,7 +521,12 @@ class DistributedOptimizer(torch.optim.Optimizer):
             self._gang.step(records, loss, control)
             vector.read()
             return
-        local_state = self._state.dump(self.param_groups, checksum)
+        checksums = self._comparison.checksums(expected, self._loop.end)
+        local_state = self._state.dump(self.param_groups, checksum, checksums)
+        self._private.update()
+        self._write_sums()
+        if expected == _SCHEDULE_STEP and self._loop.epochs > 1:  # A loop over several epochs is usually the whole job.
+            self._check_schedules()
         if self._lost_state:
             if not complete:
                 self._notes.add(Note.MODULE)
@@ -481,21 +535,39 @@ class DistributedOptimizer(torch.optim.Optimizer):
         if gpu.nondeterministic:
             self._notes.add(Note.NONDETERMINISTIC)
         self._notes.send(vector.flag_distances)
+        self._gang.notes = self._notes.take_new()
         if self.rank == 0:
             control["writes"] = [*writes, {"first": vector.state_first, "count": state.encode(local_state, vector.new_state)}]
-        self._gang.step(records, loss, control if self.rank == 0 else {"absent": control["absent"]})
+        else:
+            control = {"absent": control["absent"]}
+        if vector.sums.size:
+            control["summed"] = {"first": vector.sums_first, "count": vector.sums.size}
+        self._gang.step(records, loss, control)
         vector.read()
         self._notes.receive(vector.flags)
         self._needs_restore = self._gang.version != expected
-        if not self._needs_restore and (stored := state.decode(vector.state)) and stored != local_state:
-            self._state.adopt(stored)
-            if not state.agree(stored, local_state):
-                self._notes.add(Note.DISAGREEMENT)
+        stored, pool = None if self._needs_restore else state.decode(vector.state), self._state.pool
+        if stored and (stored != local_state or (self.rank > 0 and not pool.matches(vector.sums))):
+            adopted = pool.load(stored, vector.sums)
+            self._comparison.check(adopted, pool.load(local_state, None), vector.was_replaced)
+            self._state.adopt(adopted)
+
+    def _slot(self, values: Values) -> Values:
+        """Return this replica's part of the summed values."""
+        return values[self._state.pool.size + self.rank * self._private.slot_size :][: self._private.slot_size]
+
+    def _write_sums(self) -> None:
+        """Add the state that travels with the gradient."""
+        if self.rank == 0:
+            self._state.pool.write(self._vector.addends)
+        if self._private.slot_size:
+            state.encode(self._private.dumped, self._slot(self._vector.addends))
 
     def _rewrite(self) -> None:
         """Write the gradient of the pending step again, because the worker has replaced its buffers."""
         self._vector.write_gradients(self._records)
         if self._gang.controls:
+            self._write_sums()
             self._notes.send(self._vector.flag_distances)
 
     def _restore(self) -> None:
@@ -507,8 +579,15 @@ class DistributedOptimizer(torch.optim.Optimizer):
             self._notes.add(Note.PLATEAU)
         if self._carry_detector:
             self._carry_detector.finish()
-        stored = state.decode(self._vector.state) if self._gang.version else self._first_state
-        complete = stored is not None and self._state.restore(stored, self.param_groups)
+        if self._gang.version <= self._loop.end:  # The script has caught up with the job.
+            self._gang.restore_files()
+        if self._gang.version:
+            stored, sums, slot = state.decode(self._vector.state), self._vector.sums, self._slot(self._vector.sums)
+        else:
+            stored, sums, slot = self._first_state, self._first_pool, None
+        pool = self._state.pool
+        complete = stored is not None and self._state.restore(pool.load(stored, sums), self.param_groups) and not pool.has_omitted
+        complete &= self._private.restore(slot)
         created_in_loop = not self._scheduled and "initial_lr" in self.param_groups[0]
         if not complete or self._incomplete or created_in_loop:
             self._notes.add(Note.STATE)
@@ -517,15 +596,3 @@ class DistributedOptimizer(torch.optim.Optimizer):
     def _check_lost_state(self) -> None:
         for note in self._lost_state.check() if self._lost_state else ():
             self._notes.add(note)
-
-
-def _named(parameters: Any) -> dict[str, Any]:
-    """Return the parameters sorted by name. Unnamed parameters are numbered."""
-    if hasattr(parameters, "named_parameters"):
-        parameters = parameters.named_parameters()
-    listed = list(parameters)
-    if listed and isinstance(listed[0], Mapping):
-        raise TypeError("parameter groups require a torch.optim optimizer, as in DistributedOptimizer(torch.optim.AdamW(groups))")
-    width = len(str(len(listed)))
-    named: dict[str, Any] = dict(item if isinstance(item, tuple) else (f"parameter{i:0{width}d}", item) for i, item in enumerate(listed))
-    return dict(sorted(named.items()))

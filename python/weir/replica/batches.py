@@ -32,6 +32,17 @@ def seed_all(seed: int) -> None:
     random.seed(seed)
 
 
+def has_own_seed(loader: DataLoader) -> bool:
+    """Report whether the script has given PyTorch or a loader a seed other than 0. PyTorch's own seeds and Weir's exceed 32 bits."""
+    generators = [torch.default_generator, getattr(loader, "generator", None)]
+    return any(generator is not None and 0 < generator.initial_seed() < 1 << 32 for generator in generators)
+
+
+def _is_used(generator: torch.Generator) -> bool:
+    seed = generator.initial_seed()
+    return seed >= 1 << 32 and not torch.equal(generator.get_state(), torch.Generator(generator.device).manual_seed(seed).get_state())
+
+
 class SeededDataset:
     """Maps (seed, indices) to a collated batch, so that random transforms do not depend on which process loads it."""
 
@@ -86,9 +97,13 @@ class Batches:
         *,
         enter: Callable[[int, int], Loop] = lambda count, epochs: Loop(0, count, 0, epochs),
         gang: Gang | None = None,
+        on_random: Callable[[], None] | None = None,
     ) -> None:
-        """`enter` begins a loop with the given numbers of steps and epochs, and `steps` then yields its step numbers."""
-        self._gang = gang
+        """`enter` begins a loop with the given numbers of steps and epochs, and `steps` then yields its step numbers.
+
+        `on_random` is called if the first batch or step of a loop depends on the seed.
+        """
+        self._gang, self._on_random = gang, on_random
         if not isinstance(loader, DataLoader) or isinstance(loader.dataset, IterableDataset):
             raise TypeError(
                 "opt.batches: expected a DataLoader over a map-style dataset; otherwise use opt.steps(n, seed=0) and select data by step"
@@ -117,6 +132,11 @@ class Batches:
                 "reduce batch_size or set drop_last=False"
             )
 
+    @property
+    def unsharded_steps(self) -> int:
+        """The number of steps that the loop would have with one replica."""
+        return self._epochs * self._count
+
     def __len__(self) -> int:
         return self._epochs * self.steps_per_epoch
 
@@ -129,12 +149,21 @@ class Batches:
             if step != expected:
                 batches = self._load(loop, step)
             batch, expected = next(batches), step + 1
+            if step == loop.first:
+                self._check_random()
             if self._gang:
                 self._gang.loading = time.monotonic() - start
                 if str(step + 1) == inspected:
                     self._gang.indices = _integers(next(self._keys(loop, step))[1])
             seed_all(derive_seed(self._seed, step, self._rank))  # Loading a batch also seeds, so this must come after it.
             yield step, batch
+            if step == loop.first:
+                self._check_random()
+
+    def _check_random(self, *generators: torch.Generator) -> None:
+        """Report if PyTorch's generator, or one of these, has been used since Weir seeded it."""
+        if self._on_random and any(_is_used(generator) for generator in (torch.default_generator, *generators)):
+            self._on_random()
 
     def _load(self, loop: Loop, first: int) -> Iterator[Any]:
         """Return the batches from step `first` onward, without loading the earlier ones."""
@@ -162,12 +191,14 @@ class Batches:
         """Return the indices of all batches of an epoch."""
         seed = derive_seed("epoch", self._seed, epoch)
         seed_all(seed)
+        generators = []
         for sampler in self._samplers:
             if hasattr(sampler, "set_epoch"):
                 sampler.set_epoch(epoch)
             if isinstance(getattr(sampler, "generator", None), torch.Generator):
-                sampler.generator.manual_seed(seed)
+                generators.append(sampler.generator.manual_seed(seed))
         order = list(self._sampler)
+        self._check_random(*generators)
         if len(order) != self._count:
             raise RuntimeError(
                 f"opt.batches: epoch {epoch} has {len(order)} batches instead of {self._count}; every epoch needs the same number"

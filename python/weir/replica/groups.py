@@ -26,7 +26,10 @@ def kind_of(optimizer: torch.optim.Optimizer) -> str:
     """Return the class name of an optimizer that the servers support. Reject any other."""
     kind = type(optimizer).__name__
     if kind not in SUPPORTED:
-        raise TypeError(f"{kind}: not supported by the parameter servers; use one of {', '.join(SUPPORTED)}")
+        raise TypeError(
+            f"{kind}: not supported by the parameter servers; use one of {', '.join(SUPPORTED)}, "
+            "or run the script with DistributedDataParallel as a gang (see docs/guides/distributed-scripts.md)"
+        )
     if any(group.get("differentiable") for group in optimizer.param_groups):
         raise TypeError(f"{kind}: differentiable=True is not supported, since the update runs on the parameter servers")
     return kind
@@ -90,3 +93,15 @@ def has_state(optimizer: torch.optim.Optimizer) -> bool:
     return any(
         torch.is_tensor(value) and bool((value != initial.get(key, 0)).any()) or key == "step" and value > 0 for key, value in entries
     )
+
+
+def named(parameters: Any) -> dict[str, Any]:
+    """Return the parameters sorted by name. Unnamed parameters are numbered."""
+    if hasattr(parameters, "named_parameters"):
+        parameters = parameters.named_parameters()
+    listed = list(parameters)
+    if listed and isinstance(listed[0], Mapping):
+        raise TypeError("parameter groups require a torch.optim optimizer, as in DistributedOptimizer(torch.optim.AdamW(groups))")
+    width = len(str(len(listed)))
+    by_name: dict[str, Any] = dict(item if isinstance(item, tuple) else (f"parameter{i:0{width}d}", item) for i, item in enumerate(listed))
+    return dict(sorted(by_name.items()))

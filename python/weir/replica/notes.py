@@ -93,6 +93,24 @@ class Note(enum.Enum):
         "a loop was left early and entered again, so it continued where it had stopped and ran its steps only once in all; "
         "to run all steps each time, let the loop end without break, zip or islice"
     )
+    KEPT = (
+        "the state of an object in opt.keep differs between the replicas, but they share it: every step replaces it with that of "
+        "replica 0, or a module's with the mean; if each replica has its own, as a data reader does, "
+        "call opt.keep(object, per_replica=True)"
+    )
+    SECOND_OPTIMIZER = (
+        "the loop steps a second optimizer, which uses only its replica's gradient; a restart loses its state, and its parameters unless "
+        "their module is in opt.keep, and the outputs 'model' and 'digest' omit them; use one optimizer with several parameter groups, "
+        "or run the script as a gang (see docs/guides/distributed-scripts.md)"
+    )
+    SEED = (
+        "the script has set a seed, but opt.batches replaces it with its default of 0 for shuffling, random transforms and dropout; "
+        "pass the seed, as in opt.batches(loader, seed=1), or seed=0 to keep this result"
+    )
+    SCHEDULE = (
+        "a learning rate schedule is sized by len(loader), but the replicas share the loader's batches, so the schedule is 'replicas' "
+        "times as long as the job and stops before its end; size it by len(opt.batches(loader, epochs))"
+    )
 
 
 FLAGS = 32  # elements of the parameter vector that are reserved for flags
@@ -104,16 +122,26 @@ class Notes:
 
     def __init__(self) -> None:
         self._known: set[Note] = set()
+        self._new: list[str] = []
+
+    def __contains__(self, note: Note) -> bool:
+        return note in self._known
 
     def add(self, note: Note) -> None:
         """Report a note once."""
         if note in self._known:
             return
         self._known.add(note)
+        self._new.append(note.value)
         if path := os.environ.get("WEIR_NOTES"):
             Path(path).write_text(json.dumps([each.value for each in _ALL if each in self._known]), "utf-8")
         # No single line of the script is the cause.
         warnings.warn_explicit(note.value, RuntimeWarning, "weir.DistributedOptimizer", 0)
+
+    def take_new(self) -> list[str]:
+        """Return the texts of the notes since the last call."""
+        new, self._new = self._new, []
+        return new
 
     def send(self, distances: Values) -> None:
         """Set the flags of the known notes. Flags are running averages, which a negative distance increases."""

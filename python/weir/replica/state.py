@@ -6,7 +6,7 @@ import io
 import pickle
 import struct
 import zlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -14,6 +14,7 @@ import numpy as np
 import torch
 
 from weir.optimizers import Values
+from weir.replica.pool import Pool
 
 _MAX_EXACT_BYTES = 16 << 10  # size limit for a tensor that cannot be averaged, since it is sent with every step
 _HEADER = struct.Struct("<II")  # length and CRC-32 of the pickle
@@ -47,9 +48,17 @@ class State:
     """Collects and restores loop state. Float tensors are stored as running averages, and the rest is pickled by replica 0."""
 
     def __init__(
-        self, trained: Mapping[str, torch.Tensor], modules: Sequence[torch.nn.Module], named: bool, kept: Mapping[str, Any]
+        self,
+        trained: Mapping[str, torch.Tensor],
+        modules: Sequence[torch.nn.Module],
+        named: bool,
+        kept: Mapping[str, Any],
+        pooled: bool = False,
     ) -> None:
-        """Track `modules`, which contain the trained parameters. `named` means that there is one, whose buffers keep their names."""
+        """Track `modules`, which contain the trained parameters. `named` means that there is one, whose buffers keep their names.
+
+        With `pooled`, copies of the model's tensors in kept objects are stored in `pool` instead of the pickle.
+        """
         self._trained = list(trained.values())
         self._objects = {name: item for name, item in kept.items() if not isinstance(item, torch.nn.Module)}
         roots = [("" if named else None, module) for module in modules]
@@ -67,6 +76,18 @@ class State:
                         seen.add(id(member.tensor))
                         self.keys.add(member.key)
         self.averages = dict(sorted(self.averages.items()))
+        self.pool = Pool([*self._trained, *(tensor for module in modules for tensor in (*module.parameters(), *module.buffers()))])
+        if pooled:
+            self.pool.reserve(lambda: dumps([item.state_dict() for item in self._objects.values()], self.pool))
+
+    def has_module(self, module: torch.nn.Module) -> bool:
+        """Report whether the replicas share a part of a module."""
+        shared = {id(item) for item in (*self._modules, *self._trained)}
+        return any(id(item) in shared for item in (*module.modules(), *module.parameters()))
+
+    def checksum_modules(self) -> int:
+        """Return a checksum of the parameters of the kept modules."""
+        return checksum(member.tensor for member in self.averages.values() if isinstance(member.tensor, torch.nn.Parameter))
 
     def _add(self, name: str, member: Member) -> bool:
         tensor = member.tensor
@@ -86,34 +107,41 @@ class State:
             return False
         return True
 
-    def dump(self, groups: Sequence[Mapping[str, Any]], writes: int) -> bytes:
-        """Serialize the current state. `writes` is a checksum of the script's writes to parameters."""
+    def dump(self, groups: Sequence[Mapping[str, Any]], writes: int, checksums: Mapping[str, int] | None = None) -> bytes:
+        """Serialize the current state. `writes` is a checksum of the script's writes to parameters, and `checksums` has further ones."""
         shared = {
             "groups": [{key: value for key, value in group.items() if isinstance(value, _PLAIN)} for group in groups],
             "requires_grad": [tensor.requires_grad for tensor in self._trained],
             "training": [module.training for module in self._modules],
             "writes": writes,
         }
-        return dumps({
+        state = {
             "shared": dumps(shared),
             "has_grad": [tensor.grad is not None for tensor in self._trained],
             "exact": [member.tensor for member in self._exact],
             "objects": {name: item.state_dict() for name, item in self._objects.items()},
-        })  # fmt: skip
+        }
+        if checksums:
+            state["checksums"] = checksums
+        self.pool.clear()
+        return dumps(state, self.pool if self.pool.size else None)
 
-    def adopt(self, dumped: bytes) -> None:
-        """Set exact buffers and kept objects to the state of replica 0."""
-        state = pickle.loads(dumped)
+    def differing(self, state: Mapping[str, Any], floats: bool) -> set[str]:
+        """Return the names of the objects whose state is not that of a loaded dump. `floats` includes float tensors."""
+        stored = state["objects"]
+        return {name for name, item in self._objects.items() if name in stored and not _same(item.state_dict(), stored[name], floats)}
+
+    def adopt(self, state: Mapping[str, Any]) -> None:
+        """Set exact buffers and kept objects to the state of replica 0, which is a loaded dump."""
         for member, tensor in zip(self._exact, state["exact"], strict=False):
             assign(member, tensor)
         for name, item in self._objects.items():
             if name in state["objects"]:
                 item.load_state_dict(state["objects"][name])
 
-    def restore(self, dumped: bytes, groups: Sequence[dict[str, Any]]) -> bool:
+    def restore(self, state: Mapping[str, Any], groups: Sequence[dict[str, Any]]) -> bool:
         """Restore the state as of replica 0's call of step. Return False if the dump lacks the state of some object."""
-        self.adopt(dumped)
-        state = pickle.loads(dumped)
+        self.adopt(state)
         shared = pickle.loads(state["shared"])
         for group, settings in zip(groups, shared["groups"], strict=False):
             group.update(settings)
@@ -126,6 +154,35 @@ class State:
         return bool(self._objects.keys() <= state["objects"].keys())
 
 
+class PrivateState:
+    """The objects whose state belongs to this replica. Every replica has a slot of the same size for them."""
+
+    def __init__(self, objects: Sequence[Any]) -> None:
+        self._objects = list(objects)
+        self.dumped = self._first = self._dump()
+        # The replicas must agree on it, although their states differ in size.
+        self.slot_size = 1 << (capacity(self._first) - 1).bit_length() if objects else 0
+        self.modules = [part for item in objects if isinstance(item, torch.nn.Module) for part in item.modules()]
+
+    def _dump(self) -> bytes:
+        return dumps([item.state_dict() for item in self._objects])
+
+    def update(self) -> None:
+        """Set `dumped` to the current state."""
+        if self._objects:
+            self.dumped = self._dump()
+
+    def restore(self, slot: Values | None) -> bool:
+        """Restore the state from a slot, or the initial state without one. Return False if the slot is corrupt."""
+        if not self._objects:
+            return True
+        if (dumped := self._first if slot is None else decode(slot)) is None:
+            return False
+        for item, state in zip(self._objects, pickle.loads(dumped), strict=True):
+            item.load_state_dict(state)
+        return True
+
+
 def assign(member: Member, value: torch.Tensor) -> None:
     """Set a member in place, or replace it if its shape differs."""
     if member.tensor.shape == value.shape:
@@ -134,9 +191,25 @@ def assign(member: Member, value: torch.Tensor) -> None:
         setattr(member.owner, member.name, value.to(member.tensor, copy=True))
 
 
-def agree(one: bytes, other: bytes) -> bool:
-    """Report whether two dumps agree on the state that all replicas must share."""
-    return bool(pickle.loads(one)["shared"] == pickle.loads(other)["shared"])
+def _same(one: Any, other: Any, floats: bool) -> bool:
+    """Compare two states. Their pickles would also differ in the order of sets and dictionaries."""
+    if isinstance(one, Mapping) and isinstance(other, Mapping):
+        return one.keys() == other.keys() and all(_same(one[key], other[key], floats) for key in one)
+    if isinstance(one, list | tuple) and isinstance(other, list | tuple):
+        return len(one) == len(other) and all(_same(a, b, floats) for a, b in zip(one, other, strict=True))
+    if isinstance(one, set | frozenset):
+        return bool(one == other)
+    if isinstance(one, torch.Tensor) and one.is_floating_point() and not floats:
+        return True
+    return dumps(one) == dumps(other)
+
+
+def checksum(tensors: Iterable[torch.Tensor]) -> int:
+    """Return a checksum of the values of some tensors."""
+    result = 0
+    for tensor in tensors:
+        result = zlib.crc32(tensor.detach().to_dense().cpu().contiguous().reshape(-1).view(torch.uint8).numpy().data, result)
+    return result
 
 
 def bytes_of(tensor: torch.Tensor) -> bytes:
@@ -148,17 +221,22 @@ def _tensor(content: bytes, dtype: torch.dtype, shape: tuple[int, ...]) -> torch
 
 
 class _Pickler(pickle.Pickler):
+    pool: Pool | None = None
+
     def reducer_override(self, item: Any) -> Any:
-        if isinstance(item, torch.Tensor):  # PyTorch's own pickle contains a memory address.
-            return _tensor, (bytes_of(item), item.dtype, tuple(item.shape))
-        return NotImplemented
+        if not isinstance(item, torch.Tensor):
+            return NotImplemented
+        if self.pool and (reference := self.pool.add(item)):
+            return reference
+        return _tensor, (bytes_of(item), item.dtype, tuple(item.shape))  # PyTorch's own pickle contains a memory address.
 
 
-def dumps(item: Any) -> bytes:
+def dumps(item: Any, pool: Pool | None = None) -> bytes:
     """Pickle deterministically, because partitions may receive parts of one pickle from two different processes."""
     file = io.BytesIO()
     pickler = _Pickler(file, protocol=4)
     pickler.fast = True  # The memo would record which objects are identical.
+    pickler.pool = pool
     pickler.dump(item)
     return file.getvalue()
 

@@ -22,7 +22,7 @@ _memcmp.argtypes = (ctypes.c_void_p, ctypes.c_void_p, ctypes.c_size_t)
 
 
 class Vector:
-    """The parameter vector: trained parameters, running averages, note flags and the encoded state, in that order."""
+    """The parameter vector: trained parameters, running averages, note flags, the encoded state and the summed values, in that order."""
 
     def __init__(
         self,
@@ -33,8 +33,12 @@ class Vector:
         optimizer: Mapping[str, Any],
         steps: int,
         rewrite: Callable[[], None],
+        summed: int = 0,
     ) -> None:
-        """Join the gang. `reserved` is the number of values that follow the tensors, and `rewrite` is as in `Gang`."""
+        """Join the gang. `reserved` values follow the tensors, and then `summed` ones. `rewrite` is as in `Gang`.
+
+        Each step replaces a summed value with what one replica has put into `addends`.
+        """
         self._trained, self._averages = list(trained.values()), list(averages.values())
         tensors = [*trained.items(), *((name, member.tensor) for name, member in averages.items())]
         shapes = [Tensor(name, tuple(tensor.shape)) for name, tensor in tensors]
@@ -43,18 +47,23 @@ class Vector:
         def split(flat: Values) -> list[torch.Tensor]:
             return [torch.from_numpy(flat[first:][: s.size].reshape(s.shape)) for first, s in zip(self._firsts, shapes, strict=True)]
 
-        self._writes = split(gang.allocate(end + reserved))
+        self._writes = split(gang.allocate(end + reserved + summed))
         for start, (_, tensor) in zip(self._writes, tensors, strict=True):
             start.copy_(tensor.detach())
         gang.rewrite = rewrite
         gang.join(shapes, optimizer, steps, sum(shape.size for shape in shapes[len(trained) :]))
-        self.values, self._gradient = gang.values, gang.gradient
+        self.values, self._gradient = gang.values, gang.gradient[:end]
         self._values, self._gradients = split(gang.values), split(gang.gradient)
+        pairs = zip(self._trained, self._values, strict=False)
+        # Whether this replica had other initial values than the job.
+        self.was_replaced = gang.rank > 0 and any(not torch.equal(p.detach().cpu(), values.to(p.dtype)) for p, values in pairs)
         self._binding = Binding(zip(self._trained, [] if gang.scratch is None else split(gang.scratch), strict=False))
         self._as_read: dict[int, torch.Tensor] = {}  # by position, a copy of each parameter that is on a device
-        self._distances = gang.gradient[end:]
+        self._distances = gang.gradient[end:][:reserved]
         self.flags, self.flag_distances = gang.values[end:][:FLAGS], gang.gradient[end:][:FLAGS]
-        self.state, self.new_state, self.state_first = gang.values[end + FLAGS :], gang.writes[end + FLAGS :], end + FLAGS
+        self.state_first, self.sums_first = end + FLAGS, end + reserved
+        self.state, self.new_state = gang.values[self.state_first : self.sums_first], gang.writes[self.state_first : self.sums_first]
+        self.sums, self.addends = gang.values[self.sums_first :], gang.gradient[self.sums_first :]
 
     def read(self) -> None:
         """Set all tensors to the values of the current version."""
@@ -91,6 +100,7 @@ class Vector:
         self._distances[:] = 0  # The worker adds other replicas' gradients to this buffer.
         if records != 1:
             self._gradient *= np.float32(records)
+        self.addends[:] = -0.0  # Adding it changes no value, not even the sign of a zero.
         return complete
 
     def take_writes(self) -> tuple[list[dict[str, int]], int]:

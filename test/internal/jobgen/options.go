@@ -55,6 +55,7 @@ var (
 	Plugin = Kind{"plugin", classes + descent + "train.model.command: [./experts, experts]; train.model.arguments.experts: 2", nil}
 	Loop   = Kind{"loop", "train.command: [python3, loop.py, '${inputs.data}', one-loop]; train.replicas: 2", []option{
 		"train.command: [python3, loop.py, '${inputs.data}', loop-per-epoch]",
+		"train.command: [python3, loop.py, '${inputs.data}', per-replica]",
 	}}
 )
 

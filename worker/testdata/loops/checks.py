@@ -208,6 +208,29 @@ def repeat_kv(_: nn.Module) -> None:
         list(kv.steps(2))
 
 
+def shuffle(net: nn.Module, own_seed: int = 1, **seed: int) -> None:
+    torch.manual_seed(own_seed)
+    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    train(net, opt, opt.batches(DataLoader(range(4), shuffle=True), **seed))
+
+
+def drop_out(net: nn.Module) -> None:
+    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    train(nn.Sequential(nn.Dropout(), net), opt, opt.batches(DataLoader(range(4))))
+
+
+def keep_twice(net: nn.Module) -> None:
+    opt, other = weir.DistributedOptimizer(net, "sgd", rate=0.1), nn.Linear(1, 1)
+    opt.keep(other)
+    opt.keep(other, per_replica=True)
+
+
+def keep_model_per_replica(net: nn.Module) -> None:
+    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    opt.keep(net[0], per_replica=True)
+    loop(net, opt)
+
+
 WARNED: dict[Callable[[nn.Module], None], list[Note]] = {
     unfreeze_without_group: [Note.UNTRAINED],
     large_frozen_group: [Note.FROZEN],
@@ -223,6 +246,10 @@ WARNED: dict[Callable[[nn.Module], None], list[Note]] = {
     autocast: [],
     phases: [],
     peek: [],
+    shuffle: [Note.SEED],
+    drop_out: [Note.SEED],
+    lambda net: shuffle(net, 0): [],
+    lambda net: shuffle(net, seed=0): [],
     reenter: [Note.REENTERED],
     reset_without_effect: [],
     preset_sums: [Note.OPTIMIZER_STATE],
@@ -234,6 +261,8 @@ REJECTED: dict[str, Callable[[nn.Module], Any]] = {
     "GradScaler skips the call after an overflow": overflow,
     "accumulate gradients within one iteration": step_rarely,
     "the training loop has already started": keep_late,
+    "both with and without per_replica": keep_twice,
+    "is part of a trained or shared module": keep_model_per_replica,
     "the saved state grew": grow,
     "the previous loop of 3 steps was left early": lambda net: reenter(net, 2),
     "the cosine schedule has decayed to 0": outlast_schedule,

@@ -1,7 +1,7 @@
 """Imports PyTorch once and forks a process for each script of a test, since an import takes seconds.
 
 forkserver.py serve SOCKET runs the server until its standard input ends. forkserver.py run SOCKET MODULE ARGUMENT... calls MODULE.main
-in a fork with the caller's environment and descriptors. The fork ends when the caller does.
+in a fork with the caller's environment, directory and descriptors. The fork ends when the caller does.
 """
 
 import fcntl
@@ -22,7 +22,7 @@ def serve(path: str) -> None:
 
     torch.set_num_threads(1)
     torch.optim.SGD([torch.zeros(1)]).step()  # The first optimizer step triggers more imports.
-    for module in "train", "checks", "devices", "routed", "sharing":
+    for module in "train", "checks", "devices", "routed", "sharing", "habits", "averages":
         importlib.import_module(module)
     gc.freeze()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
@@ -46,7 +46,8 @@ def execute(connection: socket.socket) -> None:
         os.dup2(each, number)
         os.close(each)
     threading.Thread(target=lambda: (os.read(control, 1), os._exit(1)), daemon=True).start()
-    (module, *arguments), environment = json.loads(message)
+    (module, *arguments), environment, directory = json.loads(message)
+    os.chdir(directory)
     os.environ.update(environment)
     code = 0
     try:
@@ -66,7 +67,7 @@ def run(path: str, *arguments: str) -> None:
     with socket.socket(socket.AF_UNIX) as connection:
         connection.connect(path)
         descriptors = [1, 2, 3, 4, 5] if "WEIR_RANK" in os.environ else [1, 2]
-        socket.send_fds(connection, [json.dumps([arguments, dict(os.environ)]).encode()], descriptors)
+        socket.send_fds(connection, [json.dumps([arguments, dict(os.environ), os.path.realpath(os.curdir)]).encode()], descriptors)
         sys.exit((connection.recv(1) or b"\1")[0])
 
 

@@ -1,4 +1,4 @@
-"""The custom loop of the generated jobs. Its arguments are a directory of tables, and one-loop or loop-per-epoch."""
+"""The custom loop of the generated jobs. Its arguments are a directory of tables, and one-loop, loop-per-epoch or per-replica."""
 
 import sys
 from pathlib import Path
@@ -16,8 +16,14 @@ torch.manual_seed(1)
 net = Net(2, 1, dropout=0.1)
 opt = weir.DistributedOptimizer(torch.optim.AdamW(net.parameters(), lr=0.01))
 schedule = torch.optim.lr_scheduler.StepLR(opt, step_size=10, gamma=0.5)
-for epochs in [2] if sys.argv[2] == "one-loop" else [1, 1]:
-    for _, (x, y) in opt.batches(loader, epochs=epochs):
+center = torch.nn.BatchNorm1d(2, affine=False)  # It tracks the mean of this replica's records.
+if sys.argv[2] == "per-replica":
+    opt.keep(center, per_replica=True)
+for epochs in [1, 1] if sys.argv[2] == "loop-per-epoch" else [2]:
+    for _, (x, y) in opt.batches(loader, epochs=epochs, seed=0):
+        if sys.argv[2] == "per-replica":
+            center.running_mean.lerp_(x.mean(0).clamp(-1, 1), 0.1)
+            x -= center.running_mean
         opt.zero_grad()
         loss = torch.nn.functional.mse_loss(net(x), y)
         loss.backward()
