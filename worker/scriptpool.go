@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
@@ -26,7 +28,6 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/training/warmstart"
-	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
@@ -210,16 +211,16 @@ func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, replic
 
 // awaitReplicaZero returns the job's description, or blob.ErrNotFound once this worker runs replica 0 and so must store it.
 func (s *scriptPool) awaitReplicaZero(runsReplicaZero func() bool) (modelspec.Description, error) {
-	const minPause, maxPause = 5 * time.Millisecond, 250 * time.Millisecond
-	for pause := minPause; ; pause = min(pause+pause/4, maxPause) {
+	const minPauseMS, maxPauseMS = 5, 250
+	for pauseMS := minPauseMS; s.ctx.Err() == nil; pauseMS = min(pauseMS+pauseMS/4, maxPauseMS) {
 		d, err := modelspec.Read(s.ctx, s.store, s.key)
 		if !errors.Is(err, blob.ErrNotFound) || runsReplicaZero() {
 			return d, err
 		}
-		if !wait.Sleep(s.ctx, pause) {
-			return d, context.Cause(s.ctx)
-		}
+		// The script of replica 0 runs in real time. A timer would not, because virtual time stands still while a script runs.
+		_, _ = unix.Poll(nil, pauseMS) // A signal only shortens the pause.
 	}
+	return modelspec.Description{}, context.Cause(s.ctx)
 }
 
 // retain stops the scripts of all replicas except the assigned ones.
