@@ -272,6 +272,14 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 		r.Replay.TaskId = c.taskID
 		_, err := c.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_Replay{Replay: r.Replay}})
 		return err
+	case *weirv1.TaskReport_Warnings:
+		warnings := &weirv1.WarningReport{TaskId: c.taskID}
+		c.View(func(m *state.Machine) { warnings.Messages = m.NewWarnings(c.taskID, r.Warnings.GetMessages()) })
+		if len(warnings.Messages) == 0 || !c.Has(rules.TaskWarnings) {
+			return nil
+		}
+		_, err := c.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_Warnings{Warnings: warnings}})
+		return err
 	case *weirv1.TaskReport_ConfirmLease:
 		return c.confirmLease(ctx, report.Number)
 	case *weirv1.TaskReport_Pong:

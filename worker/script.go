@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-ml/weir/internal/checkpoint/probe"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/plugin"
@@ -59,6 +60,8 @@ type scriptRequest struct {
 	Reserved int `json:"reserved"`
 	// Numerics is the numerics class of a script that computes on a GPU.
 	Numerics string `json:"numerics"`
+	// Probe is the measured numerics class. It is not part of the public protocol.
+	Probe *probe.Result `json:"probe"`
 	// Shares means that the script can use the worker's buffers; see scriptResponse. It is not part of the public protocol.
 	Shares bool `json:"shares"`
 	// Restores means that the script sends "restore" whenever it resumes.

@@ -69,14 +69,14 @@ func (s *scriptPool) restoreFiles(p *script) error {
 // maxNoteBytes limits a note that a script sends with a step, and maxNotes their number.
 const maxNoteBytes, maxNotes = 4 << 10, 100
 
-// addNotes logs warnings at once. It also stores them, because only the worker that ends the job reports notes.
+// addNotes reports warnings at once. It also stores them for the output "notes", which the worker that ends the job returns.
 func (s *scriptPool) addNotes(notes []string) error {
 	for _, note := range notes {
 		note = note[:min(len(note), maxNoteBytes)]
 		if _, isKnown := s.noted.LoadOrStore(note, true); isKnown || s.numNotes.Add(1) > maxNotes {
 			continue
 		}
-		s.notes.Notef("%s", note)
+		s.warnf("%s", note)
 		if _, err := s.store.Create(s.ctx, s.key+"/notes/"+cas.Digest([]byte(note)), []byte(note)); err != nil {
 			s.noted.Delete(note)
 			return fmt.Errorf("store a note of the script: %w", err)

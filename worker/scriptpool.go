@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/loopfiles"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
+	"github.com/weir-ml/weir/internal/checkpoint/probe"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/host/uid"
@@ -55,7 +56,8 @@ type scriptPool struct {
 	edition      edition.Edition
 	gpus         int // among which the scripts are distributed
 	notes        *Notes
-	numTrainable int // number of tensors that the optimizer updates
+	warnf        func(format string, args ...any) // see warningReporter
+	numTrainable int                              // number of tensors that the optimizer updates
 	rates        *loggedRates
 	footprint    *footprintReporter
 	key          string             // blob key of the job's description
@@ -68,6 +70,8 @@ type scriptPool struct {
 	// layout and loop are the declarations that all scripts must agree on.
 	layout *model.Layout
 	loop   workflow.Loop
+
+	numerics *probe.Check // set by describe, before any script starts
 }
 
 // maxOutputs limits the size in bytes of a script's outputs file.
@@ -85,7 +89,7 @@ func replicate(ctx context.Context, cfg Config, step Step, session Session, o *o
 		return nil, err
 	}
 	defer s.close()
-	s.footprint = &t.footprint
+	s.footprint, s.warnf = &t.footprint, t.warnings.warnf
 	runsReplicaZero := func() bool { return slices.Contains(t.assignedIndices(o.latest()), 0) }
 	if t.config, err = s.describe(ctx, cfg, step, int(t.assignedIndices(a)[0]), runsReplicaZero); err != nil {
 		return nil, err
@@ -141,7 +145,7 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 	run, rest, _ := strings.Cut(step.Spec.GetTaskId(), "/")
 	name, _, _ := strings.Cut(rest, "/")
 	s.trackFiles(run + "/" + name)
-	s.environment = append(plugin.Environment(os.Environ(), plugin.PackagePath(s.source), plugin.Capability()),
+	s.environment = append(plugin.CommandEnvironment(os.Environ(), plugin.PackagePath(s.source), plugin.Capability()),
 		"WEIR_RUN_ID="+run, "WEIR_STEP="+name, "WEIR_WORLD_SIZE="+strconv.Itoa(s.config.Replicas), "WEIR_SEED="+strconv.FormatUint(step.Spec.GetSeed(), 10))
 	s.environment = append(s.environment, "WEIR_EDITION="+strconv.Itoa(int(s.edition)))
 	for name, value := range step.Spec.GetEnvironment() { // The run's logical time.
@@ -161,6 +165,7 @@ func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, replic
 		return config, Permanent(err)
 	}
 	s.key = key
+	s.numerics = probe.NewCheck(cfg.Store, key, step.Spec.GetNode(), s.warnf)
 	d, err := modelspec.Read(ctx, cfg.Store, key)
 	var p *script
 	if err == nil {
@@ -257,6 +262,9 @@ func (s *scriptPool) scriptFor(replica int) (*script, error) {
 	}
 	if p.request.Verb != "join" {
 		return nil, Permanent(fmt.Errorf("%s sent %q before joining the training job", p.title(), p.request.Verb))
+	}
+	if err := s.numerics.Compare(s.ctx, p.request.Probe); err != nil {
+		return nil, err
 	}
 	p.joined = true
 	s.reportFootprint(p, time.Since(p.startedAt))

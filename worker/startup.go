@@ -26,9 +26,6 @@ import (
 // All workers build a user's model at the same time, and ask for more memory before they run it. Only the first worker
 // of the assignment then checks it and stores its description.
 
-// minAwaitedValues is the size from which a script's initial values take longer to store than to wait for.
-const minAwaitedValues = 1 << 20
-
 // awaitDescription returns the job's description, or blob.ErrNotFound once it is this worker's turn to store it.
 func awaitDescription(ctx context.Context, store blob.Store, o *orderState, taskID, key string) (modelspec.Description, error) {
 	const minPause, maxPause = 5 * time.Millisecond, 250 * time.Millisecond
@@ -167,6 +164,9 @@ func (pool *processPool) compareNumerics(ctx context.Context, p *program.Program
 func (t *trainer) numerics() *probe.Check {
 	if t.pool != nil {
 		return t.pool.numerics
+	}
+	if t.scripts != nil {
+		return t.scripts.numerics
 	}
 	return nil
 }

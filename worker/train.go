@@ -43,6 +43,7 @@ type trainer struct {
 	transfer   training.Transfer
 	progress   *progressReporter
 	footprint  footprintReporter
+	warnings   warningReporter
 	series     *metricWriter  // nil in editions without metric series
 	validator  *validator     // nil unless this worker scores versions
 	scoreEvery uint64         // validation interval in versions; 0 means none
@@ -129,6 +130,10 @@ func newTrainer(cfg Config, step Step, session Session, o *orderState) *trainer 
 	t := &trainer{cfg: cfg, step: step, session: session, orders: o}
 	if step.Spec.GetReportsFootprint() {
 		t.footprint.session = session
+	}
+	t.warnings.notes = step.Notes
+	if step.Spec.GetReportsWarnings() {
+		t.warnings.session = session
 	}
 	t.timer.startTime = time.Now()
 	if started := step.Spec.GetStepStartedAt(); started != nil { // Older coordinators do not send it.

@@ -15,9 +15,6 @@ import (
 // A training job compares the steps that it repeats with their records (T7). The state adds up the results, and knows
 // which records still apply after a retry.
 
-// maxDifferenceBytes bounds the message of a difference. A longer one does not come from a worker.
-const maxDifferenceBytes = 4096
-
 // recordReplay adds a report to its training job. Only the job's first difference is kept, and announced by an event.
 func (c change) recordReplay(report *weirv1.ReplayReport) error {
 	o, err := c.FindTask(report.GetTaskId())
@@ -33,10 +30,10 @@ func (c change) recordReplay(report *weirv1.ReplayReport) error {
 			replay.Lineage, replay.LastStep = report.Lineage, report.LastStep
 		}
 		difference := report.Difference
-		if difference != nil && replay.Difference == nil && len(difference.Message) <= maxDifferenceBytes {
+		if difference != nil && replay.Difference == nil && len(difference.Message) <= maxWarningBytes {
 			replay.Difference = difference
 			message := c.phrase(wording.ReplayDiffers, step.Name, difference.Message)
-			c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_REPLAY, Step: step.Name, Version: difference.Step, Message: message})
+			c.emit(run, &weirv1.Event{Kind: weirv1.EventKind_EVENT_KIND_WARNING, Step: step.Name, Version: difference.Step, Message: message})
 		}
 		return nil
 	})

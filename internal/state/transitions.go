@@ -87,6 +87,7 @@ var transitions = map[protoreflect.Name]struct {
 	"footprint":          {rules.Footprints, call(change.changeFootprint, (*entry).GetFootprint)},
 	"spikes":             {rules.Spikes, call(change.recordSpikes, (*entry).GetSpikes)},
 	"replay":             {rules.VerifiedReplays, call(change.recordReplay, (*entry).GetReplay)},
+	"warnings":           {rules.TaskWarnings, call(change.recordWarnings, (*entry).GetWarnings)},
 }
 
 // call adapts a transition that takes the command of an entry.

@@ -60,6 +60,7 @@ class Gang:
     rewrite: Callable[[], None] | None = None
     stop: float = math.inf  # the step at which successive halving pauses the job, ending the loop early
     numerics = ""  # the numerics class of the GPU that computes the gradients, on which all replicas must agree
+    probe: Mapping[str, Any] | None = None  # the measured numerics class; see weir.probe
     loading = 0.0  # seconds that the current step has waited for its batch
     indices: Sequence[int] = ()  # those of the current step's records in their dataset, if Weir inspects that step
     controls = True  # whether step accepts a control message; false in editions 1 and 2
@@ -158,6 +159,7 @@ class ClusterGang(Gang):
             steps=steps,
             averages=averages,
             numerics=self.numerics,
+            probe=self.probe,
             reserved=self.values.size - sum(tensor.size for tensor in tensors),
             values={"offset": 0, "bytes": self.values.nbytes},
             gradient={"offset": self._gradient_offset, "bytes": self.values.nbytes},

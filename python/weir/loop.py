@@ -12,7 +12,7 @@ from typing import Any
 
 import torch
 
-from weir import aliases, gpu
+from weir import aliases, gpu, probe
 from weir.gang import ONE_OPTIMIZER, ClusterGang, Gang, gang
 from weir.optimizers import COMMON, TORCH_SLOTS, Values, check
 from weir.replica import find, groups, optimizer_state, schedules, state
@@ -431,7 +431,9 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._joined = True
 
     def _check_device(self) -> None:
-        """Refuse to train on the CPU if the step has reserved a GPU."""
+        """Measure the numerics class, and refuse to train on the CPU if the step has reserved a GPU."""
+        if isinstance(self._gang, ClusterGang):
+            self._gang.probe = probe.measure(next(iter(self._parameters.values())).device)
         if (assigned := gpu.assigned()) is None:
             return
         devices = {parameter.device for parameter in self._parameters.values()}

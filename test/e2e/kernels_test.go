@@ -56,4 +56,9 @@ func TestPythonMixedKernelsGiveOneDigestOrAWarning(t *testing.T) {
 	if got == want {
 		t.Error("the other kernels have not changed the model, so the warning is a false alarm")
 	}
+
+	loop := c.mustSucceed(t, absPath(t, "testdata", "kernels", "loop.yaml")).step(t, "train")
+	if notes := string(loop.Outputs["notes"]); !strings.Contains(notes, "rounds differently") {
+		t.Errorf("a custom loop with other kernels has the notes %s", notes)
+	}
 }

@@ -101,6 +101,7 @@ type Entry struct {
 	//	*Entry_Footprint
 	//	*Entry_Spikes
 	//	*Entry_Replay
+	//	*Entry_Warnings
 	//	*Entry_ChangeJobs
 	//	*Entry_Preempt
 	//	*Entry_DecideApproval
@@ -727,6 +728,15 @@ func (x *Entry) GetReplay() *ReplayReport {
 	return nil
 }
 
+func (x *Entry) GetWarnings() *WarningReport {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_Warnings); ok {
+			return x.Warnings
+		}
+	}
+	return nil
+}
+
 func (x *Entry) GetChangeJobs() *JobsChange {
 	if x != nil {
 		if x, ok := x.Command.(*Entry_ChangeJobs); ok {
@@ -1087,8 +1097,12 @@ type Entry_Spikes struct {
 }
 
 type Entry_Replay struct {
-	// Since log format 9.
+	// Since log format 9, as is the next field.
 	Replay *ReplayReport `protobuf:"bytes,1310,opt,name=replay,proto3,oneof"`
+}
+
+type Entry_Warnings struct {
+	Warnings *WarningReport `protobuf:"bytes,1311,opt,name=warnings,proto3,oneof"`
 }
 
 type Entry_ChangeJobs struct {
@@ -1254,6 +1268,8 @@ func (*Entry_Footprint) isEntry_Command() {}
 func (*Entry_Spikes) isEntry_Command() {}
 
 func (*Entry_Replay) isEntry_Command() {}
+
+func (*Entry_Warnings) isEntry_Command() {}
 
 func (*Entry_ChangeJobs) isEntry_Command() {}
 
@@ -4144,7 +4160,7 @@ var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/stream.proto\"\x9e \n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/people.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/stream.proto\"\xd5 \n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -4225,7 +4241,9 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\tfootprint\x18\xea\a \x01(\v2\x18.weir.v1.FootprintChangeH\x00R\tfootprint\x12/\n" +
 	"\x06spikes\x18\xba\t \x01(\v2\x14.weir.v1.SpikeReportH\x00R\x06spikes\x120\n" +
 	"\x06replay\x18\x9e\n" +
-	" \x01(\v2\x15.weir.v1.ReplayReportH\x00R\x06replay\x127\n" +
+	" \x01(\v2\x15.weir.v1.ReplayReportH\x00R\x06replay\x125\n" +
+	"\bwarnings\x18\x9f\n" +
+	" \x01(\v2\x16.weir.v1.WarningReportH\x00R\bwarnings\x127\n" +
 	"\vchange_jobs\x18\xdc\x01 \x01(\v2\x13.weir.v1.JobsChangeH\x00R\n" +
 	"changeJobs\x121\n" +
 	"\apreempt\x18\xc8\x01 \x01(\v2\x14.weir.v1.PreemptionsH\x00R\apreempt\x12E\n" +
@@ -4596,42 +4614,43 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*FootprintChange)(nil),         // 76: weir.v1.FootprintChange
 	(*SpikeReport)(nil),             // 77: weir.v1.SpikeReport
 	(*ReplayReport)(nil),            // 78: weir.v1.ReplayReport
-	(*JobsChange)(nil),              // 79: weir.v1.JobsChange
-	(*Preemptions)(nil),             // 80: weir.v1.Preemptions
-	(*ApprovalDecision)(nil),        // 81: weir.v1.ApprovalDecision
-	(*RunRemoval)(nil),              // 82: weir.v1.RunRemoval
-	(*RunsPurged)(nil),              // 83: weir.v1.RunsPurged
-	(*SetStoreQuotaRequest)(nil),    // 84: weir.v1.SetStoreQuotaRequest
-	(*LoopChange)(nil),              // 85: weir.v1.LoopChange
-	(*NotifyChange)(nil),            // 86: weir.v1.NotifyChange
-	(*StreamAppend)(nil),            // 87: weir.v1.StreamAppend
-	(*StreamEnd)(nil),               // 88: weir.v1.StreamEnd
-	(*SearchUpdate)(nil),            // 89: weir.v1.SearchUpdate
-	(*Coordinator)(nil),             // 90: weir.v1.Coordinator
-	(*Layout)(nil),                  // 91: weir.v1.Layout
-	(*ChangeDeploymentRequest)(nil), // 92: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 93: weir.v1.Step
-	(*InputFile)(nil),               // 94: weir.v1.InputFile
-	(*Content)(nil),                 // 95: weir.v1.Content
-	(*NameUse)(nil),                 // 96: weir.v1.NameUse
-	(*StreamRewind)(nil),            // 97: weir.v1.StreamRewind
-	(*Resources)(nil),               // 98: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 99: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 100: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 101: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 102: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 103: weir.v1.ModelVersion
-	(*Access)(nil),                  // 104: weir.v1.Access
-	(*LogArchive)(nil),              // 105: weir.v1.LogArchive
-	(*RejoinWindow)(nil),            // 106: weir.v1.RejoinWindow
-	(*StoreState)(nil),              // 107: weir.v1.StoreState
-	(*Outboxes)(nil),                // 108: weir.v1.Outboxes
-	(RunState)(0),                   // 109: weir.v1.RunState
-	(*LoggedData)(nil),              // 110: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 111: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 112: weir.v1.RunRecord
-	(*Stream)(nil),                  // 113: weir.v1.Stream
-	(*LoggedMetric)(nil),            // 114: weir.v1.LoggedMetric
+	(*WarningReport)(nil),           // 79: weir.v1.WarningReport
+	(*JobsChange)(nil),              // 80: weir.v1.JobsChange
+	(*Preemptions)(nil),             // 81: weir.v1.Preemptions
+	(*ApprovalDecision)(nil),        // 82: weir.v1.ApprovalDecision
+	(*RunRemoval)(nil),              // 83: weir.v1.RunRemoval
+	(*RunsPurged)(nil),              // 84: weir.v1.RunsPurged
+	(*SetStoreQuotaRequest)(nil),    // 85: weir.v1.SetStoreQuotaRequest
+	(*LoopChange)(nil),              // 86: weir.v1.LoopChange
+	(*NotifyChange)(nil),            // 87: weir.v1.NotifyChange
+	(*StreamAppend)(nil),            // 88: weir.v1.StreamAppend
+	(*StreamEnd)(nil),               // 89: weir.v1.StreamEnd
+	(*SearchUpdate)(nil),            // 90: weir.v1.SearchUpdate
+	(*Coordinator)(nil),             // 91: weir.v1.Coordinator
+	(*Layout)(nil),                  // 92: weir.v1.Layout
+	(*ChangeDeploymentRequest)(nil), // 93: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 94: weir.v1.Step
+	(*InputFile)(nil),               // 95: weir.v1.InputFile
+	(*Content)(nil),                 // 96: weir.v1.Content
+	(*NameUse)(nil),                 // 97: weir.v1.NameUse
+	(*StreamRewind)(nil),            // 98: weir.v1.StreamRewind
+	(*Resources)(nil),               // 99: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 100: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 101: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 102: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 103: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 104: weir.v1.ModelVersion
+	(*Access)(nil),                  // 105: weir.v1.Access
+	(*LogArchive)(nil),              // 106: weir.v1.LogArchive
+	(*RejoinWindow)(nil),            // 107: weir.v1.RejoinWindow
+	(*StoreState)(nil),              // 108: weir.v1.StoreState
+	(*Outboxes)(nil),                // 109: weir.v1.Outboxes
+	(RunState)(0),                   // 110: weir.v1.RunState
+	(*LoggedData)(nil),              // 111: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 112: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 113: weir.v1.RunRecord
+	(*Stream)(nil),                  // 114: weir.v1.Stream
+	(*LoggedMetric)(nil),            // 115: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
 	45,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
@@ -4692,93 +4711,94 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	76,  // 55: weir.v1.Entry.footprint:type_name -> weir.v1.FootprintChange
 	77,  // 56: weir.v1.Entry.spikes:type_name -> weir.v1.SpikeReport
 	78,  // 57: weir.v1.Entry.replay:type_name -> weir.v1.ReplayReport
-	79,  // 58: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
-	80,  // 59: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
-	81,  // 60: weir.v1.Entry.decide_approval:type_name -> weir.v1.ApprovalDecision
-	82,  // 61: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
-	83,  // 62: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
-	84,  // 63: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
-	85,  // 64: weir.v1.Entry.change_loop:type_name -> weir.v1.LoopChange
-	86,  // 65: weir.v1.Entry.notify:type_name -> weir.v1.NotifyChange
-	87,  // 66: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
-	88,  // 67: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
-	89,  // 68: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
-	90,  // 69: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	50,  // 70: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	65,  // 71: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
-	45,  // 72: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
-	37,  // 73: weir.v1.Recovery.streams:type_name -> weir.v1.Recovery.StreamsEntry
-	3,   // 74: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	91,  // 75: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
-	92,  // 76: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,   // 77: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	38,  // 78: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	8,   // 79: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	46,  // 80: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11,  // 81: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	90,  // 82: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	93,  // 83: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	39,  // 84: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	94,  // 85: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	95,  // 86: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	96,  // 87: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
-	97,  // 88: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
-	98,  // 89: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16,  // 90: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17,  // 91: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19,  // 92: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	98,  // 93: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	98,  // 94: weir.v1.Placement.rest:type_name -> weir.v1.Resources
-	22,  // 95: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	99,  // 96: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	100, // 97: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	101, // 98: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	46,  // 99: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	102, // 100: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	103, // 101: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	50,  // 102: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	47,  // 103: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36,  // 104: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	102, // 105: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	90,  // 106: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35,  // 107: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26,  // 108: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	54,  // 109: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	57,  // 110: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	102, // 111: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	104, // 112: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	105, // 113: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
-	66,  // 114: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
-	106, // 115: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
-	69,  // 116: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
-	70,  // 117: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
-	71,  // 118: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
-	107, // 119: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
-	108, // 120: weir.v1.ClusterState.outboxes:type_name -> weir.v1.Outboxes
-	40,  // 121: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	45,  // 122: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	45,  // 123: weir.v1.ScheduleInstant.first:type_name -> google.protobuf.Timestamp
-	45,  // 124: weir.v1.ScheduleInstant.previous:type_name -> google.protobuf.Timestamp
-	45,  // 125: weir.v1.ScheduleInstant.after:type_name -> google.protobuf.Timestamp
-	30,  // 126: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	109, // 127: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	45,  // 128: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	41,  // 129: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	42,  // 130: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	43,  // 131: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	110, // 132: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	111, // 133: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	45,  // 134: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	112, // 135: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	44,  // 136: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	45,  // 137: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	113, // 138: weir.v1.Recovery.StreamsEntry.value:type_name -> weir.v1.Stream
-	114, // 139: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	140, // [140:140] is the sub-list for method output_type
-	140, // [140:140] is the sub-list for method input_type
-	140, // [140:140] is the sub-list for extension type_name
-	140, // [140:140] is the sub-list for extension extendee
-	0,   // [0:140] is the sub-list for field type_name
+	79,  // 58: weir.v1.Entry.warnings:type_name -> weir.v1.WarningReport
+	80,  // 59: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
+	81,  // 60: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
+	82,  // 61: weir.v1.Entry.decide_approval:type_name -> weir.v1.ApprovalDecision
+	83,  // 62: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
+	84,  // 63: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
+	85,  // 64: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
+	86,  // 65: weir.v1.Entry.change_loop:type_name -> weir.v1.LoopChange
+	87,  // 66: weir.v1.Entry.notify:type_name -> weir.v1.NotifyChange
+	88,  // 67: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
+	89,  // 68: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
+	90,  // 69: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
+	91,  // 70: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	50,  // 71: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	65,  // 72: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
+	45,  // 73: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
+	37,  // 74: weir.v1.Recovery.streams:type_name -> weir.v1.Recovery.StreamsEntry
+	3,   // 75: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
+	92,  // 76: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
+	93,  // 77: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,   // 78: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	38,  // 79: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	8,   // 80: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	46,  // 81: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 82: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	91,  // 83: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	94,  // 84: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	39,  // 85: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	95,  // 86: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	96,  // 87: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	97,  // 88: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
+	98,  // 89: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
+	99,  // 90: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 91: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 92: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 93: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	99,  // 94: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	99,  // 95: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 96: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	100, // 97: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	101, // 98: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	102, // 99: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	46,  // 100: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	103, // 101: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	104, // 102: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	50,  // 103: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	47,  // 104: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 105: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	103, // 106: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	91,  // 107: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 108: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 109: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	54,  // 110: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	57,  // 111: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	103, // 112: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	105, // 113: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	106, // 114: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
+	66,  // 115: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
+	107, // 116: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
+	69,  // 117: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	70,  // 118: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	71,  // 119: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
+	108, // 120: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
+	109, // 121: weir.v1.ClusterState.outboxes:type_name -> weir.v1.Outboxes
+	40,  // 122: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	45,  // 123: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	45,  // 124: weir.v1.ScheduleInstant.first:type_name -> google.protobuf.Timestamp
+	45,  // 125: weir.v1.ScheduleInstant.previous:type_name -> google.protobuf.Timestamp
+	45,  // 126: weir.v1.ScheduleInstant.after:type_name -> google.protobuf.Timestamp
+	30,  // 127: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	110, // 128: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	45,  // 129: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	41,  // 130: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	42,  // 131: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	43,  // 132: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	111, // 133: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	112, // 134: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	45,  // 135: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	113, // 136: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	44,  // 137: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	45,  // 138: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	114, // 139: weir.v1.Recovery.StreamsEntry.value:type_name -> weir.v1.Stream
+	115, // 140: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	141, // [141:141] is the sub-list for method output_type
+	141, // [141:141] is the sub-list for method input_type
+	141, // [141:141] is the sub-list for extension type_name
+	141, // [141:141] is the sub-list for extension extendee
+	0,   // [0:141] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -4872,6 +4892,7 @@ func file_weir_v1_log_proto_init() {
 		(*Entry_Footprint)(nil),
 		(*Entry_Spikes)(nil),
 		(*Entry_Replay)(nil),
+		(*Entry_Warnings)(nil),
 		(*Entry_ChangeJobs)(nil),
 		(*Entry_Preempt)(nil),
 		(*Entry_DecideApproval)(nil),

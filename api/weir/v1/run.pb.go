@@ -344,8 +344,9 @@ const (
 	EventKind_EVENT_KIND_RESTARTED EventKind = 1100
 	// The loss of a training step is far above the usual, or the step was skipped. Event.version is that step.
 	EventKind_EVENT_KIND_SPIKE EventKind = 1210
-	// A repeated training step does not match its record. Event.version is that step. Since log format 9.
-	EventKind_EVENT_KIND_REPLAY EventKind = 1310
+	// A running training job has a warning. If a repeated training step does not match its record, Event.version is that
+	// step. Since log format 9.
+	EventKind_EVENT_KIND_WARNING EventKind = 1310
 )
 
 // Enum value maps for EventKind.
@@ -365,7 +366,7 @@ var (
 		1000: "EVENT_KIND_STRAGGLER",
 		1100: "EVENT_KIND_RESTARTED",
 		1210: "EVENT_KIND_SPIKE",
-		1310: "EVENT_KIND_REPLAY",
+		1310: "EVENT_KIND_WARNING",
 	}
 	EventKind_value = map[string]int32{
 		"EVENT_KIND_UNSPECIFIED":  0,
@@ -382,7 +383,7 @@ var (
 		"EVENT_KIND_STRAGGLER":    1000,
 		"EVENT_KIND_RESTARTED":    1100,
 		"EVENT_KIND_SPIKE":        1210,
-		"EVENT_KIND_REPLAY":       1310,
+		"EVENT_KIND_WARNING":      1310,
 	}
 )
 
@@ -1335,7 +1336,8 @@ type Step struct {
 	Image string `protobuf:"bytes,610,opt,name=image,proto3" json:"image,omitempty"`
 	// A command is restarted after this long without activity; 0 means never. Since log format 6, as is the next field.
 	StallMs uint64 `protobuf:"varint,620,opt,name=stall_ms,json=stallMs,proto3" json:"stall_ms,omitempty"`
-	// The latest stalls, restarts and size changes of a command, oldest first. They outlast the run's events.
+	// The latest stalls, restarts and size changes of a command, or the first warnings of a training job, oldest first. They
+	// outlast the run's events.
 	Notes []string `protobuf:"bytes,621,rep,name=notes,proto3" json:"notes,omitempty"`
 	// The files that a streaming training job reads.
 	Stream *Stream `protobuf:"bytes,810,opt,name=stream,proto3" json:"stream,omitempty"`
@@ -1957,6 +1959,62 @@ func (x *ReplayDifference) GetMessage() string {
 	return ""
 }
 
+// WarningReport is a worker's report of the warnings that must not wait for the end of its job, and the log entry that
+// records them. Since log format 9.
+type WarningReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The leader sets it.
+	TaskId string `protobuf:"bytes,1,opt,name=task_id,json=taskId,proto3" json:"task_id,omitempty"`
+	// A worker sends all that it has so far, because a report may be lost.
+	Messages      []string `protobuf:"bytes,2,rep,name=messages,proto3" json:"messages,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WarningReport) Reset() {
+	*x = WarningReport{}
+	mi := &file_weir_v1_run_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WarningReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WarningReport) ProtoMessage() {}
+
+func (x *WarningReport) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_run_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WarningReport.ProtoReflect.Descriptor instead.
+func (*WarningReport) Descriptor() ([]byte, []int) {
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *WarningReport) GetTaskId() string {
+	if x != nil {
+		return x.TaskId
+	}
+	return ""
+}
+
+func (x *WarningReport) GetMessages() []string {
+	if x != nil {
+		return x.Messages
+	}
+	return nil
+}
+
 // ReplayReport is a worker's report of repeated training steps, and the log entry that records it. Since log format 9.
 type ReplayReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1974,7 +2032,7 @@ type ReplayReport struct {
 
 func (x *ReplayReport) Reset() {
 	*x = ReplayReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[9]
+	mi := &file_weir_v1_run_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1986,7 +2044,7 @@ func (x *ReplayReport) String() string {
 func (*ReplayReport) ProtoMessage() {}
 
 func (x *ReplayReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[9]
+	mi := &file_weir_v1_run_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1999,7 +2057,7 @@ func (x *ReplayReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplayReport.ProtoReflect.Descriptor instead.
 func (*ReplayReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReplayReport) GetTaskId() string {
@@ -2059,7 +2117,7 @@ type Spike struct {
 
 func (x *Spike) Reset() {
 	*x = Spike{}
-	mi := &file_weir_v1_run_proto_msgTypes[10]
+	mi := &file_weir_v1_run_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2071,7 +2129,7 @@ func (x *Spike) String() string {
 func (*Spike) ProtoMessage() {}
 
 func (x *Spike) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[10]
+	mi := &file_weir_v1_run_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2084,7 +2142,7 @@ func (x *Spike) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Spike.ProtoReflect.Descriptor instead.
 func (*Spike) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Spike) GetStep() uint64 {
@@ -2127,7 +2185,7 @@ type SpikeReport struct {
 
 func (x *SpikeReport) Reset() {
 	*x = SpikeReport{}
-	mi := &file_weir_v1_run_proto_msgTypes[11]
+	mi := &file_weir_v1_run_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2139,7 +2197,7 @@ func (x *SpikeReport) String() string {
 func (*SpikeReport) ProtoMessage() {}
 
 func (x *SpikeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[11]
+	mi := &file_weir_v1_run_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2152,7 +2210,7 @@ func (x *SpikeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpikeReport.ProtoReflect.Descriptor instead.
 func (*SpikeReport) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SpikeReport) GetTaskId() string {
@@ -2207,7 +2265,7 @@ type Children struct {
 
 func (x *Children) Reset() {
 	*x = Children{}
-	mi := &file_weir_v1_run_proto_msgTypes[12]
+	mi := &file_weir_v1_run_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2219,7 +2277,7 @@ func (x *Children) String() string {
 func (*Children) ProtoMessage() {}
 
 func (x *Children) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[12]
+	mi := &file_weir_v1_run_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2232,7 +2290,7 @@ func (x *Children) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Children.ProtoReflect.Descriptor instead.
 func (*Children) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Children) GetBody() string {
@@ -2363,7 +2421,7 @@ type Child struct {
 
 func (x *Child) Reset() {
 	*x = Child{}
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2375,7 +2433,7 @@ func (x *Child) String() string {
 func (*Child) ProtoMessage() {}
 
 func (x *Child) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[13]
+	mi := &file_weir_v1_run_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2388,7 +2446,7 @@ func (x *Child) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Child.ProtoReflect.Descriptor instead.
 func (*Child) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Child) GetRunId() string {
@@ -2486,7 +2544,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2498,7 +2556,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[14]
+	mi := &file_weir_v1_run_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2511,7 +2569,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Member) GetTaskId() string {
@@ -2581,7 +2639,7 @@ type Assignment struct {
 
 func (x *Assignment) Reset() {
 	*x = Assignment{}
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2593,7 +2651,7 @@ func (x *Assignment) String() string {
 func (*Assignment) ProtoMessage() {}
 
 func (x *Assignment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[15]
+	mi := &file_weir_v1_run_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2606,7 +2664,7 @@ func (x *Assignment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
 func (*Assignment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Assignment) GetTraining() string {
@@ -2722,7 +2780,7 @@ type Copies struct {
 
 func (x *Copies) Reset() {
 	*x = Copies{}
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2734,7 +2792,7 @@ func (x *Copies) String() string {
 func (*Copies) ProtoMessage() {}
 
 func (x *Copies) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[16]
+	mi := &file_weir_v1_run_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2747,7 +2805,7 @@ func (x *Copies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copies.ProtoReflect.Descriptor instead.
 func (*Copies) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Copies) GetFence() *Fence {
@@ -2821,7 +2879,7 @@ type Checkpoint struct {
 
 func (x *Checkpoint) Reset() {
 	*x = Checkpoint{}
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2833,7 +2891,7 @@ func (x *Checkpoint) String() string {
 func (*Checkpoint) ProtoMessage() {}
 
 func (x *Checkpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[17]
+	mi := &file_weir_v1_run_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2846,7 +2904,7 @@ func (x *Checkpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoint.ProtoReflect.Descriptor instead.
 func (*Checkpoint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Checkpoint) GetTraining() string {
@@ -2972,7 +3030,7 @@ type Fault struct {
 
 func (x *Fault) Reset() {
 	*x = Fault{}
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2984,7 +3042,7 @@ func (x *Fault) String() string {
 func (*Fault) ProtoMessage() {}
 
 func (x *Fault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[18]
+	mi := &file_weir_v1_run_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2997,7 +3055,7 @@ func (x *Fault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fault.ProtoReflect.Descriptor instead.
 func (*Fault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Fault) GetStep() string {
@@ -3085,7 +3143,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3097,7 +3155,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[19]
+	mi := &file_weir_v1_run_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3110,7 +3168,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Event) GetIndex() uint64 {
@@ -3201,7 +3259,7 @@ type InputFile struct {
 
 func (x *InputFile) Reset() {
 	*x = InputFile{}
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3213,7 +3271,7 @@ func (x *InputFile) String() string {
 func (*InputFile) ProtoMessage() {}
 
 func (x *InputFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[20]
+	mi := &file_weir_v1_run_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3226,7 +3284,7 @@ func (x *InputFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFile.ProtoReflect.Descriptor instead.
 func (*InputFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *InputFile) GetPath() string {
@@ -3281,7 +3339,7 @@ type InputFiles struct {
 
 func (x *InputFiles) Reset() {
 	*x = InputFiles{}
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3293,7 +3351,7 @@ func (x *InputFiles) String() string {
 func (*InputFiles) ProtoMessage() {}
 
 func (x *InputFiles) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[21]
+	mi := &file_weir_v1_run_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3306,7 +3364,7 @@ func (x *InputFiles) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputFiles.ProtoReflect.Descriptor instead.
 func (*InputFiles) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *InputFiles) GetFiles() []*InputFile {
@@ -3327,7 +3385,7 @@ type Content struct {
 
 func (x *Content) Reset() {
 	*x = Content{}
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3339,7 +3397,7 @@ func (x *Content) String() string {
 func (*Content) ProtoMessage() {}
 
 func (x *Content) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[22]
+	mi := &file_weir_v1_run_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3352,7 +3410,7 @@ func (x *Content) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Content.ProtoReflect.Descriptor instead.
 func (*Content) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Content) GetDigest() string {
@@ -3383,7 +3441,7 @@ type CodeFolder struct {
 
 func (x *CodeFolder) Reset() {
 	*x = CodeFolder{}
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3395,7 +3453,7 @@ func (x *CodeFolder) String() string {
 func (*CodeFolder) ProtoMessage() {}
 
 func (x *CodeFolder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[23]
+	mi := &file_weir_v1_run_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3408,7 +3466,7 @@ func (x *CodeFolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CodeFolder.ProtoReflect.Descriptor instead.
 func (*CodeFolder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CodeFolder) GetName() string {
@@ -3547,7 +3605,7 @@ type Run struct {
 
 func (x *Run) Reset() {
 	*x = Run{}
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3559,7 +3617,7 @@ func (x *Run) String() string {
 func (*Run) ProtoMessage() {}
 
 func (x *Run) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[24]
+	mi := &file_weir_v1_run_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3572,7 +3630,7 @@ func (x *Run) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Run.ProtoReflect.Descriptor instead.
 func (*Run) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Run) GetId() string {
@@ -4021,7 +4079,7 @@ type Fork struct {
 
 func (x *Fork) Reset() {
 	*x = Fork{}
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4033,7 +4091,7 @@ func (x *Fork) String() string {
 func (*Fork) ProtoMessage() {}
 
 func (x *Fork) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[25]
+	mi := &file_weir_v1_run_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4046,7 +4104,7 @@ func (x *Fork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fork.ProtoReflect.Descriptor instead.
 func (*Fork) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Fork) GetRun() string {
@@ -4129,7 +4187,7 @@ type ParentRecord struct {
 
 func (x *ParentRecord) Reset() {
 	*x = ParentRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4141,7 +4199,7 @@ func (x *ParentRecord) String() string {
 func (*ParentRecord) ProtoMessage() {}
 
 func (x *ParentRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[26]
+	mi := &file_weir_v1_run_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4154,7 +4212,7 @@ func (x *ParentRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ParentRecord.ProtoReflect.Descriptor instead.
 func (*ParentRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ParentRecord) GetNumber() uint64 {
@@ -4203,7 +4261,7 @@ type NameUse struct {
 
 func (x *NameUse) Reset() {
 	*x = NameUse{}
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4215,7 +4273,7 @@ func (x *NameUse) String() string {
 func (*NameUse) ProtoMessage() {}
 
 func (x *NameUse) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[27]
+	mi := &file_weir_v1_run_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4228,7 +4286,7 @@ func (x *NameUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameUse.ProtoReflect.Descriptor instead.
 func (*NameUse) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NameUse) GetKind() string {
@@ -4281,7 +4339,7 @@ type Lineage struct {
 
 func (x *Lineage) Reset() {
 	*x = Lineage{}
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4293,7 +4351,7 @@ func (x *Lineage) String() string {
 func (*Lineage) ProtoMessage() {}
 
 func (x *Lineage) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[28]
+	mi := &file_weir_v1_run_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4306,7 +4364,7 @@ func (x *Lineage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lineage.ProtoReflect.Descriptor instead.
 func (*Lineage) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Lineage) GetMadeFrom() []*NameUse {
@@ -4355,7 +4413,7 @@ type NamedVersion struct {
 
 func (x *NamedVersion) Reset() {
 	*x = NamedVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4367,7 +4425,7 @@ func (x *NamedVersion) String() string {
 func (*NamedVersion) ProtoMessage() {}
 
 func (x *NamedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[29]
+	mi := &file_weir_v1_run_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4380,7 +4438,7 @@ func (x *NamedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedVersion.ProtoReflect.Descriptor instead.
 func (*NamedVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *NamedVersion) GetKind() string {
@@ -4488,7 +4546,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4500,7 +4558,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[30]
+	mi := &file_weir_v1_run_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4513,7 +4571,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Progress) GetStep() string {
@@ -4653,7 +4711,7 @@ type ModelVersion struct {
 
 func (x *ModelVersion) Reset() {
 	*x = ModelVersion{}
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4665,7 +4723,7 @@ func (x *ModelVersion) String() string {
 func (*ModelVersion) ProtoMessage() {}
 
 func (x *ModelVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[31]
+	mi := &file_weir_v1_run_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4678,7 +4736,7 @@ func (x *ModelVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModelVersion.ProtoReflect.Descriptor instead.
 func (*ModelVersion) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ModelVersion) GetModel() string {
@@ -4870,7 +4928,7 @@ type Deployment struct {
 
 func (x *Deployment) Reset() {
 	*x = Deployment{}
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4882,7 +4940,7 @@ func (x *Deployment) String() string {
 func (*Deployment) ProtoMessage() {}
 
 func (x *Deployment) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[32]
+	mi := &file_weir_v1_run_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4895,7 +4953,7 @@ func (x *Deployment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deployment.ProtoReflect.Descriptor instead.
 func (*Deployment) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Deployment) GetName() string {
@@ -5152,7 +5210,7 @@ type DeploymentSettings struct {
 
 func (x *DeploymentSettings) Reset() {
 	*x = DeploymentSettings{}
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5164,7 +5222,7 @@ func (x *DeploymentSettings) String() string {
 func (*DeploymentSettings) ProtoMessage() {}
 
 func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[33]
+	mi := &file_weir_v1_run_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5177,7 +5235,7 @@ func (x *DeploymentSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentSettings.ProtoReflect.Descriptor instead.
 func (*DeploymentSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DeploymentSettings) GetLog() float64 {
@@ -5303,7 +5361,7 @@ type DeploymentNote struct {
 
 func (x *DeploymentNote) Reset() {
 	*x = DeploymentNote{}
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5315,7 +5373,7 @@ func (x *DeploymentNote) String() string {
 func (*DeploymentNote) ProtoMessage() {}
 
 func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[34]
+	mi := &file_weir_v1_run_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5328,7 +5386,7 @@ func (x *DeploymentNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentNote.ProtoReflect.Descriptor instead.
 func (*DeploymentNote) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DeploymentNote) GetTime() *timestamppb.Timestamp {
@@ -5424,7 +5482,7 @@ type Exchange struct {
 
 func (x *Exchange) Reset() {
 	*x = Exchange{}
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5436,7 +5494,7 @@ func (x *Exchange) String() string {
 func (*Exchange) ProtoMessage() {}
 
 func (x *Exchange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[35]
+	mi := &file_weir_v1_run_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5449,7 +5507,7 @@ func (x *Exchange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exchange.ProtoReflect.Descriptor instead.
 func (*Exchange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Exchange) GetVersion() *ServedVersion {
@@ -5600,7 +5658,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5612,7 +5670,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[36]
+	mi := &file_weir_v1_run_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5625,7 +5683,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Node) GetName() string {
@@ -5819,7 +5877,7 @@ type NodeFault struct {
 
 func (x *NodeFault) Reset() {
 	*x = NodeFault{}
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5831,7 +5889,7 @@ func (x *NodeFault) String() string {
 func (*NodeFault) ProtoMessage() {}
 
 func (x *NodeFault) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[37]
+	mi := &file_weir_v1_run_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5844,7 +5902,7 @@ func (x *NodeFault) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFault.ProtoReflect.Descriptor instead.
 func (*NodeFault) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *NodeFault) GetProbe() string {
@@ -5886,7 +5944,7 @@ type NodeHealth struct {
 
 func (x *NodeHealth) Reset() {
 	*x = NodeHealth{}
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5898,7 +5956,7 @@ func (x *NodeHealth) String() string {
 func (*NodeHealth) ProtoMessage() {}
 
 func (x *NodeHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[38]
+	mi := &file_weir_v1_run_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5911,7 +5969,7 @@ func (x *NodeHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHealth.ProtoReflect.Descriptor instead.
 func (*NodeHealth) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *NodeHealth) GetFault() *NodeFault {
@@ -5940,7 +5998,7 @@ type Coordinator struct {
 
 func (x *Coordinator) Reset() {
 	*x = Coordinator{}
-	mi := &file_weir_v1_run_proto_msgTypes[39]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5952,7 +6010,7 @@ func (x *Coordinator) String() string {
 func (*Coordinator) ProtoMessage() {}
 
 func (x *Coordinator) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[39]
+	mi := &file_weir_v1_run_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5965,7 +6023,7 @@ func (x *Coordinator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Coordinator.ProtoReflect.Descriptor instead.
 func (*Coordinator) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Coordinator) GetId() string {
@@ -6021,7 +6079,7 @@ type RunRecord struct {
 
 func (x *RunRecord) Reset() {
 	*x = RunRecord{}
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6033,7 +6091,7 @@ func (x *RunRecord) String() string {
 func (*RunRecord) ProtoMessage() {}
 
 func (x *RunRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[40]
+	mi := &file_weir_v1_run_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6046,7 +6104,7 @@ func (x *RunRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRecord.ProtoReflect.Descriptor instead.
 func (*RunRecord) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RunRecord) GetRun() *Run {
@@ -6079,7 +6137,7 @@ type RunBatch struct {
 
 func (x *RunBatch) Reset() {
 	*x = RunBatch{}
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6091,7 +6149,7 @@ func (x *RunBatch) String() string {
 func (*RunBatch) ProtoMessage() {}
 
 func (x *RunBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[41]
+	mi := &file_weir_v1_run_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6104,7 +6162,7 @@ func (x *RunBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunBatch.ProtoReflect.Descriptor instead.
 func (*RunBatch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RunBatch) GetNumber() uint64 {
@@ -6190,7 +6248,7 @@ type RunSummary struct {
 
 func (x *RunSummary) Reset() {
 	*x = RunSummary{}
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6202,7 +6260,7 @@ func (x *RunSummary) String() string {
 func (*RunSummary) ProtoMessage() {}
 
 func (x *RunSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_run_proto_msgTypes[42]
+	mi := &file_weir_v1_run_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6215,7 +6273,7 @@ func (x *RunSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunSummary.ProtoReflect.Descriptor instead.
 func (*RunSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_run_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_run_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RunSummary) GetId() string {
@@ -6619,7 +6677,10 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06config\x18\x06 \x01(\tR\x06config\"@\n" +
 	"\x10ReplayDifference\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\x04R\x04step\x12\x18\n" +
-	"\amessage\x18\x02 \x01(\tR\amessage\"\xdf\x01\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"D\n" +
+	"\rWarningReport\x12\x17\n" +
+	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x1a\n" +
+	"\bmessages\x18\x02 \x03(\tR\bmessages\"\xdf\x01\n" +
 	"\fReplayReport\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\rR\alineage\x12%\n" +
@@ -7149,7 +7210,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x14PRIORITY_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fPRIORITY_LOW\x10\x01\x12\x13\n" +
 	"\x0fPRIORITY_NORMAL\x10\x02\x12\x11\n" +
-	"\rPRIORITY_HIGH\x10\x03*\x88\x03\n" +
+	"\rPRIORITY_HIGH\x10\x03*\x89\x03\n" +
 	"\tEventKind\x12\x1a\n" +
 	"\x16EVENT_KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eEVENT_KIND_RUN\x10\x01\x12\x13\n" +
@@ -7164,8 +7225,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x12EVENT_KIND_RESIZED\x10\xed\x04\x12\x19\n" +
 	"\x14EVENT_KIND_STRAGGLER\x10\xe8\a\x12\x19\n" +
 	"\x14EVENT_KIND_RESTARTED\x10\xcc\b\x12\x15\n" +
-	"\x10EVENT_KIND_SPIKE\x10\xba\t\x12\x16\n" +
-	"\x11EVENT_KIND_REPLAY\x10\x9e\n" +
+	"\x10EVENT_KIND_SPIKE\x10\xba\t\x12\x17\n" +
+	"\x12EVENT_KIND_WARNING\x10\x9e\n" +
 	"B,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
@@ -7181,7 +7242,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -7198,249 +7259,250 @@ var file_weir_v1_run_proto_goTypes = []any{
 	(*Step)(nil),                  // 12: weir.v1.Step
 	(*Replay)(nil),                // 13: weir.v1.Replay
 	(*ReplayDifference)(nil),      // 14: weir.v1.ReplayDifference
-	(*ReplayReport)(nil),          // 15: weir.v1.ReplayReport
-	(*Spike)(nil),                 // 16: weir.v1.Spike
-	(*SpikeReport)(nil),           // 17: weir.v1.SpikeReport
-	(*Children)(nil),              // 18: weir.v1.Children
-	(*Child)(nil),                 // 19: weir.v1.Child
-	(*Member)(nil),                // 20: weir.v1.Member
-	(*Assignment)(nil),            // 21: weir.v1.Assignment
-	(*Copies)(nil),                // 22: weir.v1.Copies
-	(*Checkpoint)(nil),            // 23: weir.v1.Checkpoint
-	(*Fault)(nil),                 // 24: weir.v1.Fault
-	(*Event)(nil),                 // 25: weir.v1.Event
-	(*InputFile)(nil),             // 26: weir.v1.InputFile
-	(*InputFiles)(nil),            // 27: weir.v1.InputFiles
-	(*Content)(nil),               // 28: weir.v1.Content
-	(*CodeFolder)(nil),            // 29: weir.v1.CodeFolder
-	(*Run)(nil),                   // 30: weir.v1.Run
-	(*Fork)(nil),                  // 31: weir.v1.Fork
-	(*ParentRecord)(nil),          // 32: weir.v1.ParentRecord
-	(*NameUse)(nil),               // 33: weir.v1.NameUse
-	(*Lineage)(nil),               // 34: weir.v1.Lineage
-	(*NamedVersion)(nil),          // 35: weir.v1.NamedVersion
-	(*Progress)(nil),              // 36: weir.v1.Progress
-	(*ModelVersion)(nil),          // 37: weir.v1.ModelVersion
-	(*Deployment)(nil),            // 38: weir.v1.Deployment
-	(*DeploymentSettings)(nil),    // 39: weir.v1.DeploymentSettings
-	(*DeploymentNote)(nil),        // 40: weir.v1.DeploymentNote
-	(*Exchange)(nil),              // 41: weir.v1.Exchange
-	(*Node)(nil),                  // 42: weir.v1.Node
-	(*NodeFault)(nil),             // 43: weir.v1.NodeFault
-	(*NodeHealth)(nil),            // 44: weir.v1.NodeHealth
-	(*Coordinator)(nil),           // 45: weir.v1.Coordinator
-	(*RunRecord)(nil),             // 46: weir.v1.RunRecord
-	(*RunBatch)(nil),              // 47: weir.v1.RunBatch
-	(*RunSummary)(nil),            // 48: weir.v1.RunSummary
-	nil,                           // 49: weir.v1.Resources.DevicesEntry
-	nil,                           // 50: weir.v1.Task.OutputsEntry
-	nil,                           // 51: weir.v1.Step.OutputsEntry
-	nil,                           // 52: weir.v1.Child.OutputsEntry
-	nil,                           // 53: weir.v1.Run.InputsEntry
-	nil,                           // 54: weir.v1.Run.WorkflowsEntry
-	nil,                           // 55: weir.v1.Run.AroundEntry
-	nil,                           // 56: weir.v1.Run.ResultsEntry
-	nil,                           // 57: weir.v1.Run.OutputsEntry
-	nil,                           // 58: weir.v1.Run.TagsEntry
-	nil,                           // 59: weir.v1.Progress.ContributionsEntry
-	nil,                           // 60: weir.v1.Node.LabelsEntry
-	nil,                           // 61: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 62: weir.v1.RunSummary.TagsEntry
-	nil,                           // 63: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 64: weir.v1.RunSummary.MetricsEntry
-	(*timestamppb.Timestamp)(nil), // 65: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 66: weir.v1.Idle
-	(*Straggler)(nil),             // 67: weir.v1.Straggler
-	(*Where)(nil),                 // 68: weir.v1.Where
-	(*SecretUse)(nil),             // 69: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 70: weir.v1.CommandGang
-	(*Ledger)(nil),                // 71: weir.v1.Ledger
-	(*JobSpec)(nil),               // 72: weir.v1.JobSpec
-	(*Yield)(nil),                 // 73: weir.v1.Yield
-	(*Software)(nil),              // 74: weir.v1.Software
-	(*CachedResult)(nil),          // 75: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 76: weir.v1.CommandProgress
-	(*Approval)(nil),              // 77: weir.v1.Approval
-	(*Verdict)(nil),               // 78: weir.v1.Verdict
-	(*Footprint)(nil),             // 79: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 80: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 81: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 82: weir.v1.Stream
-	(*LoopPages)(nil),             // 83: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 84: weir.v1.FailureLimit
-	(*Search)(nil),                // 85: weir.v1.Search
-	(*SegmentLosses)(nil),         // 86: weir.v1.SegmentLosses
-	(*LogicalTime)(nil),           // 87: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 88: weir.v1.Subscription
-	(*Logged)(nil),                // 89: weir.v1.Logged
-	(*JobControl)(nil),            // 90: weir.v1.JobControl
-	(*Trial)(nil),                 // 91: weir.v1.Trial
-	(*ServedVersion)(nil),         // 92: weir.v1.ServedVersion
-	(*Layout)(nil),                // 93: weir.v1.Layout
-	(*Measures)(nil),              // 94: weir.v1.Measures
-	(*LabelWindow)(nil),           // 95: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 96: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 97: weir.v1.DriftSettings
-	(*RemovedRun)(nil),            // 98: weir.v1.RemovedRun
+	(*WarningReport)(nil),         // 15: weir.v1.WarningReport
+	(*ReplayReport)(nil),          // 16: weir.v1.ReplayReport
+	(*Spike)(nil),                 // 17: weir.v1.Spike
+	(*SpikeReport)(nil),           // 18: weir.v1.SpikeReport
+	(*Children)(nil),              // 19: weir.v1.Children
+	(*Child)(nil),                 // 20: weir.v1.Child
+	(*Member)(nil),                // 21: weir.v1.Member
+	(*Assignment)(nil),            // 22: weir.v1.Assignment
+	(*Copies)(nil),                // 23: weir.v1.Copies
+	(*Checkpoint)(nil),            // 24: weir.v1.Checkpoint
+	(*Fault)(nil),                 // 25: weir.v1.Fault
+	(*Event)(nil),                 // 26: weir.v1.Event
+	(*InputFile)(nil),             // 27: weir.v1.InputFile
+	(*InputFiles)(nil),            // 28: weir.v1.InputFiles
+	(*Content)(nil),               // 29: weir.v1.Content
+	(*CodeFolder)(nil),            // 30: weir.v1.CodeFolder
+	(*Run)(nil),                   // 31: weir.v1.Run
+	(*Fork)(nil),                  // 32: weir.v1.Fork
+	(*ParentRecord)(nil),          // 33: weir.v1.ParentRecord
+	(*NameUse)(nil),               // 34: weir.v1.NameUse
+	(*Lineage)(nil),               // 35: weir.v1.Lineage
+	(*NamedVersion)(nil),          // 36: weir.v1.NamedVersion
+	(*Progress)(nil),              // 37: weir.v1.Progress
+	(*ModelVersion)(nil),          // 38: weir.v1.ModelVersion
+	(*Deployment)(nil),            // 39: weir.v1.Deployment
+	(*DeploymentSettings)(nil),    // 40: weir.v1.DeploymentSettings
+	(*DeploymentNote)(nil),        // 41: weir.v1.DeploymentNote
+	(*Exchange)(nil),              // 42: weir.v1.Exchange
+	(*Node)(nil),                  // 43: weir.v1.Node
+	(*NodeFault)(nil),             // 44: weir.v1.NodeFault
+	(*NodeHealth)(nil),            // 45: weir.v1.NodeHealth
+	(*Coordinator)(nil),           // 46: weir.v1.Coordinator
+	(*RunRecord)(nil),             // 47: weir.v1.RunRecord
+	(*RunBatch)(nil),              // 48: weir.v1.RunBatch
+	(*RunSummary)(nil),            // 49: weir.v1.RunSummary
+	nil,                           // 50: weir.v1.Resources.DevicesEntry
+	nil,                           // 51: weir.v1.Task.OutputsEntry
+	nil,                           // 52: weir.v1.Step.OutputsEntry
+	nil,                           // 53: weir.v1.Child.OutputsEntry
+	nil,                           // 54: weir.v1.Run.InputsEntry
+	nil,                           // 55: weir.v1.Run.WorkflowsEntry
+	nil,                           // 56: weir.v1.Run.AroundEntry
+	nil,                           // 57: weir.v1.Run.ResultsEntry
+	nil,                           // 58: weir.v1.Run.OutputsEntry
+	nil,                           // 59: weir.v1.Run.TagsEntry
+	nil,                           // 60: weir.v1.Progress.ContributionsEntry
+	nil,                           // 61: weir.v1.Node.LabelsEntry
+	nil,                           // 62: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 63: weir.v1.RunSummary.TagsEntry
+	nil,                           // 64: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 65: weir.v1.RunSummary.MetricsEntry
+	(*timestamppb.Timestamp)(nil), // 66: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 67: weir.v1.Idle
+	(*Straggler)(nil),             // 68: weir.v1.Straggler
+	(*Where)(nil),                 // 69: weir.v1.Where
+	(*SecretUse)(nil),             // 70: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 71: weir.v1.CommandGang
+	(*Ledger)(nil),                // 72: weir.v1.Ledger
+	(*JobSpec)(nil),               // 73: weir.v1.JobSpec
+	(*Yield)(nil),                 // 74: weir.v1.Yield
+	(*Software)(nil),              // 75: weir.v1.Software
+	(*CachedResult)(nil),          // 76: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 77: weir.v1.CommandProgress
+	(*Approval)(nil),              // 78: weir.v1.Approval
+	(*Verdict)(nil),               // 79: weir.v1.Verdict
+	(*Footprint)(nil),             // 80: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 81: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 82: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 83: weir.v1.Stream
+	(*LoopPages)(nil),             // 84: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 85: weir.v1.FailureLimit
+	(*Search)(nil),                // 86: weir.v1.Search
+	(*SegmentLosses)(nil),         // 87: weir.v1.SegmentLosses
+	(*LogicalTime)(nil),           // 88: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 89: weir.v1.Subscription
+	(*Logged)(nil),                // 90: weir.v1.Logged
+	(*JobControl)(nil),            // 91: weir.v1.JobControl
+	(*Trial)(nil),                 // 92: weir.v1.Trial
+	(*ServedVersion)(nil),         // 93: weir.v1.ServedVersion
+	(*Layout)(nil),                // 94: weir.v1.Layout
+	(*Measures)(nil),              // 95: weir.v1.Measures
+	(*LabelWindow)(nil),           // 96: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 97: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 98: weir.v1.DriftSettings
+	(*RemovedRun)(nil),            // 99: weir.v1.RemovedRun
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
-	49,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
+	50,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
 	3,   // 1: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 2: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	8,   // 3: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	65,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	65,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	65,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	66,  // 4: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	66,  // 5: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	66,  // 6: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	7,   // 7: weir.v1.Task.resources:type_name -> weir.v1.Resources
-	50,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
-	65,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	66,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	67,  // 11: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	51,  // 8: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
+	66,  // 9: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	67,  // 10: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	68,  // 11: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
 	9,   // 12: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 13: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	7,   // 14: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	68,  // 15: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	69,  // 15: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
 	11,  // 16: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 17: weir.v1.Step.state:type_name -> weir.v1.StepState
 	9,   // 18: weir.v1.Step.tasks:type_name -> weir.v1.Task
-	51,  // 19: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
-	21,  // 20: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	65,  // 21: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	65,  // 22: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	65,  // 23: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
-	24,  // 24: weir.v1.Step.faults:type_name -> weir.v1.Fault
-	23,  // 25: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	65,  // 26: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
-	18,  // 27: weir.v1.Step.children:type_name -> weir.v1.Children
-	69,  // 28: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	68,  // 29: weir.v1.Step.where:type_name -> weir.v1.Where
-	70,  // 30: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	71,  // 31: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	72,  // 32: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	73,  // 33: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	74,  // 34: weir.v1.Step.software:type_name -> weir.v1.Software
-	75,  // 35: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	76,  // 36: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	77,  // 37: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	78,  // 38: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	79,  // 39: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	65,  // 40: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	80,  // 41: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	81,  // 42: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	82,  // 43: weir.v1.Step.stream:type_name -> weir.v1.Stream
-	16,  // 44: weir.v1.Step.spikes:type_name -> weir.v1.Spike
+	52,  // 19: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
+	22,  // 20: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
+	66,  // 21: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	66,  // 22: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	66,  // 23: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	25,  // 24: weir.v1.Step.faults:type_name -> weir.v1.Fault
+	24,  // 25: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
+	66,  // 26: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	19,  // 27: weir.v1.Step.children:type_name -> weir.v1.Children
+	70,  // 28: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	69,  // 29: weir.v1.Step.where:type_name -> weir.v1.Where
+	71,  // 30: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	72,  // 31: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	73,  // 32: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	74,  // 33: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	75,  // 34: weir.v1.Step.software:type_name -> weir.v1.Software
+	76,  // 35: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	77,  // 36: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	78,  // 37: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	79,  // 38: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	80,  // 39: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	66,  // 40: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	81,  // 41: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	82,  // 42: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	83,  // 43: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	17,  // 44: weir.v1.Step.spikes:type_name -> weir.v1.Spike
 	13,  // 45: weir.v1.Step.replay:type_name -> weir.v1.Replay
 	14,  // 46: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
 	14,  // 47: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
-	16,  // 48: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
-	19,  // 49: weir.v1.Children.list:type_name -> weir.v1.Child
-	83,  // 50: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	84,  // 51: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	85,  // 52: weir.v1.Children.search:type_name -> weir.v1.Search
+	17,  // 48: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	20,  // 49: weir.v1.Children.list:type_name -> weir.v1.Child
+	84,  // 50: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	85,  // 51: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	86,  // 52: weir.v1.Children.search:type_name -> weir.v1.Search
 	0,   // 53: weir.v1.Child.state:type_name -> weir.v1.RunState
-	52,  // 54: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	53,  // 54: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
 	6,   // 55: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	20,  // 56: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	20,  // 57: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	23,  // 58: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	22,  // 59: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	65,  // 60: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	21,  // 56: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	21,  // 57: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	24,  // 58: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	23,  // 59: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	66,  // 60: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
 	6,   // 61: weir.v1.Copies.fence:type_name -> weir.v1.Fence
 	6,   // 62: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
 	6,   // 63: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	65,  // 64: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	86,  // 65: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	66,  // 64: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	87,  // 65: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
 	3,   // 66: weir.v1.Fault.role:type_name -> weir.v1.Role
-	65,  // 67: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	66,  // 67: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
 	5,   // 68: weir.v1.Event.kind:type_name -> weir.v1.EventKind
 	8,   // 69: weir.v1.Event.exit:type_name -> weir.v1.Exit
 	6,   // 70: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	26,  // 71: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	28,  // 72: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	53,  // 73: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	26,  // 74: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	27,  // 71: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	29,  // 72: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	54,  // 73: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	27,  // 74: weir.v1.Run.files:type_name -> weir.v1.InputFile
 	0,   // 75: weir.v1.Run.state:type_name -> weir.v1.RunState
 	12,  // 76: weir.v1.Run.steps:type_name -> weir.v1.Step
 	10,  // 77: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	25,  // 78: weir.v1.Run.events:type_name -> weir.v1.Event
-	65,  // 79: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	65,  // 80: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	65,  // 81: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	54,  // 82: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	55,  // 83: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	56,  // 84: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	57,  // 85: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	58,  // 86: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	33,  // 87: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	65,  // 88: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	87,  // 89: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	65,  // 90: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	28,  // 91: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	29,  // 92: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	88,  // 93: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	89,  // 94: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	26,  // 78: weir.v1.Run.events:type_name -> weir.v1.Event
+	66,  // 79: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	66,  // 80: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	66,  // 81: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	55,  // 82: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	56,  // 83: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	57,  // 84: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	58,  // 85: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	59,  // 86: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	34,  // 87: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	66,  // 88: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	88,  // 89: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	66,  // 90: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	29,  // 91: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	30,  // 92: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	89,  // 93: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	90,  // 94: weir.v1.Run.logged:type_name -> weir.v1.Logged
 	4,   // 95: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	90,  // 96: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	31,  // 97: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	23,  // 98: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	23,  // 99: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	32,  // 100: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	33,  // 101: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	65,  // 102: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	34,  // 103: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	59,  // 104: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	91,  // 96: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	32,  // 97: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	24,  // 98: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	24,  // 99: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	33,  // 100: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	34,  // 101: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	66,  // 102: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	35,  // 103: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	60,  // 104: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
 	6,   // 105: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	71,  // 106: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	65,  // 107: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	34,  // 108: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	72,  // 106: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	66,  // 107: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	35,  // 108: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
 	9,   // 109: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	65,  // 110: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	65,  // 111: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	66,  // 110: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	66,  // 111: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
 	7,   // 112: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	41,  // 113: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	91,  // 114: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	92,  // 115: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	40,  // 116: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	39,  // 117: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	93,  // 118: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	68,  // 119: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	94,  // 120: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	95,  // 121: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	88,  // 122: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	96,  // 123: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	97,  // 124: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	65,  // 125: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	92,  // 126: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	42,  // 113: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	92,  // 114: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	93,  // 115: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	41,  // 116: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	40,  // 117: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	94,  // 118: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	69,  // 119: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	95,  // 120: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	96,  // 121: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	89,  // 122: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	97,  // 123: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	98,  // 124: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	66,  // 125: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	93,  // 126: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
 	7,   // 127: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	65,  // 128: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	68,  // 129: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	66,  // 128: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	69,  // 129: weir.v1.Exchange.where:type_name -> weir.v1.Where
 	7,   // 130: weir.v1.Node.capacity:type_name -> weir.v1.Resources
 	7,   // 131: weir.v1.Node.used:type_name -> weir.v1.Resources
-	65,  // 132: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	65,  // 133: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	65,  // 134: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	65,  // 135: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	60,  // 136: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	61,  // 137: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	66,  // 132: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	66,  // 133: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	66,  // 134: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	66,  // 135: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	61,  // 136: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	62,  // 137: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
 	7,   // 138: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	43,  // 139: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	65,  // 140: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	65,  // 141: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	43,  // 142: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	30,  // 143: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	23,  // 144: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	46,  // 145: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	98,  // 146: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	44,  // 139: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	66,  // 140: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	66,  // 141: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	44,  // 142: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	31,  // 143: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	24,  // 144: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	47,  // 145: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	99,  // 146: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
 	0,   // 147: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	65,  // 148: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	65,  // 149: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	65,  // 150: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	62,  // 151: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	63,  // 152: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	64,  // 153: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	87,  // 154: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	66,  // 148: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	66,  // 149: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	66,  // 150: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	63,  // 151: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	64,  // 152: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	65,  // 153: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	88,  // 154: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
 	1,   // 155: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	33,  // 156: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	34,  // 156: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
 	157, // [157:157] is the sub-list for method output_type
 	157, // [157:157] is the sub-list for method input_type
 	157, // [157:157] is the sub-list for extension type_name
@@ -7473,15 +7535,15 @@ func file_weir_v1_run_proto_init() {
 	file_weir_v1_store_proto_init()
 	file_weir_v1_stream_proto_init()
 	file_weir_v1_run_proto_msgTypes[6].OneofWrappers = []any{}
-	file_weir_v1_run_proto_msgTypes[16].OneofWrappers = []any{}
 	file_weir_v1_run_proto_msgTypes[17].OneofWrappers = []any{}
+	file_weir_v1_run_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   59,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

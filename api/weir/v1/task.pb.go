@@ -993,9 +993,11 @@ type TaskSpec struct {
 	// The training step of the checkpoint that a fork has inherited, or 0. Since log format 9.
 	InheritedStep uint64 `protobuf:"varint,1207,opt,name=inherited_step,json=inheritedStep,proto3" json:"inherited_step,omitempty"`
 	// Set if a training job must compare the steps that it repeats, and the leader accepts TaskReport.replay.
-	Replay        *ReplayPlan `protobuf:"bytes,1310,opt,name=replay,proto3" json:"replay,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Replay *ReplayPlan `protobuf:"bytes,1310,opt,name=replay,proto3" json:"replay,omitempty"`
+	// The leader accepts TaskReport.warnings.
+	ReportsWarnings bool `protobuf:"varint,1311,opt,name=reports_warnings,json=reportsWarnings,proto3" json:"reports_warnings,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TaskSpec) Reset() {
@@ -1364,6 +1366,13 @@ func (x *TaskSpec) GetReplay() *ReplayPlan {
 	return nil
 }
 
+func (x *TaskSpec) GetReportsWarnings() bool {
+	if x != nil {
+		return x.ReportsWarnings
+	}
+	return false
+}
+
 // ReplayPlan specifies the records with which a training job compares the steps that it repeats. Since log format 9.
 type ReplayPlan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1529,6 +1538,7 @@ type TaskReport struct {
 	//	*TaskReport_Spikes
 	//	*TaskReport_ConfirmLease
 	//	*TaskReport_Replay
+	//	*TaskReport_Warnings
 	Report isTaskReport_Report `protobuf_oneof:"report"`
 	// With list_source: SourceFiles.cursor of the previous response, or empty for the first page. If it is unset, the
 	// response has all files.
@@ -1761,6 +1771,15 @@ func (x *TaskReport) GetReplay() *ReplayReport {
 	return nil
 }
 
+func (x *TaskReport) GetWarnings() *WarningReport {
+	if x != nil {
+		if x, ok := x.Report.(*TaskReport_Warnings); ok {
+			return x.Warnings
+		}
+	}
+	return nil
+}
+
 func (x *TaskReport) GetSourceCursor() string {
 	if x != nil && x.SourceCursor != nil {
 		return *x.SourceCursor
@@ -1860,6 +1879,11 @@ type TaskReport_Replay struct {
 	Replay *ReplayReport `protobuf:"bytes,1310,opt,name=replay,proto3,oneof"`
 }
 
+type TaskReport_Warnings struct {
+	// Only if TaskSpec.reports_warnings is set.
+	Warnings *WarningReport `protobuf:"bytes,1311,opt,name=warnings,proto3,oneof"`
+}
+
 func (*TaskReport_Hello) isTaskReport_Report() {}
 
 func (*TaskReport_Progress) isTaskReport_Report() {}
@@ -1899,6 +1923,8 @@ func (*TaskReport_Spikes) isTaskReport_Report() {}
 func (*TaskReport_ConfirmLease) isTaskReport_Report() {}
 
 func (*TaskReport_Replay) isTaskReport_Report() {}
+
+func (*TaskReport_Warnings) isTaskReport_Report() {}
 
 // CopyReport is a primary's report about a copy of its partition.
 type CopyReport struct {
@@ -3098,7 +3124,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05fault\x18\xed\x04 \x01(\v2\x15.weir.v1.CommandFaultR\x05fault\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xf0\x0e\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\x9c\x0f\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -3154,7 +3180,9 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x0einherited_best\x18\xb0\t \x01(\v2\x13.weir.v1.CheckpointR\rinheritedBest\x12&\n" +
 	"\x0einherited_step\x18\xb7\t \x01(\x04R\rinheritedStep\x12,\n" +
 	"\x06replay\x18\x9e\n" +
-	" \x01(\v2\x13.weir.v1.ReplayPlanR\x06replay\x1a>\n" +
+	" \x01(\v2\x13.weir.v1.ReplayPlanR\x06replay\x12*\n" +
+	"\x10reports_warnings\x18\x9f\n" +
+	" \x01(\bR\x0freportsWarnings\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"`\n" +
@@ -3165,7 +3193,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
 	"TaskFolder\x12$\n" +
 	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\x11\n" +
-	"\x0fGetScopeRequest\"\x9a\b\n" +
+	"\x0fGetScopeRequest\"\xd1\b\n" +
 	"\n" +
 	"TaskReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +
@@ -3193,7 +3221,9 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x06spikes\x18\xba\t \x01(\v2\x14.weir.v1.SpikeReportH\x00R\x06spikes\x12&\n" +
 	"\rconfirm_lease\x18\xce\t \x01(\bH\x00R\fconfirmLease\x120\n" +
 	"\x06replay\x18\x9e\n" +
-	" \x01(\v2\x15.weir.v1.ReplayReportH\x00R\x06replay\x12)\n" +
+	" \x01(\v2\x15.weir.v1.ReplayReportH\x00R\x06replay\x125\n" +
+	"\bwarnings\x18\x9f\n" +
+	" \x01(\v2\x16.weir.v1.WarningReportH\x00R\bwarnings\x12)\n" +
 	"\rsource_cursor\x18\xe8\a \x01(\tH\x01R\fsourceCursor\x88\x01\x01B\b\n" +
 	"\x06reportB\x10\n" +
 	"\x0e_source_cursor\"\xc8\x01\n" +
@@ -3378,15 +3408,16 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*Footprint)(nil),             // 64: weir.v1.Footprint
 	(*SpikeReport)(nil),           // 65: weir.v1.SpikeReport
 	(*ReplayReport)(nil),          // 66: weir.v1.ReplayReport
-	(*Fence)(nil),                 // 67: weir.v1.Fence
-	(*SegmentLosses)(nil),         // 68: weir.v1.SegmentLosses
-	(*HeldStatus)(nil),            // 69: weir.v1.HeldStatus
-	(*Assignment)(nil),            // 70: weir.v1.Assignment
-	(*Deployment)(nil),            // 71: weir.v1.Deployment
-	(*HeldModels)(nil),            // 72: weir.v1.HeldModels
-	(*Yield)(nil),                 // 73: weir.v1.Yield
-	(*Stream)(nil),                // 74: weir.v1.Stream
-	(*SourceFiles)(nil),           // 75: weir.v1.SourceFiles
+	(*WarningReport)(nil),         // 67: weir.v1.WarningReport
+	(*Fence)(nil),                 // 68: weir.v1.Fence
+	(*SegmentLosses)(nil),         // 69: weir.v1.SegmentLosses
+	(*HeldStatus)(nil),            // 70: weir.v1.HeldStatus
+	(*Assignment)(nil),            // 71: weir.v1.Assignment
+	(*Deployment)(nil),            // 72: weir.v1.Deployment
+	(*HeldModels)(nil),            // 73: weir.v1.HeldModels
+	(*Yield)(nil),                 // 74: weir.v1.Yield
+	(*Stream)(nil),                // 75: weir.v1.Stream
+	(*SourceFiles)(nil),           // 76: weir.v1.SourceFiles
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3456,32 +3487,33 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	64, // 64: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
 	65, // 65: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
 	66, // 66: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
-	67, // 67: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	68, // 68: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
-	28, // 69: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	67, // 70: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	67, // 71: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	69, // 72: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	9,  // 73: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	70, // 74: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	40, // 75: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	71, // 76: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	25, // 77: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	72, // 78: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	73, // 79: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	74, // 80: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	75, // 81: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	0,  // 82: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	13, // 83: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	12, // 84: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
-	7,  // 85: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	24, // 86: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	54, // 87: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
-	85, // [85:88] is the sub-list for method output_type
-	82, // [82:85] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	67, // 67: weir.v1.TaskReport.warnings:type_name -> weir.v1.WarningReport
+	68, // 68: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	69, // 69: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	28, // 70: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	68, // 71: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	68, // 72: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	70, // 73: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	9,  // 74: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	71, // 75: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	40, // 76: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	72, // 77: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	25, // 78: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	73, // 79: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	74, // 80: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	75, // 81: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	76, // 82: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	0,  // 83: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	13, // 84: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	12, // 85: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
+	7,  // 86: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	24, // 87: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	54, // 88: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
+	86, // [86:89] is the sub-list for method output_type
+	83, // [83:86] is the sub-list for method input_type
+	83, // [83:83] is the sub-list for extension type_name
+	83, // [83:83] is the sub-list for extension extendee
+	0,  // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
@@ -3539,6 +3571,7 @@ func file_weir_v1_task_proto_init() {
 		(*TaskReport_Spikes)(nil),
 		(*TaskReport_ConfirmLease)(nil),
 		(*TaskReport_Replay)(nil),
+		(*TaskReport_Warnings)(nil),
 	}
 	file_weir_v1_task_proto_msgTypes[17].OneofWrappers = []any{}
 	file_weir_v1_task_proto_msgTypes[20].OneofWrappers = []any{}

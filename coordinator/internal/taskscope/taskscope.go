@@ -14,6 +14,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/loopfiles"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/internal/security/scope"
@@ -75,8 +76,8 @@ func (r Resolver) Resolve(ctx context.Context, task stateview.Task) (*weirv1.Tas
 	if err := g.allowCheckpoint(ctx, task.Spec.GetInheritedBest().GetManifest(), scope.Team); err != nil {
 		return nil, err
 	}
-	if training := task.Spec.GetReplay().GetParent().GetTraining(); training != "" { // It is set only for a parent of the same team.
-		scope.Readable = append(scope.Readable, modelspec.Prefix(training))
+	if err := g.allowParent(ctx, task); err != nil {
+		return nil, err
 	}
 	return scope, g.allowCheckpoint(ctx, task.Checkpoint.GetManifest(), scope.Team)
 }
@@ -86,6 +87,24 @@ type scopeBuilder struct {
 	Resolver
 	scope *weirv1.TaskScope
 	run   string
+}
+
+// allowParent lets a fork read the initial values of its parent, and the output files that belong to the checkpoint that it
+// has inherited.
+func (g scopeBuilder) allowParent(ctx context.Context, task stateview.Task) error {
+	if training := task.Spec.GetReplay().GetParent().GetTraining(); training != "" { // It is set only for a run of the same team.
+		g.scope.Readable = append(g.scope.Readable, modelspec.Prefix(training))
+	}
+	training := task.Checkpoint.GetTraining()
+	owner, _, _ := strings.Cut(training, "/")
+	if owner == "" || owner == g.run || !workflow.TraitsOf(task.Spec.GetOperator()).CustomLoop {
+		return nil
+	}
+	team, err := g.TeamOfRun(ctx, owner)
+	if team == g.scope.Team {
+		g.scope.Readable = append(g.scope.Readable, loopfiles.Prefix(training))
+	}
+	return err
 }
 
 // allowExport lets a task write the directory of a model whose name is free or belongs to its team.

@@ -43,6 +43,7 @@ var (
 	SeeRecords     = define("training.records", "; to see the cause, run 'weir run records %d --at %d'", "")
 	SeeStepRecords = define("training.step-records", "; to see the cause, run 'weir run records %d --step %s --at %d'", "")
 	LastSpike      = define("training.last-spike", "; later spikes are not reported", "")
+	StepWarning    = define("training.warning", "^%s has a warning: %v", "")
 	ReplayDiffers  = define("training.replay-differs", "^%s differs from its record: %v", "")
 )
 

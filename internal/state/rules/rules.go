@@ -292,6 +292,8 @@ const (
 	// added CheckpointDamage.replay_lineage.
 	ForkReplays Rule = 9
 	// VerifiedReplays: a training job compares the steps that it repeats with their records. It added Entry.replay,
-	// Step.replay, Fork.record and EVENT_KIND_REPLAY.
+	// Step.replay, Fork.record and EVENT_KIND_WARNING.
 	VerifiedReplays Rule = 9
+	// TaskWarnings: a training job can add to Step.notes while it runs. It added Entry.warnings.
+	TaskWarnings Rule = 9
 )

@@ -55,6 +55,7 @@ func TaskOf(m *state.Machine, taskID string) (Task, error) {
 		task.Spec.ReportsTiming = proc.IsTraining(o.Step) && m.Has(rules.Stragglers)
 		task.Spec.ReportsFootprint = proc.IsTraining(o.Step) && m.Has(rules.Footprints)
 		task.Spec.ReportsSpikes = proc.IsTraining(o.Step) && m.Has(rules.Spikes)
+		task.Spec.ReportsWarnings = proc.IsTraining(o.Step) && m.Has(rules.TaskWarnings)
 		task.Spec.Replay = replayPlan(o)
 		if o.Run.Packs && o.Run.Parent != "" {
 			task.Spec.WholeOutputs = inlineOutputs(m, o.Run)

@@ -176,8 +176,9 @@ func printWarnings(w io.Writer, run *weirv1.Run) {
 	var text strings.Builder
 	for _, step := range run.GetSteps() {
 		warnings := []string{explain.Degraded(step), explain.Leak(run, step), softwareWarning(step), explain.Spikes(run, step), explain.ReplayWarning(step)}
+		returned := notesOf(step)
 		for _, warning := range append(warnings, step.GetNotes()...) {
-			if warning != "" {
+			if warning != "" && !slices.Contains(returned, warning) {
 				fmt.Fprintf(&text, "warning   %s: %s\n", step.GetName(), output.OneLine(warning))
 			}
 		}
@@ -242,14 +243,18 @@ func printOutputs(w io.Writer, run *weirv1.Run, exact bool) {
 // printNotes prints the warnings that steps return in their "notes" output.
 func printNotes(w io.Writer, run *weirv1.Run) {
 	for _, step := range run.GetSteps() {
-		var notes []string
-		if json.Unmarshal([]byte(step.GetOutputs()["notes"]), &notes) != nil {
-			continue // The output is absent, or is a command's unrelated output of the same name.
-		}
-		for _, note := range notes {
+		for _, note := range notesOf(step) {
 			fmt.Fprintf(w, "note: %s: %s\n", step.GetName(), note)
 		}
 	}
+}
+
+// notesOf returns the "notes" output of a step.
+func notesOf(step *weirv1.Step) (notes []string) {
+	if json.Unmarshal([]byte(step.GetOutputs()["notes"]), &notes) != nil {
+		return nil // The output is absent, or is a command's unrelated output of the same name.
+	}
+	return notes
 }
 
 // watchToEnd follows a run, explains a failure, and returns the error that carries the run's exit code.

@@ -236,8 +236,11 @@ func (w *progressWatcher) Show(run *weirv1.Run, reports []*weirv1.Progress, lead
 func milestones(run *weirv1.Run, now time.Time) []milestone {
 	var list []milestone
 	for _, n := range progress.Notices(run) {
-		// One log entry can report the spikes of several training steps.
+		// One log entry can report the spikes of several training steps, or several warnings.
 		key := fmt.Sprint(n.Event.GetIndex(), n.Event.GetVersion(), n.Event.GetKind(), n.Event.GetStep(), n.Event.GetTaskId())
+		if n.Event.GetKind() == weirv1.EventKind_EVENT_KIND_WARNING {
+			key += n.Text
+		}
 		list = append(list, milestone{key, n.Event.GetTime().AsTime(), n.Event.GetStep(), n.Text})
 	}
 	add := func(kind string, at *timestamppb.Timestamp, step, text string) {
