@@ -24,6 +24,9 @@ type Program struct {
 	Code string `json:"code_object,omitempty"`
 	// Lock is the digest of the lock of the program's Python environment. Without one it uses the node's interpreter.
 	Lock string `json:"python_lock,omitempty"`
+	// Seed is the seed with which the training job built the model, and which gives it the same constants wherever it is
+	// loaded. It is nil before edition 6.
+	Seed *uint64 `json:"constructor_seed,omitempty"`
 	// Layout is the program's description of its model. The tensors are unknown until it is set.
 	Layout *Layout `json:"layout,omitempty"`
 }
@@ -46,6 +49,8 @@ type Layout struct {
 	Embeddings []Embedding `json:"embeddings,omitempty"`
 	// Processing is nil unless the program is a module with the method prepare or finish.
 	Processing *Processing `json:"processing,omitempty"`
+	// Hidden is nil before edition 6, and unless the program is a module.
+	Hidden *HiddenState `json:"hidden,omitempty"`
 	// Groups is set if the program's loss compares the records of a group, which must then share a batch.
 	Groups bool `json:"groups,omitempty"`
 	// Start is the blob key of the initial parameters, which exists as long as the job does. They are little-endian

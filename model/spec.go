@@ -320,6 +320,9 @@ type Trained struct {
 	Selected int `json:"selected,omitempty"`
 	// Refit is nil unless the model repeats another on more data.
 	Refit *Refit `json:"refit,omitempty"`
+	// Verification is the digest of the object with a module's verification records. It is empty for an exported model,
+	// whose records are stored beside Prefix.
+	Verification string `json:"verification,omitempty"`
 	// Prefix is the directory of an exported model's files. They include the parameters, so the checkpoint may no
 	// longer exist.
 	Prefix string `json:"prefix,omitempty"`

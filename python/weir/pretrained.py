@@ -7,6 +7,7 @@ import hashlib
 import json
 import mmap
 import os
+import warnings
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar, cast
@@ -19,7 +20,10 @@ ModuleT = TypeVar("ModuleT", bound=torch.nn.Module)
 
 
 def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
-    """Instantiate a module with its trained weights and the constructor arguments of its training job.
+    """Instantiate a module with its trained weights and the constructor arguments and seed of its training job.
+
+    It warns if a tensor outside `state_dict` has other values than in training. It does not replay the model's
+    verification records, which stay in the cluster.
 
     Example:
         net = weir.load(Net, "sessions-1")  # after: weir model pull sessions
@@ -52,10 +56,13 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
         schema["categories"] += catalog.get("categories") or []
     elif not schema.get("unlabeled"):
         derived["outputs"] = len(schema.get("tasks") or schema.get("classes") or [0])
-    construct = functools.partial(build, kind, spec.get("arguments") or {}, derived, 0)
+    construct = functools.partial(build, kind, spec.get("arguments") or {}, derived, spec.get("constructor_seed", 0))
     if spec.get("layout", {}).get("stages"):
-        return cast("ModuleT", _load_pipeline(construct, Path(folder) / "weights.safetensors"))
+        pipeline = _load_pipeline(construct, Path(folder) / "weights.safetensors")
+        _check_hidden_state(pipeline, spec)
+        return cast("ModuleT", pipeline)
     module = cast("ModuleT", construct())
+    _check_hidden_state(module, spec)
     tensors = base.views(bytearray((Path(folder) / "weights.safetensors").read_bytes()))
     if stored := spec.get("layout", {}).get("base"):
         content = bytearray((Path(folder) / "base.safetensors").read_bytes())
@@ -77,6 +84,20 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
     module.load_state_dict(tensors, strict=False)
     module.eval()
     return module
+
+
+def _check_hidden_state(module: torch.nn.Module, spec: dict[str, Any]) -> None:
+    """Warn of tensors that the files lack and the constructor does not reproduce. The module may not use them, so this is no error."""
+    from weir.training.hidden import HiddenState
+
+    if not (trained := spec.get("layout", {}).get("hidden")):
+        return
+    if names := [*HiddenState(module).differences(trained), *filter(None, [trained.get("first_call")])]:
+        warnings.warn(
+            f"{type(module).__name__}: {names[0]} is not in state_dict and does not get the values that it had in training, so the "
+            "outputs may be wrong; register it as a buffer in the constructor, and train again",
+            stacklevel=3,
+        )
 
 
 def _load_pipeline(construct: Callable[[], torch.nn.Module], path: Path) -> torch.nn.Module:

@@ -8,7 +8,7 @@ import "strings"
 
 // The suffixes of the objects.
 const (
-	// Verification holds records with the predictions that an imported model must reproduce.
+	// Verification holds records with the predictions that an imported model or a trained module must reproduce.
 	Verification = ".records.json"
 	// Fingerprints identifies the training records of a model; see package seen.
 	Fingerprints = ".seen"

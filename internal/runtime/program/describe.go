@@ -56,6 +56,8 @@ type describeRequest struct {
 	// Unlabeled makes forward return the loss (PG21).
 	Unlabeled      bool `json:"unlabeled,omitempty"`
 	PipelineShards int  `json:"pipeline_shards,omitempty"`
+	// Hidden requests Layout.Hidden.
+	Hidden bool `json:"hidden,omitempty"`
 	// Limit is the argument of Build. Start is the offset for the initial parameters, or 0 to omit them.
 	Limit    int64           `json:"limit,omitempty"`
 	Start    int64           `json:"start,omitempty"`
@@ -101,13 +103,19 @@ type description struct {
 	Findings       *json.RawMessage `json:"findings"`
 }
 
+// MaxSeed is the mask for the bits of a seed that a program receives. They are exact in any language's JSON parser.
+const MaxSeed = 1<<53 - 1
+
 // newDescribeRequest returns what a program needs to build its model.
 func (p *Program) newDescribeRequest() *describeRequest {
 	schema := &p.cfg.Schema
 	r := &describeRequest{
 		Verb: "describe", Class: p.cfg.Program.Class, Arguments: p.cfg.Program.Arguments,
 		Features: len(schema.Features), Outputs: max(len(schema.Classes), schema.NumTargets()), Label: schema.Label, Classes: len(schema.Classes),
-		Seed: p.cfg.Seed & (1<<53 - 1), Threads: p.cfg.Threads,
+		Seed: p.cfg.Seed & MaxSeed, Threads: p.cfg.Threads,
+	}
+	if seed := p.cfg.Program.Seed; seed != nil {
+		r.Seed, r.Hidden = *seed, r.Class != ""
 	}
 	if r.Unlabeled = schema.Unlabeled; r.Unlabeled {
 		r.Outputs = model.OwnLossOutputs
@@ -195,6 +203,9 @@ func (p *Program) describe(ctx context.Context, withStart bool, findings json.Ra
 		return nil, err
 	}
 	desc.Base = p.base
+	if !r.Hidden {
+		desc.Hidden = nil
+	}
 	spec := p.cfg.Program
 	if spec.Lock != "" { // Any package can change a result, not only PyTorch.
 		desc.Layout.Numerics = strings.TrimSpace(fmt.Sprintf("%s lock %.12s", desc.Layout.Numerics, spec.Lock))

@@ -49,7 +49,8 @@ type request struct {
 	InputGradients []*plugin.Region `json:"input_gradients,omitempty"`
 	MicroBatch     int              `json:"micro_batch,omitempty"`
 	Stage          int              `json:"stage,omitempty"`
-	Early          bool             `json:"early,omitempty"` // requests interim responses, see gradientReply.Final
+	Early          bool             `json:"early,omitempty"`          // requests interim responses, see gradientReply.Final
+	AfterTraining  bool             `json:"after_training,omitempty"` // see writeOutputs
 	Step           *uint64          `json:"step,omitempty"`
 	Seed           uint64           `json:"seed"` // Step and Seed come last: see python/weir/training/protocol.py
 }
@@ -171,6 +172,11 @@ func (p *Program) Reason() string { return p.reason }
 
 // Outputs writes the records' logits or regression values to out.
 func (p *Program) Outputs(parameters []float32, b model.Arrays, out []float32) error {
+	return p.writeOutputs(parameters, b, out, false)
+}
+
+// writeOutputs is Outputs. afterTraining makes a module pass through training mode first, as it does between two versions.
+func (p *Program) writeOutputs(parameters []float32, b model.Arrays, out []float32, afterTraining bool) error {
 	p.checkLength("parameters", len(parameters), p.size)
 	p.checkLength("out", len(out), b.Rows*p.outputs)
 	if b.Rows == 0 {
@@ -181,7 +187,7 @@ func (p *Program) Outputs(parameters []float32, b model.Arrays, out []float32) e
 	}
 	r, copyBack := p.newRequest("outputs", parameters, out)
 	p.addInputs(r, b)
-	r.Raw = p.rawRegion(b.Raw)
+	r.Raw, r.AfterTraining = p.rawRegion(b.Raw), afterTraining
 	var a recordReply
 	if err := p.call(r, &a); err != nil {
 		return a.blame(err, b.Rows)
@@ -191,15 +197,18 @@ func (p *Program) Outputs(parameters []float32, b model.Arrays, out []float32) e
 }
 
 // With returns a model.Network backed by the program. It does not copy parameters, so later changes take effect.
-func (p *Program) With(parameters []float32) model.Network { return network{p, parameters} }
+func (p *Program) With(parameters []float32) model.Network {
+	return network{program: p, parameters: parameters}
+}
 
 type network struct {
-	program    *Program
-	parameters []float32
+	program       *Program
+	parameters    []float32
+	afterTraining bool
 }
 
 func (n network) Outputs(in model.Arrays, out []float32) error {
-	return n.program.Outputs(n.parameters, in, out)
+	return n.program.writeOutputs(n.parameters, in, out, n.afterTraining)
 }
 
 // newRequest starts a request and places its parameters and result first, so that their offsets are the same in every

@@ -23,6 +23,7 @@ type Runner struct {
 	cfg    Config
 	lock   io.Closer // lock on the code directory
 	python pyenv.Environment
+	hidden *model.HiddenState // of the first process
 
 	mu      sync.Mutex // guards program and serializes requests
 	program *Program   // nil after the process exits
@@ -49,7 +50,7 @@ func NewRunner(ctx context.Context, b *model.Bundle, output io.Writer) (*Runner,
 		r.cfg.Venv = r.python.Venv
 	}
 	if err == nil {
-		r.program, err = r.start(ctx)
+		r.program, r.hidden, err = r.start(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
@@ -57,10 +58,10 @@ func NewRunner(ctx context.Context, b *model.Bundle, output io.Writer) (*Runner,
 	return r, nil
 }
 
-func (r *Runner) start(ctx context.Context) (*Program, error) {
+func (r *Runner) start(ctx context.Context) (*Program, *model.HiddenState, error) {
 	p, err := Start(ctx, r.cfg)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if base := r.bundle.Spec.Program.Base(); base.Bytes > 0 {
 		err = p.LoadBase(base, bytes.NewReader(r.bundle.Frozen))
@@ -78,9 +79,14 @@ func (r *Runner) start(ctx context.Context) (*Program, error) {
 	}
 	if err != nil {
 		_ = p.Close() // The earlier error takes precedence.
-		return nil, err
+		return nil, nil, err
 	}
-	return p, nil
+	return p, d.Layout.Hidden, nil
+}
+
+// Differences returns the names of the module's constants that had other values in training.
+func (r *Runner) Differences() []string {
+	return r.bundle.Spec.Program.Layout.Hidden.Differences(r.hidden)
 }
 
 // Outputs implements model.Network.
@@ -90,7 +96,7 @@ func (r *Runner) Outputs(in model.Arrays, out []float32) (err error) {
 	// Retry once, since the process may have exited for unrelated reasons. A second exit is blamed on the input.
 	for range 2 {
 		if r.program == nil {
-			if r.program, err = r.start(context.Background()); err != nil {
+			if r.program, _, err = r.start(context.Background()); err != nil {
 				return err
 			}
 		}

@@ -57,9 +57,11 @@ func (p *Program) towerGraph(ctx context.Context, name string, tower *model.Towe
 		reason = (&model.Layout{NoNetwork: reason}).WhyNoNetwork()
 		return p.faultf("%s() has no ONNX graph, which a model with a catalog needs: %s; use other operations", name, reason)
 	}
-	if err := p.call(map[string]string{"verb": "tower", "name": name}, new(plugin.Reply)); err != nil {
+	restore, err := p.selectTower(name, tower)
+	if err != nil {
 		return nil, err
 	}
+	defer restore()
 	content, err := p.Network(ctx)
 	if fault, ok := errors.AsType[*Fault](err); ok {
 		return nil, refuse(fault.Message)
@@ -70,18 +72,34 @@ func (p *Program) towerGraph(ctx context.Context, name string, tower *model.Towe
 	if err != nil {
 		return nil, refuse(err.Error())
 	}
-	// Until the next selection, the process responds as a program that consists of this tower.
-	defer func(embeddings []model.Embedding, outputs int, features []float32) {
-		p.embeddings, p.outputs, p.cfg.Sample.Features = embeddings, outputs, features
-	}(p.embeddings, p.outputs, p.cfg.Sample.Features)
-	if p.embeddings, p.outputs = tower.Embeddings(), tower.NumOutputs(); tower == &p.towers.Item {
-		p.cfg.Sample.Features = []float32{0.5, -1, 0, 2, -0.25}
-	}
 	reason, err := p.compare(tower.Model, parameters, network)
 	if err == nil && reason != "" {
 		err = refuse(reason)
 	}
 	return content, err
+}
+
+// selectTower makes p a program that consists of one tower, until restore is called.
+func (p *Program) selectTower(name string, tower *model.Tower) (restore func(), err error) {
+	if err := p.call(map[string]string{"verb": "tower", "name": name}, new(plugin.Reply)); err != nil {
+		return nil, err
+	}
+	embeddings, outputs, features := p.embeddings, p.outputs, p.cfg.Sample.Features
+	p.embeddings, p.outputs = tower.Embeddings(), tower.NumOutputs()
+	if tower == &p.towers.Item {
+		p.cfg.Sample.Features = []float32{0.5, -1, 0, 2, -0.25}
+	}
+	return func() { p.embeddings, p.outputs, p.cfg.Sample.Features = embeddings, outputs, features }, nil
+}
+
+// recordTower is record for one tower.
+func (p *Program) recordTower(name string, tower *model.Tower, hidden *model.HiddenState, parameters []float32) (*Verification, string, error) {
+	restore, err := p.selectTower(name, tower)
+	if err != nil {
+		return nil, "", err
+	}
+	defer restore()
+	return p.record(tower.Model, hidden, parameters)
 }
 
 // TowerBatch is the input of one tower, with the buffers that receive the gradients of its embeddings.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import importlib
 import importlib.util
 import inspect
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -21,6 +22,8 @@ def load(name: str) -> type[torch.nn.Module]:
     if not importlib.util.find_spec(path):
         files = ", ".join(sorted(found.name for found in Path.cwd().glob("*.py"))) or "none"
         raise UserError(f"{path.replace('.', '/')}.py: not found in the model's directory (available: {files})")
+    if path not in sys.modules:
+        seed_all(0)  # Global variables must get the same values in every process.
     module = importlib.import_module(path)
     kind: Any = module
     for part in attribute.split("."):

@@ -16,6 +16,7 @@ from weir.training.base import Base, frozen_tensors
 from weir.training.early import EarlyGradients
 from weir.training.errors import UserError, brief
 from weir.training.forward import expand_logits, raw_forward, run_forward
+from weir.training.hidden import HiddenState
 from weir.training.load import build
 from weir.training.loss import Loss
 from weir.training.memory import Regions
@@ -39,6 +40,8 @@ class UserModule(abc.ABC):
         self.kind, self.provenance, self.request, self.respond = kind, provenance, request, respond
         self.regions = Regions(descriptor)
         self.module = self._build()
+        self.hidden = HiddenState(self.module) if request.get("hidden") else None
+        self.observed: dict[str, Any] = {}  # what the check has learned about the hidden state
         self.embeddings = embeddings(self.module)
         self.processing = self._find_processing()
         self.sample = Sample(request, prepares=self.prepares) if "sample" in request else None  # Prediction-only processes get no sample.
@@ -88,10 +91,17 @@ class UserModule(abc.ABC):
     def _check(self, request: Request, trainable: Mapping[str, torch.Tensor], backward: Callable[..., Any]) -> tuple[Findings, list[str]]:
         """Check the module, unless the request has the findings of another process. Return the findings and the warnings."""
         if "findings" in request:
+            if name := request["findings"].get("first_call"):  # Only the processes of a pipeline cannot repeat such a check.
+                raise UserError(
+                    f"the first call of a stage draws {name}, so each process would train with other values; "
+                    "register it as a buffer in the constructor"
+                )
             return Findings(**request["findings"]), []
         if self.sample is None:
             return Findings(), []
         check = SanityCheck(self.module, trainable, self.loss, backward, self.request, self.sample)
+        if self.hidden:
+            self.observed = check.observe(self.hidden)
         return check.findings, check.notes
 
     def _description(self, findings: Findings, notes: list[str], tensors: Mapping[str, torch.Tensor]) -> dict[str, Any]:
@@ -103,6 +113,7 @@ class UserModule(abc.ABC):
         if self.processing:
             self.provenance.check_sealed()
         self.provenance.stop()
+        shared = vars(findings) | ({"first_call": self.observed["first_call"]} if self.observed.get("first_call") else {})
         return {
             "tensors": [{"name": name, "shape": list(tensor.shape)} for name, tensor in tensors.items()],
             "embeddings": [
@@ -113,7 +124,8 @@ class UserModule(abc.ABC):
             "numerics": numerics.name(),
             "repeatable": findings.reproducible,
             "notes": notes,
-            "findings": None if findings.changes_module else vars(findings),
+            "findings": None if findings.changes_module else shared,
+            "hidden": self.hidden and (self.observed or {"constants": self.hidden.constants}),
         }
 
 
@@ -256,6 +268,8 @@ class TrainedModule(UserModule):
         """Write the module's outputs for a batch."""
         self.base.reset()
         self.values.load(self.regions.values(request["parameters"]))
+        if request.get("after_training"):  # A module may cache what it has computed from other parameters until it trains again.
+            self.module.train()
         self.module.eval()
         if self.prepares:
             seed_all(0)  # A prepare method that ignores `training` must not make predictions depend on earlier requests.

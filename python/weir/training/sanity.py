@@ -15,6 +15,7 @@ import torch
 from weir.embedding import embeddings
 from weir.training import errors, labels, numerics
 from weir.training.forward import raw_forward, run_forward
+from weir.training.hidden import HiddenState, generator_states
 from weir.training.loss import Loss
 from weir.training.processing import Records, doubled, is_equal
 from weir.training.sample import Sample
@@ -107,6 +108,7 @@ class SanityCheck:
         self.inputs, self.target = [part[: self.limit] for part in self.all_inputs], sample.target[: self.limit]
         self.trainable = trainable
         self.with_gradient: set[int] = set()
+        self.has_drawn = False  # in evaluation mode
         state = _state_of(module)
         versions = {name: parameter._version for name, parameter in trainable.items()}
         with self._evaluating():
@@ -143,8 +145,29 @@ class SanityCheck:
         """Switch to evaluation mode. Without dropout, random numbers probably initialize something, perhaps outside the module."""
         self.module.eval()
         before = torch.get_rng_state(), other_generator_states()
+        all_before = generator_states()
         yield
         self.findings.changes_module |= not torch.equal(torch.get_rng_state(), before[0]) or other_generator_states() != before[1]
+        self.has_drawn |= generator_states() != all_before
+
+    def observe(self, hidden: HiddenState) -> dict[str, Any]:
+        """Return what the check has revealed of the hidden state."""
+        is_sharded = self.request.get("pipeline_shards", 0) > 1
+        changed = hidden.changed() if is_sharded and self.findings.reproducible else []
+        if not self.has_drawn and not changed:
+            return hidden.describe(has_drawn=False, draws=False)
+        self.module.eval()
+        before = generator_states()
+        with torch.no_grad():
+            outputs = run_forward(self.module, self.inputs[0], self.inputs[1:])
+        draws = generator_states() != before  # A module that samples draws again, unlike one that has initialized something.
+        # No process of a sharded pipeline has the state of all stages, so none could record what was trained.
+        if changed and not draws and not torch.allclose(outputs, self.outputs, 1e-5, 1e-6, equal_nan=True):
+            raise errors.UserError(
+                f"a stage keeps state between calls, probably in {' or '.join(changed[:3])}, which a pipeline with several shards "
+                "does not support; compute the outputs only from the inputs, parameters and constant buffers"
+            )
+        return hidden.describe(has_drawn=self.has_drawn, draws=draws)
 
     def _check_prepare(self, records: Records) -> None:
         """Detect augmentation with a generator that Weir does not seed."""
@@ -196,7 +219,7 @@ class SanityCheck:
         request = self.request
         with self._evaluating(), torch.no_grad():
             outputs = run_forward(self.module, self.inputs[0], self.inputs[1:])
-        count = outputs.shape[1]
+        self.outputs, count = outputs, outputs.shape[1]
         classes = request["classes"]
         if len(labels.current) > 1 and count != len(labels.current):
             names = [label.name for label in labels.current]

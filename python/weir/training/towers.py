@@ -14,6 +14,7 @@ from weir.embedding import Embedding, embeddings
 from weir.training import device, export, numerics
 from weir.training.errors import UserError
 from weir.training.forward import run_forward
+from weir.training.hidden import HiddenState, generator_states
 from weir.training.load import build, load
 from weir.training.memory import Regions
 from weir.training.sample import Sample
@@ -100,11 +101,14 @@ class TowerModule:
         self._check_methods(kind)
         if device.current is not None:
             self.module.to(device.current)
+        self.hidden = HiddenState(self.module) if request.get("hidden") else None
         self.embeddings = embeddings(self.module)
         items = {"records": 3, "features": [0.5] * 3 * derived["item_inputs"], "targets": [1] * 3}
         self.samples = {"query": Sample(request), "item": Sample({"sample": items, "features": derived["item_inputs"], "classes": 0})}
         self.towers: dict[str, _Tower] = {}
+        generators = generator_states()
         self.size = self._find_towers()
+        self.has_drawn = generator_states() != generators
         self.selected = "query"
         self.values = Values(self.module)
         if not self.values.trainable:
@@ -168,6 +172,7 @@ class TowerModule:
             "numerics": numerics.name(),
             "repeatable": repeatable,
             "notes": notes,
+            "hidden": self.hidden and self.hidden.describe(has_drawn=self.has_drawn, draws=False),  # A tower that samples is refused.
         }
 
     def _vectors(self, name: str, inputs: Sequence[torch.Tensor]) -> torch.Tensor:
