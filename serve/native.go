@@ -1,9 +1,11 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net/http"
 	"slices"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -35,6 +38,9 @@ func (c *modelCache) newNative(ctx context.Context, dir string, bundle *model.Bu
 		return nil, err
 	}
 	if bundle.Spec.Program == nil || bundle.Network != nil {
+		if err := c.verify(ctx, dir, bundle, m); err != nil {
+			return nil, err
+		}
 		return newNative(bundle, m)
 	}
 	network, err := program.NewRunner(ctx, bundle, nil)
@@ -42,12 +48,38 @@ func (c *modelCache) newNative(ctx context.Context, dir string, bundle *model.Bu
 		return nil, err
 	}
 	bundle.Network = network
+	if err := c.verify(ctx, dir, bundle, m); err != nil {
+		return nil, errors.Join(err, network.Close())
+	}
 	l, err := newNative(bundle, m)
 	if err != nil {
 		return nil, errors.Join(err, network.Close())
 	}
 	l.engine.(*nativeModel).program, l.isSerial = network, true
 	return l, nil
+}
+
+// verify replays the verification records of a trained module. A checkpoint has none, so only its constants are compared.
+func (c *modelCache) verify(ctx context.Context, dir string, bundle *model.Bundle, m *model.Model) error {
+	if !bundle.Spec.Program.HasVerificationRecords() {
+		return nil
+	}
+	logger := cmp.Or(c.runtimes.Logger, slog.Default())
+	if dir == "" {
+		if runner, ok := bundle.Network.(*program.Runner); ok && len(runner.Differences()) > 0 {
+			logger.Warn("the module has other constants than in training", "model", bundle.Name, "constants", runner.Differences())
+		}
+		return nil
+	}
+	records, err := foreign.ReadVerification(ctx, c.store, dir)
+	if err != nil {
+		return err
+	}
+	note, err := program.Verify(records, bundle, m, nil)
+	if note != "" {
+		logger.Warn(note, "model", bundle.Name)
+	}
+	return err
 }
 
 func newNative(bundle *model.Bundle, m *model.Model) (*loadedModel, error) {

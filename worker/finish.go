@@ -68,10 +68,16 @@ func (j *gradientJob) finish(ctx context.Context) (map[string]any, error) {
 	for _, table := range tables {
 		rows += table.Rows
 	}
+	trained := j.output(model.Trained{
+		Checkpoint: committed.GetManifest(), Version: last, Digest: digest, Parallel: j.config.ModelParallel, History: j.history(last),
+	}, 0)
+	if j.scoreEvery == 0 { // Otherwise the job outputs its best version.
+		if err := j.recordOutputs(ctx, &trained); err != nil {
+			return nil, err
+		}
+	}
 	outputs := map[string]any{
-		"model": j.output(model.Trained{
-			Checkpoint: committed.GetManifest(), Version: last, Digest: digest, Parallel: j.config.ModelParallel, History: j.history(last),
-		}, 0),
+		"model":    trained,
 		"digest":   digest,
 		"loss":     loss,
 		"versions": last,

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
 
@@ -45,6 +46,9 @@ type processPool struct {
 	objective *objective
 	updates   uint64 // optimizer updates before the warm start
 
+	notes     *operator.Notes
+	differing atomic.Pointer[[]string] // the constants in which a process differs from layout, if any
+
 	// locate names the file of a record that the program rejected; see operator.LocateRecord.
 	locate func(records []int, err error) error
 
@@ -74,7 +78,7 @@ func openProcessPool(
 	pool = &processPool{
 		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Catalog: config.Model.Catalog, Dir: dir, Seed: step.Spec.GetSeed(), LabelWeights: config.Model.LabelWeights},
 		maxProcs: maxProcs, idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
-		store: cfg.Store, gpus: gpus, base: from.Frozen(),
+		store: cfg.Store, gpus: gpus, base: from.Frozen(), notes: step.Notes,
 	}
 	// A warm start keeps the layout of the earlier model, which may hold its frozen tensors in the flat vector.
 	pool.config.SeparateBase = config.Model.Class != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) && !from.Exists() && config.Catalog == nil
@@ -85,6 +89,10 @@ func openProcessPool(
 		}
 	}()
 	pool.config.Program.Lock = step.Spec.GetPythonLock().GetDigest() // not that of a warm start's base model
+	pool.config.Program.Seed = nil                                   // A refit has copied that of the job that it repeats.
+	if edition.Edition(step.Spec.GetEdition()).Has(edition.VerifiedModules) {
+		pool.config.Program.Seed = new(from.ConstructorSeed(step.Spec.GetSeed()) & program.MaxSeed)
+	}
 	key, err := modelspec.KeyOf(step.Spec, config)
 	if err != nil {
 		return pool, err
@@ -116,6 +124,7 @@ func openProcessPool(
 	}
 	d.ApplyTo(config)
 	config.Model.Program.Code, config.Model.Program.Lock = step.Spec.GetFolder().GetCode().GetDigest(), pool.config.Program.Lock
+	config.Model.Program.Seed = pool.config.Program.Seed
 	return pool, nil
 }
 
@@ -178,6 +187,11 @@ func (pool *processPool) checkLayout(layout *model.Layout) error {
 	}
 	if err := program.CheckProcessing(name, pool.layout, layout); err != nil {
 		return Permanent(err)
+	}
+	if names := pool.layout.Hidden.Differences(layout.Hidden); len(names) > 0 {
+		pool.differing.Store(&names)
+		pool.notes.Notef("%s has other values in each process, so replicas that use it train different functions; "+
+			"draw it from the global generators, or register it as a buffer", names[0])
 	}
 	if pool.layout.Repeatable && pool.layout.Numerics != layout.Numerics {
 		return Permanent(fmt.Errorf("%s uses %s on this node, but training started with %s, so the result would not be reproducible; "+

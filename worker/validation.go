@@ -106,6 +106,9 @@ func (j *validatedJob) finish(ctx context.Context) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := j.recordOutputs(ctx, &best); err != nil {
+		return nil, err
+	}
 	outputs["model"], outputs["digest"], outputs["rows"] = best, best.Digest, rows
 	outputs["score"], outputs["best"] = j.validator.score, j.stepOf(j.validator.best)
 	return outputs, nil

@@ -101,6 +101,15 @@ func (w *Model) Origin() *model.Trained {
 // Frozen returns the frozen tensors of the base model, which the new model must keep.
 func (w *Model) Frozen() model.Base { return w.base.Spec.Program.Base() }
 
+// ConstructorSeed returns the seed with which the base model's program was built, so that the new model keeps its
+// constants. It returns own if there is no base model, or if that has not recorded its seed.
+func (w *Model) ConstructorSeed(own uint64) uint64 {
+	if p := w.base.Spec.Program; p != nil && p.Seed != nil {
+		return *p.Seed
+	}
+	return own
+}
+
 // Catalog returns the catalog of the base model, or nil, and the directory of its exported files, or "".
 func (w *Model) Catalog() (spec *model.CatalogSpec, dir string) {
 	return w.base.Spec.Catalog, w.exportDir

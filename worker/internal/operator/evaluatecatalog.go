@@ -36,6 +36,11 @@ func evaluateCatalog(ctx context.Context, step Step, config workflow.EvaluateCon
 	if err != nil {
 		return nil, err
 	}
+	stop, err := startVerified(ctx, step, config.Model, b, m)
+	if err != nil {
+		return nil, err
+	}
+	defer stop()
 	data := config.Data.WithSchema(b.Schema)
 	seen, err := seenSets(ctx, step, data, config.Seen)
 	if err != nil {

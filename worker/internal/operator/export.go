@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -68,6 +69,10 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	if err != nil {
 		return nil, err
 	}
+	records, err := verifyExport(ctx, step, trained, *b, m)
+	if err != nil {
+		return nil, err
+	}
 	if b.Frozen != nil { // The version refers to the stored base, which its team must own even if another team shared it.
 		if _, err := cas.New(step.Store).Put(ctx, b.Frozen); err != nil {
 			return nil, fmt.Errorf("store the model's frozen weights: %w", err)
@@ -92,6 +97,11 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 	})
 	if err != nil {
 		return nil, err
+	}
+	if records != nil {
+		if err := step.Store.Put(ctx, prefix+private.Verification, records); err != nil {
+			return nil, fmt.Errorf("store the model's verification records: %w", err)
+		}
 	}
 	if err := storeTrainingRecords(ctx, step, trained, prefix); err != nil {
 		return nil, err

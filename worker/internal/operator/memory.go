@@ -31,15 +31,30 @@ func NeededMemory(err error) uint64 {
 	return uint64(bytes)
 }
 
+// stepBytes is the memory of a step without its model.
+const stepBytes = 128 << 20
+
 // requireModelMemory is RequireMemory for a step that loads a model.
 func requireModelMemory(step Step, spec model.Spec, m *model.Model) error {
-	const overhead = 128 << 20
-	vector := 4 * int64(m.NumParameters())
+	if !workflow.TraitsOf(step.Spec.GetOperator()).Exports {
+		return RequireMemory(step.Spec, inferenceBytes(spec, m))
+	}
+	bytes := stepBytes + 6*vectorBytes(spec, m) + 3*spec.Program.Base().Bytes // to encode the parameters
+	if p := spec.Program; p.HasVerificationRecords() && p.Layout.Network == "" {
+		bytes = max(bytes, inferenceBytes(spec, m))
+	}
+	return RequireMemory(step.Spec, bytes)
+}
+
+// inferenceBytes estimates the memory of a step that runs a model.
+func inferenceBytes(spec model.Spec, m *model.Model) int64 {
+	return stepBytes + 4*vectorBytes(spec, m) + program.InferenceBytes(spec.Program)
+}
+
+// vectorBytes returns the memory of a model's flat vector. That of a pipeline is mapped from a file.
+func vectorBytes(spec model.Spec, m *model.Model) int64 {
 	if spec.Program.IsPipeline() {
-		vector = 0 // It is mapped from a file.
+		return 0
 	}
-	if workflow.TraitsOf(step.Spec.GetOperator()).Exports { // It encodes the parameters, and starts no program.
-		return RequireMemory(step.Spec, overhead+6*vector+3*spec.Program.Base().Bytes)
-	}
-	return RequireMemory(step.Spec, overhead+4*vector+program.InferenceBytes(spec.Program))
+	return 4 * int64(m.NumParameters())
 }

@@ -34,7 +34,7 @@ func openModel(ctx context.Context, step Step, t model.Trained) (m scoring.Model
 	if err != nil {
 		return nil, nil, err
 	}
-	if stop, err = startProgram(ctx, step, bundle); err != nil {
+	if stop, err = startVerified(ctx, step, t, bundle, layout); err != nil {
 		return nil, nil, err
 	}
 	predictor, err := model.NewPredictor(bundle, layout)

@@ -49,7 +49,7 @@ func openNative(
 	if err != nil {
 		return nil, data, nil, err
 	}
-	stop, err := startProgram(ctx, step, b)
+	stop, err := startVerified(ctx, step, trained, b, m)
 	if err != nil {
 		return nil, data, nil, err
 	}
