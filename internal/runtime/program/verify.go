@@ -107,7 +107,7 @@ func (p *Program) record(m *model.Model, hidden *model.HiddenState, parameters [
 	if len(v.Records) == 0 {
 		return skip("its first record is too large to store")
 	}
-	width := m.NumOutputs()
+	width := p.outputs
 	outputs, err := run(network{p, parameters, true}, v.Records, width)
 	if errors.As(err, new(*Fault)) {
 		return skip("it fails on its first training records in evaluation mode; see the traceback in the logs")
@@ -165,11 +165,11 @@ func (p *Program) chooseRecords(m *model.Model) (records []verificationRecord) {
 	}
 	count := min(max(cmp.Or(limit, verificationRecords), 2), verificationRecords, p.cfg.Sample.Rows)
 	all, columns := p.sampleInputs(m, count), len(p.cfg.Schema.Raw)
-	size := 4 * m.NumOutputs()
+	size := 4 * p.outputs
 	for i := range count {
 		in := recordsOf(all, i, 1)
 		r := verificationRecord{Features: in.Features}
-		size += 4 * (len(in.Features) + m.NumOutputs())
+		size += 4 * (len(in.Features) + p.outputs)
 		for _, value := range p.cfg.Sample.Raw[i*columns:][:columns] {
 			r.Raw = append(r.Raw, []byte(value))
 			size += len(value)
@@ -261,10 +261,14 @@ func (v *Verification) verify(b *model.Bundle, m *model.Model, network model.Net
 	if v.Skipped != "" {
 		return Unverified(v.Skipped), nil
 	}
-	if !v.fits(m, &b.Schema) {
+	width := m.NumOutputs()
+	if b.Schema.Unlabeled {
+		width = model.OwnLossOutputs
+	}
+	if !v.fits(m, &b.Schema, width) {
 		return "", errDamagedRecords
 	}
-	problem, err := v.replay(network, m.NumOutputs())
+	problem, err := v.replay(network, width)
 	if problem == "" || err != nil {
 		return "", err
 	}
@@ -282,10 +286,10 @@ func (v *Verification) verify(b *model.Bundle, m *model.Model, network model.Net
 }
 
 // fits reports whether the records have the sizes that a model expects.
-func (v *Verification) fits(m *model.Model, schema *model.Schema) bool {
+func (v *Verification) fits(m *model.Model, schema *model.Schema, width int) bool {
 	embeddings := m.Embeddings()
 	for _, r := range v.Records {
-		if len(r.Features) != m.NumFeatures() || len(r.Raw) != len(schema.Raw) || len(r.Outputs) != m.NumOutputs() {
+		if len(r.Features) != m.NumFeatures() || len(r.Raw) != len(schema.Raw) || len(r.Outputs) != width {
 			return false
 		}
 		if len(r.Rows) != len(embeddings) || len(r.Masks) != len(embeddings) {
@@ -297,7 +301,7 @@ func (v *Verification) fits(m *model.Model, schema *model.Schema) bool {
 			}
 		}
 	}
-	return len(v.Records) > 0 && (len(v.Alone) == 0 || len(v.Alone) == m.NumOutputs())
+	return len(v.Records) > 0 && (len(v.Alone) == 0 || len(v.Alone) == width)
 }
 
 // replay describes the first call that differs, or returns "". The single record comes first: after the batch, a module
