@@ -41,8 +41,9 @@ type processPool struct {
 	store     blob.Store
 	base      model.Base      // the stored frozen tensors that processes load; zero until known
 	findings  json.RawMessage // of the job's check; see program.Join
-	numerics  *probe.Check    // set by startFirst
-	gpus      int             // if not 0, process i computes on GPU i
+	numerics  *probe.Check
+	parent    *modelspec.Parent // nil unless the job is a fork
+	gpus      int               // if not 0, process i computes on GPU i
 	maxProcs  int
 	replicas  int // of the job
 	objective *objective
@@ -64,7 +65,7 @@ type processPool struct {
 // openProcessPool starts the program named in config, and completes config with the program's model description. If
 // another worker has already stored a description, that one is used. It returns nil for a model of built-in layers.
 func openProcessPool(
-	ctx context.Context, cfg Config, step Step, o *orderState, config *workflow.TrainConfig, from *warmstart.Model,
+	ctx context.Context, cfg Config, step Step, o *orderState, config *workflow.TrainConfig, from *warmstart.Model, warnf func(string, ...any),
 ) (pool *processPool, err error) {
 	if config.Model.Program == nil {
 		return nil, nil
@@ -99,6 +100,13 @@ func openProcessPool(
 	if err != nil {
 		return pool, err
 	}
+	if pool.parent, err = openParent(ctx, step, key); err != nil {
+		return pool, err
+	}
+	if err := pool.inheritBase(ctx); err != nil {
+		return pool, err
+	}
+	pool.numerics = probe.NewCheck(pool.store, key, step.Spec.GetNode(), warnf)
 	open, data := step.Files.Of(config.Data), config.Data
 	pool.locate = func(records []int, err error) error { return operator.LocateRecord(ctx, open, data, records, err) }
 	if pool.config.Sample, err = dataloader.Head(ctx, open, data, program.SampleRecords); err != nil {

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -28,7 +29,7 @@ type replayChecker struct {
 	meter   *stopwatch.Meter
 	logger  *slog.Logger
 	// describe returns what is known about the job. It is called only after a difference.
-	describe func(ctx context.Context) replay.Job
+	describe func(ctx context.Context) (replay.Job, error)
 	// stop ends the job with an error.
 	stop context.CancelCauseFunc
 
@@ -53,18 +54,25 @@ func newReplayChecker(t *trainer, stop context.CancelCauseFunc) *replayChecker {
 }
 
 // describeReplay returns the facts of this job that may explain a difference.
-func (t *trainer) describeReplay(ctx context.Context) replay.Job {
+func (t *trainer) describeReplay(ctx context.Context) (replay.Job, error) {
 	job := replay.Job{IsInspection: t.config.Fork != nil && t.config.Fork.Inspect > 0}
 	switch {
 	case t.scripts != nil:
-		job.Kind = replay.Loop
+		job.Kind, job.Excuse = replay.Loop, otherClass(t.scripts.parent, t.scripts.layout)
+		if t.scripts.isNondeterministic.Load() {
+			job.Excuse = "the script uses an operation that is not deterministic"
+		}
 	case t.pool != nil:
-		job.Kind = replay.Program
+		job.Kind, job.Excuse = replay.Program, otherClass(t.pool.parent, t.pool.layout)
 		if !t.pool.layout.Repeatable {
 			job.Excuse = t.config.Model.Title() + " is not deterministic"
 		}
 	}
-	return job
+	if err := t.numerics().Refresh(ctx); err != nil {
+		return job, err
+	}
+	job.Excuse = cmp.Or(job.Excuse, t.numerics().Difference())
+	return job, nil
 }
 
 // begin prepares for the steps of an assignment's lineage, which began after a training step. unstored are the points that
@@ -116,7 +124,6 @@ func (c *replayChecker) checkWith(ctx context.Context, points []series.Point, co
 		return nil
 	}
 	report := &weirv1.ReplayReport{Lineage: c.lineage}
-	var failure error
 	for _, p := range points {
 		recorded, isOfParent, err := c.recordOf(ctx, p.Step)
 		if err != nil {
@@ -124,42 +131,41 @@ func (c *replayChecker) checkWith(ctx context.Context, points []series.Point, co
 		}
 		difference, isCompared := compare(p.Step, recorded, p.Values)
 		if difference != nil {
-			report.Difference, failure = c.judge(ctx, *difference, isOfParent)
-			break
+			return c.reportDifference(ctx, report, *difference, isOfParent)
 		}
 		if isCompared && p.Step > report.LastStep {
-			if report.VerifiedSteps == 0 {
-				report.FirstStep = p.Step
-			}
+			report.FirstStep, report.LastStep = cmp.Or(report.FirstStep, p.Step), p.Step
 			report.VerifiedSteps++
-			report.LastStep = p.Step
 		}
 	}
-	hasDiffered := report.Difference != nil
-	if err := c.deliver(ctx, report); err != nil {
-		return err
-	}
-	if failure != nil {
-		c.stop(failure)
-		return failure
-	}
-	c.hasDiffered = hasDiffered
-	return nil
+	return c.deliver(ctx, report)
 }
 
-// judge returns the warning for a difference after which the job continues, or else the error with which it fails.
-func (c *replayChecker) judge(ctx context.Context, d replay.Difference, isOfParent bool) (*weirv1.ReplayDifference, error) {
-	job := c.describe(ctx)
+// reportDifference delivers a report of the steps before a difference. It adds a warning to it, or else stops the job.
+func (c *replayChecker) reportDifference(ctx context.Context, report *weirv1.ReplayReport, d replay.Difference, isOfParent bool) error {
+	job, err := c.describe(ctx)
+	if err != nil {
+		return err
+	}
 	job.Restored = c.restored
 	if parent := c.plan.GetParent(); isOfParent {
 		job.Parent, job.IsRequired = parent.GetNumber(), d.Step <= parent.GetLastRequiredStep()
 	}
 	message := job.Explain(d)
-	if job.Stops() {
-		return nil, Permanent(errors.New("the replay differs from its record: " + message))
+	if !job.Stops() {
+		c.logger.Warn("a repeated training step differs from its record", "difference", message)
+		report.Difference = &weirv1.ReplayDifference{Step: d.Step, Message: message}
 	}
-	c.logger.Warn("a repeated training step differs from its record", "difference", message)
-	return &weirv1.ReplayDifference{Step: d.Step, Message: message}, nil
+	if err := c.deliver(ctx, report); err != nil {
+		return err
+	}
+	if job.Stops() {
+		failure := Permanent(errors.New("the replay differs from its record: " + message))
+		c.stop(failure)
+		return failure
+	}
+	c.hasDiffered = true
+	return nil
 }
 
 // deliver returns once the leader has recorded a report, unless it is empty.

@@ -78,6 +78,8 @@ type scriptRequest struct {
 	Loading float64 `json:"loading"`
 	// Indices are those of the step's records in the script's dataset. A script may send them for the step in $WEIR_INSPECT.
 	Indices []int64 `json:"indices"`
+	// Nondeterministic means that the script cannot repeat its steps exactly.
+	Nondeterministic bool `json:"nondeterministic"`
 	// Notes are new warnings for the run.
 	Notes []string `json:"notes"`
 }

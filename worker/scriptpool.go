@@ -15,8 +15,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
@@ -44,6 +42,8 @@ type scriptPool struct {
 	restartTime atomic.Int64 // see takeRestartTime
 	noted       sync.Map     // has the notes that addNotes has seen as keys
 	numNotes    atomic.Int64
+	// isNondeterministic is set once a script has used an operation without a deterministic algorithm.
+	isNondeterministic atomic.Bool
 
 	ctx          context.Context // of the task
 	store        blob.Store
@@ -71,7 +71,9 @@ type scriptPool struct {
 	layout *model.Layout
 	loop   workflow.Loop
 
-	numerics *probe.Check // set by describe, before any script starts
+	// describe sets these before any script starts. parent is nil unless the job is a fork.
+	numerics *probe.Check
+	parent   *modelspec.Parent
 }
 
 // maxOutputs limits the size in bytes of a script's outputs file.
@@ -155,77 +157,6 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 		s.environment = append(s.environment, name+"="+value)
 	}
 	return s, nil
-}
-
-// describe returns the job's settings. They derive from the stored description, which the script of replica 0
-// provides. Until it is stored, this worker starts the script of one of its replicas.
-func (s *scriptPool) describe(ctx context.Context, cfg Config, step Step, replica int, runsReplicaZero func() bool) (config workflow.TrainConfig, err error) {
-	key, err := modelspec.KeyOfLoop(step.Spec)
-	if err != nil {
-		return config, Permanent(err)
-	}
-	s.key = key
-	s.numerics = probe.NewCheck(cfg.Store, key, step.Spec.GetNode(), s.warnf)
-	d, err := modelspec.Read(ctx, cfg.Store, key)
-	var p *script
-	if err == nil {
-		err = s.requireMemory(step.Spec, &d.Layout, 0)
-	} else if errors.Is(err, blob.ErrNotFound) {
-		if p, err = s.scriptFor(replica); err != nil {
-			return config, err
-		}
-		if err := s.requireMemory(step.Spec, new(p.layout()), peakPrivateBytes(p.process.PID())); err != nil {
-			return config, err
-		}
-		d, err = s.awaitReplicaZero(runsReplicaZero)
-	}
-	if errors.Is(err, blob.ErrNotFound) {
-		if p, err = s.scriptFor(0); err != nil {
-			return config, err
-		}
-		if d.Loop, err = json.Marshal(workflow.Loop{Optimizer: p.request.Optimizer, Steps: p.request.Steps}); err != nil {
-			return config, err
-		}
-		d.Layout = p.layout()
-		d.Layout.NoNetwork = "its script has trained these parameters, and said nothing of its layers"
-		if _, err := d.Training(step.Spec); err != nil { // Validate before other tasks can read it.
-			return config, Permanent(err)
-		}
-		start := p.values() // check reports a wrong length.
-		d, err = modelspec.Write(ctx, cfg.Store, key, d, start[:max(len(start)-max(d.Layout.Reserved, 0), 0)])
-	}
-	if err != nil {
-		return config, err
-	}
-	if config, err = d.Training(step.Spec); err != nil {
-		return config, Permanent(err)
-	}
-	if err := json.Unmarshal(d.Loop, &s.loop); err != nil {
-		return config, Permanent(err)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.layout = &d.Layout
-	for _, p := range s.running {
-		if err := s.check(p); err != nil {
-			return config, err
-		}
-	}
-	return config, nil
-}
-
-// awaitReplicaZero returns the job's description, or blob.ErrNotFound once this worker runs replica 0 and so must store it.
-func (s *scriptPool) awaitReplicaZero(runsReplicaZero func() bool) (modelspec.Description, error) {
-	const minPauseMS, maxPauseMS = 5, 250
-	for pauseMS := minPauseMS; s.ctx.Err() == nil; pauseMS = min(pauseMS+pauseMS/4, maxPauseMS) {
-		d, err := modelspec.Read(s.ctx, s.store, s.key)
-		if !errors.Is(err, blob.ErrNotFound) || runsReplicaZero() {
-			return d, err
-		}
-		// The script of replica 0 runs in real time. A timer would not, because virtual time stands still while a script runs.
-		_, _ = unix.Poll(nil, pauseMS) // A signal only shortens the pause.
-	}
-	return modelspec.Description{}, context.Cause(s.ctx)
 }
 
 // retain stops the scripts of all replicas except the assigned ones.
@@ -442,6 +373,9 @@ func (s *scriptPool) fetchGradient(r *replica, t uint64, parameters []float32) (
 	}
 	p.step, p.hasGradient = t, true
 	p.hasLoss.Store(p.request.Loss != nil)
+	if p.request.Nondeterministic {
+		s.isNondeterministic.Store(true)
+	}
 	s.loadTime.Add(int64(p.request.Loading * float64(time.Second)))
 	return p, nil
 }

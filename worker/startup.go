@@ -51,7 +51,6 @@ func (pool *processPool) startFirst(
 		load := pool.load(size, pool.share(config.Workers))
 		return cmp.Or(requireFit(step.Spec, load), requireMemory(step.Spec, load))
 	}
-	pool.numerics = probe.NewCheck(pool.store, key, step.Spec.GetNode(), step.Notes.Notef)
 	var limit int64
 	switch d, err = modelspec.Read(ctx, pool.store, key); {
 	case err == nil:
@@ -212,7 +211,10 @@ func (pool *processPool) describe(
 	if d.Layout = desc.Layout; pool.config.MaxRecords > 0 {
 		d.Findings, d.Notes = desc.Findings, desc.Notes
 	}
-	if err := storeContents(ctx, pool.store, key, p, desc, &d.Layout); err != nil {
+	if err := pool.storeStart(ctx, key, p, desc, &d.Layout); err != nil {
+		return d, nil, operator.ProgramError(err)
+	}
+	if err := storeContents(ctx, pool.store, p, desc, &d.Layout); err != nil {
 		return d, nil, err
 	}
 	if d, err = modelspec.Publish(ctx, pool.store, key, d); err != nil {
@@ -223,17 +225,26 @@ func (pool *processPool) describe(
 	return d, desc, operator.ProgramError(p.Release())
 }
 
-// storeContents stores a program's initial parameters, base and ONNX graph, and records them in layout.
-func storeContents(ctx context.Context, store blob.Store, key string, p *program.Program, desc *program.Description, layout *model.Layout) error {
-	var err error
+// storeStart stores a program's initial parameters, or those of a fork's parent in their place, and records them in layout.
+func (pool *processPool) storeStart(ctx context.Context, key string, p *program.Program, desc *program.Description, layout *model.Layout) error {
 	if layout.Stages == nil {
-		err = modelspec.WriteStart(ctx, store, key, layout, desc.Start)
-	} else {
-		err = modelspec.WriteStages(ctx, store, key, layout, p.StageStart)
+		if err := pool.parent.CopyStart(ctx, layout, desc.Start, 0); err != nil {
+			return err
+		}
+		return modelspec.WriteStart(ctx, pool.store, key, layout, desc.Start)
 	}
-	if err != nil {
-		return operator.ProgramError(err)
-	}
+	stages := layout.StageRanges()
+	return modelspec.WriteStages(ctx, pool.store, key, layout, func(stage int) ([]float32, error) {
+		values, err := p.StageStart(stage)
+		if err != nil {
+			return nil, err
+		}
+		return values, pool.parent.CopyStart(ctx, layout, values, stages[stage].First)
+	})
+}
+
+// storeContents stores a program's base and ONNX graph, and records them in layout. It follows storeStart.
+func storeContents(ctx context.Context, store blob.Store, p *program.Program, desc *program.Description, layout *model.Layout) error {
 	desc.IsStored = true
 	if base := p.Base(); len(base) > 0 {
 		if _, err := cas.New(store).Put(ctx, base); err != nil {

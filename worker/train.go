@@ -106,7 +106,7 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 	if err != nil {
 		return nil, err
 	}
-	if t.pool, err = openProcessPool(ctx, cfg, step, o, &t.config, t.warmStart); err != nil {
+	if t.pool, err = openProcessPool(ctx, cfg, step, o, &t.config, t.warmStart, t.warnings.warnf); err != nil {
 		return nil, err
 	}
 	defer t.pool.close()

@@ -66,6 +66,7 @@ class Gang:
     controls = True  # whether step accepts a control message; false in editions 1 and 2
     extensible = True  # whether extend may be called; false before edition 4
     sums = True  # whether a step's control may have the field summed; false before edition 6
+    nondeterministic = False  # whether the script has used an operation without a deterministic algorithm
     notes: Sequence[str] = ()  # the warnings that the next step sends
 
     def allocate(self, size: int) -> Values:
@@ -191,6 +192,8 @@ class ClusterGang(Gang):
             request["indices"], self.indices = self.indices, ()
         if self.notes:
             request["notes"], self.notes = self.notes, ()
+        if self.nondeterministic:
+            request["nondeterministic"] = True
         if self._files:
             self._files.flush()
         while (response := self._request("step", **request)).get("again") and self.rewrite:

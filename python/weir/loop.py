@@ -534,6 +534,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 self._notes.add(Note.MODULE)
             if self._lost_state.is_due() or expected == self._loop.end:
                 self._check_lost_state()
+        self._gang.nondeterministic = gpu.nondeterministic
         if gpu.nondeterministic:
             self._notes.add(Note.NONDETERMINISTIC)
         self._notes.send(vector.flag_distances)

@@ -67,6 +67,10 @@ func KeyOf(spec *weirv1.TaskSpec, config *workflow.TrainConfig) (string, error) 
 	if config.ModelParallel.Split == model.SplitPipeline && config.Data.Schema.Edition.Has(edition.ModulePipelines) {
 		purpose = append(purpose, model.SplitPipeline)
 	}
+	// Only a job with several shards checks that its stages are isolated, and a retry may add shards.
+	if config.ModelParallel.Split == model.SplitPipeline && config.ModelParallel.Shards > 1 && config.Data.Schema.Edition.Has(edition.VerifiedModules) {
+		purpose = append(purpose, "sharded")
+	}
 	var from model.Exported // A warm start inherits the frozen tensors, and a retry may start from another model.
 	if json.Unmarshal(config.From, &from) == nil && from.Digest != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) {
 		purpose = append(purpose, from.Digest)

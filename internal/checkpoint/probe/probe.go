@@ -15,8 +15,8 @@ import (
 
 // The objects of a job, whose keys are these suffixes after its modelspec key. Each holds a Result.
 const (
-	First     = "/probe.json"
-	Different = "/probe-different.json"
+	firstObject     = "/probe.json"
+	differentObject = "/probe-different.json"
 )
 
 // maxBytes bounds a stored Result.
@@ -58,6 +58,23 @@ func NewCheck(store blob.Store, key, node string, warnf func(format string, args
 	return &Check{store: store, key: key, node: node, warnf: warnf}
 }
 
+// Inherit makes the probes of the job at parentKey those of its fork at key, unless the fork has its own.
+func Inherit(ctx context.Context, store blob.Store, parentKey, key string) error {
+	for _, object := range []string{firstObject, differentObject} {
+		content, err := store.Get(ctx, parentKey+object, maxBytes)
+		if errors.Is(err, blob.ErrNotFound) {
+			return nil
+		}
+		if err == nil {
+			_, err = store.Create(ctx, key+object, content)
+		}
+		if err != nil {
+			return fmt.Errorf("copy the numerics probe of the fork's parent: %w", err)
+		}
+	}
+	return nil
+}
+
 // Compare compares the result of a process with the job's first, which it becomes if there is none. It must precede the
 // process's first gradient. A difference is not an error. result is nil for a program that has no probe.
 func (c *Check) Compare(ctx context.Context, result *Result) error {
@@ -71,12 +88,12 @@ func (c *Check) Compare(ctx context.Context, result *Result) error {
 	if isKnown {
 		return nil
 	}
-	first, err := c.create(ctx, First, own)
+	first, err := c.create(ctx, firstObject, own)
 	if err != nil {
 		return err
 	}
 	if difference := differenceOf(first, own); difference != "" {
-		if _, err := c.create(ctx, Different, own); err != nil {
+		if _, err := c.create(ctx, differentObject, own); err != nil {
 			return err
 		}
 		c.report(difference)
@@ -92,13 +109,13 @@ func (c *Check) Refresh(ctx context.Context) error {
 	if c == nil || c.Difference() != "" {
 		return nil
 	}
-	other, err := c.read(ctx, Different)
+	other, err := c.read(ctx, differentObject)
 	if errors.Is(err, blob.ErrNotFound) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	first, err := c.read(ctx, First)
+	first, err := c.read(ctx, firstObject)
 	if err != nil {
 		return err
 	}

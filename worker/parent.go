@@ -1,0 +1,47 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
+	"github.com/weir-ml/weir/internal/checkpoint/probe"
+	"github.com/weir-ml/weir/model"
+)
+
+// A fork of a user's program describes its model itself, but takes from its parent what the program may not produce again:
+// the initial parameters and the frozen weights. It also compares its numerics class with the parent's.
+
+// openParent returns the parent of the job whose description has a key, or nil. It must precede the start of any process.
+func openParent(ctx context.Context, step Step, key string) (*modelspec.Parent, error) {
+	parent, err := modelspec.ReadParent(ctx, step.Store, step.Spec, key)
+	if parent == nil {
+		return nil, err
+	}
+	return parent, probe.Inherit(ctx, step.Store, parent.Key, key)
+}
+
+// inheritBase makes the processes load the frozen weights of the parent, if there is one and they still exist.
+func (pool *processPool) inheritBase(ctx context.Context) error {
+	if pool.parent == nil || pool.parent.Layout.Base.Bytes == 0 {
+		return nil
+	}
+	base := pool.parent.Layout.Base
+	missing, err := cas.New(pool.store).Missing(ctx, []string{base.Digest})
+	if err != nil {
+		return fmt.Errorf("look for the frozen weights of the fork's parent: %w", err)
+	}
+	if len(missing) == 0 {
+		pool.base, pool.config.SeparateBase = base, false
+	}
+	return nil
+}
+
+// otherClass describes how the named numerics class of a job differs from its parent's, or returns "". parent may be nil.
+func otherClass(parent *modelspec.Parent, layout *model.Layout) string {
+	if parent == nil || parent.Layout.Numerics == layout.Numerics {
+		return ""
+	}
+	return fmt.Sprintf("the fork has the numerics class %q, but its parent had %q", layout.Numerics, parent.Layout.Numerics)
+}
