@@ -187,6 +187,8 @@ func (b *builder) eachRaw(ctx context.Context, open Opener, limit int, visit fun
 	return nil
 }
 
+var errNestedText = errors.New("the value is an object or a nested list, but 'text' needs a string; store it as a JSON string, and parse that in prepare")
+
 // readRawFile calls visit with the raw columns of each valid record of a file, and verifies the file's digest.
 func (d *Dataset) readRawFile(ctx context.Context, open Opener, f File, visit func(fields []string) error) error {
 	invalid, err := d.invalidRecords(ctx, open, f)
@@ -202,7 +204,14 @@ func (d *Dataset) readRawFile(ctx context.Context, open Opener, f File, visit fu
 	defer in.close()
 	r, failure := in.newReader()
 	if r != nil {
-		failure = visitStrings(ctx, r, invalid, d.Schema.RawNames(), func(fields []string, _ int64, _ *fieldLocator) error { return visit(fields) })
+		failure = visitStrings(ctx, r, invalid, d.Schema.RawNames(), func(fields []string, _ int64, at *fieldLocator) error {
+			for i, column := range at.columns {
+				if r.Columns().Shapes[column] == tabular.Nested { // Its string is empty.
+					return at.wrapError(i, errNestedText)
+				}
+			}
+			return visit(fields)
+		})
 	}
 	if ctx.Err() != nil || errors.Is(failure, errEnough) {
 		return failure

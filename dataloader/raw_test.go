@@ -181,3 +181,15 @@ func TestTooManyLabeledFilesAreRefused(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestNestedTextIsRefused(t *testing.T) {
+	dir := writeTree(t, map[string]string{"a.jsonl": `{"note": "plain", "y": "a"}` + "\n" + `{"note": [{"role": "user"}], "y": "b"}` + "\n"})
+	d := dataloader.Description{Edition: edition.Newest, Files: []dataloader.File{{Path: filepath.Join(dir, "a.jsonl")}}, Label: "y", Text: []string{"note"}}
+	train, _, err := dataloader.Describe(t.Context(), source.Open, d)
+	if err == nil {
+		_, err = dataloader.Open(t.Context(), source.Open, train)
+	}
+	if err == nil || !strings.Contains(err.Error(), "a.jsonl:2") || !strings.Contains(err.Error(), "'text' needs a string") {
+		t.Errorf("got %v, want an error about the second record", err)
+	}
+}
