@@ -38,12 +38,16 @@ type sheetEntry struct {
 	State string `xml:"state,attr"`
 }
 
-// isVisible reports whether Excel shows the sheet. It shows none with an invalid name.
+// isVisible reports whether the sheet is meant to be shown. Excel shows none with invalid characters in its name.
 func (e sheetEntry) isVisible() bool {
-	const maxNameLength = 31
-	length := len(utf16.Encode([]rune(e.Name)))
-	isValid := length > 0 && length <= maxNameLength && !strings.ContainsAny(e.Name, `:\/?*[]`) && strings.Trim(e.Name, "'") == e.Name
+	isValid := e.Name != "" && !strings.ContainsAny(e.Name, `:\/?*[]`) && strings.Trim(e.Name, "'") == e.Name
 	return isValid && (e.State == "" || e.State == "visible")
+}
+
+// hasLongName reports whether the name exceeds the limit of Excel, which openpyxl and pandas do not enforce.
+func (e sheetEntry) hasLongName() bool {
+	const maxNameLength = 31
+	return len(utf16.Encode([]rune(e.Name))) > maxNameLength
 }
 
 const sharedStringsPath = "xl/sharedStrings.xml"
@@ -144,21 +148,28 @@ func (b *workbook) readStyles() error {
 	return err
 }
 
-// candidates returns the named sheet, or all visible ones if name is empty.
+// candidates returns the named sheet, or all visible ones if name is empty. Those with long names come last, because
+// stored datasets of such a workbook refer to the first of the others.
 func (b *workbook) candidates(name string) (visible []sheetEntry, err error) {
 	var names []string
+	var long []sheetEntry
 	for _, sheet := range b.Sheets {
 		if name != "" && sheet.Name == name {
 			return []sheetEntry{sheet}, nil
 		}
-		if names = append(names, sheet.Name); sheet.isVisible() {
+		names = append(names, sheet.Name)
+		switch {
+		case !sheet.isVisible():
+		case sheet.hasLongName():
+			long = append(long, sheet)
+		default:
 			visible = append(visible, sheet)
 		}
 	}
 	if name != "" {
 		return nil, fmt.Errorf("there is no sheet %q; the workbook has %q", name, names)
 	}
-	return visible, nil
+	return append(visible, long...), nil
 }
 
 // rows returns a reader of the sheet's rows. A chart sheet has no cells.

@@ -329,3 +329,15 @@ func TestSharedStringsCannotMultiplyBeyondTheLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestSheetWithALongNameIsReadOrReported(t *testing.T) {
+	const long = "Sales by customer and region 2026 Q1"
+	alone := sheetList(long)
+	if sheet, err := open(handWritten(t, rowOf("", "1"), parts{"xl/workbook.xml": alone}), ""); err != nil || sheet.Name != long {
+		t.Errorf("as the only sheet: got %+v, %v", sheet, err)
+	}
+	both := strings.Replace(alone, "</sheets>", `<sheet name="Old" r:id="a"/></sheets>`, 1)
+	if sheet, err := open(handWritten(t, rowOf("", "1"), parts{"xl/workbook.xml": both}), ""); err != nil || !slices.Equal(sheet.Others, []string{long}) {
+		t.Errorf("beside another: got %+v, %v", sheet, err)
+	}
+}
