@@ -134,10 +134,8 @@ func (c *columnReader) load(r *Reader) (decodedBytes int64, err error) {
 		decodedBytes += int64(len(c.chunk.data))
 	}
 	patched := &r.file.Metadata().RowGroups[r.group].Columns[c.leaf.Index()].MetaData
-	if c.leaf.Type().Kind() == parquet.Boolean {
-		if err := c.chunk.unpackBooleans(c.leaf, patched.Codec, r.checkMemory); err != nil {
-			return 0, err
-		}
+	if err := c.chunk.rewriteAsPlain(c.leaf, patched.Codec, r.checkMemory); err != nil {
+		return 0, err
 	}
 	patched.TotalCompressedSize = int64(len(c.chunk.data)) // Repairs may have enlarged the chunk.
 	// A list column has one value per element, and one for each empty list.

@@ -82,6 +82,8 @@ func recoverCorruption(err *error) {
 type chunk struct {
 	offset int64 // offset in the file
 	data   []byte
+	// encodings has the encoding of each data page. checkPages sets it.
+	encodings []format.Encoding
 }
 
 // ReadAt implements io.ReaderAt. offset is relative to the file, not to the chunk.
@@ -113,6 +115,7 @@ func (c *chunk) checkPages(entryBytes int64) (values, decodedBytes int64, err er
 	const valueBytes = 8 // minimum decoded size, however well the page compresses
 	var maxPageBytes, dictionaryBytes int64
 	var empty []emptyPage
+	c.encodings = c.encodings[:0]
 	for rest := c.data; len(rest) > 0; {
 		var header format.PageHeader
 		n, err := decodeThrift(rest, &header)
@@ -139,8 +142,10 @@ func (c *chunk) checkPages(entryBytes int64) (values, decodedBytes int64, err er
 			continue
 		case header.DataPageHeader.Valid:
 			count = int64(header.DataPageHeader.V.NumValues)
+			c.encodings = append(c.encodings, header.DataPageHeader.V.Encoding)
 		case header.DataPageHeaderV2.Valid:
 			count = int64(header.DataPageHeaderV2.V.NumValues)
+			c.encodings = append(c.encodings, header.DataPageHeaderV2.V.Encoding)
 		}
 		if count < 0 {
 			return 0, 0, fmt.Errorf("corrupt Parquet file: a page declares a negative number of values (%d)", count)
