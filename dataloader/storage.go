@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
@@ -147,12 +148,13 @@ func FieldOf(name string, values []string) Field {
 
 // declaredFields returns the column types that Parquet files declare. If the files disagree, the column is text.
 func (s Source) declaredFields(ctx context.Context, open Opener, columns []string) (fields []Field, err error) {
+	isInt96 := make([]bool, len(columns))
 	for _, f := range s.Files {
 		in, err := openInput(ctx, open, f, s.rules())
 		if err != nil {
 			return nil, err
 		}
-		typed, err := in.declaredFields(columns)
+		typed, err := in.declaredFields(columns, isInt96)
 		in.close()
 		if err != nil {
 			return nil, err
@@ -176,11 +178,33 @@ func (s Source) declaredFields(ctx context.Context, open Opener, columns []strin
 	}
 	for i := range fields {
 		fields[i].Storage = cmp.Or(fields[i].Storage, StoreText)
+		if isInt96[i] && fields[i].Storage == StoreTime {
+			fields[i].Decimals, err = s.decimalsOfTimes(ctx, open, columns[i])
+			if err != nil {
+				return nil, err
+			}
+		}
 	}
 	return fields, nil
 }
 
-func (in *input) declaredFields(columns []string) ([]Field, error) {
+// decimalsOfTimes returns the precision for a column of INT96 timestamps: nanoseconds, or microseconds if a value such as
+// 9999-12-31 is out of their range. The writer rejects a value that then loses digits.
+func (s Source) decimalsOfTimes(ctx context.Context, open Opener, column string) (int, error) {
+	const nanoseconds, microseconds = 9, 6
+	decimals := nanoseconds
+	err := s.Read(ctx, open, []string{column}, func(fields []string, _ *Place) error {
+		x, err := time.Parse(time.RFC3339Nano, fields[0])
+		if _, fits := parquet.UnitsOf(x, nanoseconds); err == nil && !fits {
+			decimals = microseconds
+		}
+		return nil
+	})
+	return decimals, err
+}
+
+// declaredFields returns the column types that a file declares, and sets isInt96 for the columns of that type.
+func (in *input) declaredFields(columns []string, isInt96 []bool) ([]Field, error) {
 	r, err := in.newReader()
 	if r == nil {
 		return nil, err
@@ -195,6 +219,7 @@ func (in *input) declaredFields(columns []string) ([]Field, error) {
 		}
 		if ok {
 			p.DescribeField(index, &fields[i])
+			isInt96[i] = isInt96[i] || p.IsInt96(index)
 		}
 	}
 	return fields, nil

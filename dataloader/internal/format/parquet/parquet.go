@@ -51,6 +51,9 @@ func NewReader(name string, in tabular.Input) (*Reader, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
+	if len(file.Root().Columns()) == 0 && file.NumRows() > 0 {
+		return nil, fmt.Errorf("%s: the file has %d records, but no columns; write it again with at least one", name, file.NumRows())
+	}
 	var names []string
 	for _, column := range file.Root().Columns() {
 		names = append(names, column.Name())
@@ -355,6 +358,13 @@ func (r *Reader) constantAt(index int) *tabular.Constant {
 func (r *Reader) Metadata(key string) string {
 	value, _ := r.file.Lookup(key)
 	return value
+}
+
+// IsInt96 reports whether a column has the legacy timestamps of Spark, Hive and Impala. They have the precision of
+// nanoseconds and the range of milliseconds, so no other type can hold all of them.
+func (r *Reader) IsInt96(column int) bool {
+	leaves := r.file.Root().Columns()
+	return column < len(leaves) && leaves[column].Leaf() && !leaves[column].Repeated() && leaves[column].Type().Kind() == parquet.Int96
 }
 
 // DescribeField fills in the declared type of a column. It leaves f unchanged for lists and nested columns.

@@ -225,3 +225,18 @@ func TestRunLengthEncodedBooleans(t *testing.T) {
 		}
 	}
 }
+
+func TestRecordsWithoutColumns(t *testing.T) {
+	var original bytes.Buffer
+	if err := parquet.Write(&original, make([]struct{ X int64 }, 3)); err != nil {
+		t.Fatal(err)
+	}
+	file := withChangedFooter(t, original.Bytes(), func(m *format.FileMetaData) {
+		m.Schema, m.ColumnOrders, m.RowGroups[0].Columns = m.Schema[:1], nil, nil
+		m.Schema[0].NumChildren = thrift.New[int32](0)
+	}, strings.NewReplacer())
+	_, err := dataloader.Source{Files: []dataloader.File{{Path: "a.parquet"}}}.Names(t.Context(), openBytes(file))
+	if err == nil || !strings.Contains(err.Error(), "3 records, but no columns") {
+		t.Errorf("got %v", err)
+	}
+}

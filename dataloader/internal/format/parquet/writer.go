@@ -121,13 +121,28 @@ func parseValue(f *tabular.Field, text string, markers *model.Markers) (parquet.
 			layout = time.RFC3339Nano
 		}
 		x, err := time.Parse(layout, text)
-		unit := int64(time.Second)
-		for range f.Decimals {
-			unit /= 10
+		if err != nil {
+			return parquet.Value{}, err
 		}
-		return parquet.Int64Value(x.Unix()*(int64(time.Second)/unit) + int64(x.Nanosecond())/unit), err
+		units, fits := UnitsOf(x, f.Decimals)
+		if !fits {
+			return parquet.Value{}, strconv.ErrRange
+		}
+		return parquet.Int64Value(units), nil
 	}
 	return parquet.ByteArrayValue([]byte(text)), nil
+}
+
+// UnitsOf returns a time as a timestamp with 3, 6 or 9 decimals. fits is false if that cannot hold it exactly: with
+// nanoseconds, the range ends in the years 1677 and 2262.
+func UnitsOf(x time.Time, decimals int) (units int64, fits bool) {
+	switch decimals {
+	case 3:
+		return x.UnixMilli(), time.UnixMilli(x.UnixMilli()).Equal(x)
+	case 6:
+		return x.UnixMicro(), time.UnixMicro(x.UnixMicro()).Equal(x)
+	}
+	return x.UnixNano(), time.Unix(0, x.UnixNano()).Equal(x)
 }
 
 // decimalValue parses a number with at most the given number of decimal places.
