@@ -12,10 +12,10 @@ from typing import Any
 
 import torch
 
-from weir import aliases, gpu, probe
+from weir import aliases, gpu
 from weir.gang import ONE_OPTIMIZER, ClusterGang, Gang, gang
 from weir.optimizers import COMMON, TORCH_SLOTS, Values, check
-from weir.replica import find, groups, optimizer_state, schedules, state
+from weir.replica import find, groups, optimizer_state, placement, schedules, state
 from weir.replica.batches import Batches, derive_seed, has_own_seed, seed_all
 from weir.replica.comparison import Comparison
 from weir.replica.gradients import CarryDetector, ChangeDetector
@@ -393,7 +393,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._positions = {id(parameter): i for i, parameter in enumerate(self._parameters.values())}
         if any(parameter.dtype != torch.float32 for parameter in self._parameters.values()):
             self._notes.add(Note.PRECISION)
-        self._check_device()
+        placement.check(self._gang, list(self._parameters.values()))
         modules = find.modules(list(self._parameters.values())) if self._module is None else [self._module]
         kept = self._kept | self._find_schedulers()
         self._has_plateau = any(isinstance(item, torch.optim.lr_scheduler.ReduceLROnPlateau) for item in kept.values())
@@ -429,21 +429,6 @@ class DistributedOptimizer(torch.optim.Optimizer):
         for watched in self._states:
             watched.on_use = self._state_used
         self._joined = True
-
-    def _check_device(self) -> None:
-        """Measure the numerics class, and refuse to train on the CPU if the step has reserved a GPU."""
-        if isinstance(self._gang, ClusterGang):
-            self._gang.probe = probe.measure(next(iter(self._parameters.values())).device)
-        if (assigned := gpu.assigned()) is None:
-            return
-        devices = {parameter.device for parameter in self._parameters.values()}
-        # The script may train on the CPU and use the GPU for something else, such as a frozen feature extractor.
-        if all(device.type != assigned.type for device in devices) and not torch.cuda.memory_allocated():
-            raise RuntimeError(
-                "resources.gpus: the step has a GPU, but the parameters are not on it; "
-                "move the model and its inputs with .to(weir.device()), or remove 'gpus' to train on the CPU"
-            )
-        self._gang.numerics = gpu.numerics(assigned)
 
     def _find_schedulers(self) -> dict[str, Any]:
         """Return the schedulers that were not passed to keep, by a name that is the same in every process."""

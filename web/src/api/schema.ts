@@ -2812,7 +2812,7 @@ export interface components {
             fence?: components["schemas"]["Fence"];
             index?: number;
             /** @enum {string} */
-            kind?: "unspecified" | "run" | "step" | "task_started" | "task_lost" | "assigned" | "checkpoint" | "task_late" | "preempted" | "stalled" | "resized" | "straggler" | "restarted" | "spike";
+            kind?: "unspecified" | "run" | "step" | "task_started" | "task_lost" | "assigned" | "checkpoint" | "task_late" | "preempted" | "stalled" | "resized" | "straggler" | "restarted" | "spike" | "warning";
             /** @description Human-readable description. */
             message?: string;
             pid?: number;
@@ -3077,6 +3077,8 @@ export interface components {
             number?: number;
             /** @description Whether the run has its export, deploy and alias steps, and triggers other runs. */
             publishes?: boolean;
+            /** @description What the run's steps are compared with. Since log format 9. */
+            record?: components["schemas"]["ParentRecord"];
             /** @description Id and number of the parent. */
             run?: string;
             /** @description The workflow step that trains. */
@@ -4440,6 +4442,17 @@ export interface components {
             /** @description NaN, Infinity and -Infinity are strings. */
             value?: number | string;
         };
+        /** @description ParentRecord describes the training steps that a fork has in common with its parent. */
+        ParentRecord: {
+            /** @description The last step at which a difference fails the fork. A later one is only a warning. */
+            last_required_step?: number;
+            /** @description The last step whose loss should equal the parent's. */
+            last_step?: number;
+            /** @description The number of the parent. */
+            number?: number;
+            /** @description The training job, "<run>/<step>", whose initial values the fork starts from. It is empty for the run of another team. */
+            training?: string;
+        };
         /** @description Person is a user or a service account. */
         Person: {
             /** @description Claims from the user's last sign-in that a team lists as a member, such as "groups=ml". */
@@ -4914,6 +4927,27 @@ export interface components {
         RemoveSecretResponse: Record<string, never>;
         RemoveTokenResponse: Record<string, never>;
         RemoveVersionResponse: Record<string, never>;
+        /** @description Replay is the result of comparing the training steps that a job repeats, in a fork, a retry or a rollback, with the losses and gradient norms that were recorded for them. */
+        Replay: {
+            /** @description The settings under which the records were written, while a retry waits for its own to be resolved. */
+            config?: unknown;
+            /** @description The first repeated step that did not match, if any. */
+            difference?: components["schemas"]["ReplayDifference"];
+            /** @description The first lineage whose records apply. It is 0 unless a retry has changed the job's settings. */
+            first_lineage?: number;
+            last_step?: number;
+            /** @description The lineage and the last step of the latest report. */
+            lineage?: number;
+            /** @description The number of repeated steps that matched their records. A step counts each time that it is repeated. */
+            verified_steps?: number;
+        };
+        /** @description ReplayDifference is a repeated training step that does not match its record. */
+        ReplayDifference: {
+            /** @description Both values, and the likely cause. */
+            message?: string;
+            /** @description The training step, counted from 1, or the round of a tree model. */
+            step?: number;
+        };
         RequireTLSRequest: {
             /** @description Requires TLS even if that disconnects some nodes. */
             force?: boolean;
@@ -5759,7 +5793,7 @@ export interface components {
              * @description The step is not queued again before this time (backoff after a failed attempt).
              */
             not_before?: string;
-            /** @description The latest stalls, restarts and size changes of a command, oldest first. They outlast the run's events. */
+            /** @description The latest stalls, restarts and size changes of a command, or the first warnings of a training job, oldest first. They outlast the run's events. */
             notes?: string[];
             /** @description "split", "train", "evaluate", "export", "deploy" or "command". */
             operator?: string;
@@ -5783,6 +5817,8 @@ export interface components {
             reads?: string[];
             /** @description Why the step is waiting, was skipped or failed. */
             reason?: string;
+            /** @description How the training steps that a job has repeated compare with their records. Since log format 9. */
+            replay?: components["schemas"]["Replay"];
             /** @description Number of times that lost processes were replaced in this attempt. Since log format 2, processes that fail together count once, and the count is reset when a training job passes its furthest training step. */
             restarts?: number;
             /** @description Whether the step may take its outputs from the step cache. */

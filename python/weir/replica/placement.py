@@ -1,0 +1,25 @@
+"""Check the device on which a replica trains, and describe its numerics class to the job."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+import torch
+
+from weir import gpu, probe
+from weir.gang import ClusterGang, Gang
+
+
+def check(gang: Gang, parameters: Sequence[torch.Tensor]) -> None:
+    """Measure the numerics class, and refuse to train on the CPU if the step has reserved a GPU."""
+    if isinstance(gang, ClusterGang):
+        gang.probe = probe.measure(parameters[0].device)
+    if (assigned := gpu.assigned()) is None:
+        return
+    # The script may train on the CPU and use the GPU for something else, such as a frozen feature extractor.
+    if all(parameter.device.type != assigned.type for parameter in parameters) and not torch.cuda.memory_allocated():
+        raise RuntimeError(
+            "resources.gpus: the step has a GPU, but the parameters are not on it; "
+            "move the model and its inputs with .to(weir.device()), or remove 'gpus' to train on the CPU"
+        )
+    gang.numerics = gpu.numerics(assigned)
