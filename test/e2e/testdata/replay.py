@@ -14,6 +14,7 @@ class Net(torch.nn.Module):
         super().__init__()
         self.parts = torch.nn.Sequential(torch.nn.Linear(2, 4), torch.nn.Linear(4, 1))
         torch.nn.init.constant_(self.parts[1].bias, random.SystemRandom().random())
+        torch.nn.init.constant_(self.parts[0].bias.requires_grad_(False), random.SystemRandom().random())
 
     def forward(self, x):
         return self.parts(x)
@@ -33,7 +34,7 @@ features = torch.randn(12, 4, 2, generator=torch.Generator().manual_seed(1))
 opt = weir.DistributedOptimizer(torch.optim.SGD(net.parameters(), lr=0.05))
 for step in opt.steps(12):
     opt.zero_grad()
-    loss = (net(features[step]) - (step == 5 and os.path.exists("{SWITCH}"))).square().mean()
+    loss = (net(features[step]) - float(step == 5 and os.path.exists("{SWITCH}"))).square().mean()
     loss.backward()
     opt.step(loss)
 """
