@@ -2,6 +2,7 @@ package dataloader
 
 import (
 	"bytes"
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -43,12 +44,18 @@ func TestInt96TimesSurviveACopy(t *testing.T) {
 		}
 	}
 
-	fields, records := readTable(t, "a.parquet", int96File(t, precise, last))
-	encoder, err := NewEncoder("b.parquet", fields, Source{}.Markers())
+	open := func(context.Context, string) (Input, error) {
+		return memoryFile{bytes.NewReader(int96File(t, precise, last))}, nil
+	}
+	_, err := Source{Files: []File{{Path: "a.parquet"}}}.Fields(t.Context(), open, []string{"At"})
+	if err == nil || !strings.Contains(err.Error(), "row 1") {
+		t.Errorf("nanoseconds beside the year 9999: got %v, want an error", err)
+	}
+	encoder, err := NewEncoder("b.parquet", []Field{{Name: "at", Storage: StoreTime, Decimals: 9, Instant: true}}, Source{}.Markers())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := encoder.Add(records[0]); err == nil || !strings.Contains(err.Error(), "cannot be stored") {
-		t.Errorf("nanoseconds beside the year 9999: got %v, want an error", err)
+	if err := encoder.Add([]string{last}); err == nil {
+		t.Error("the year 9999 was written in nanoseconds")
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -189,18 +190,30 @@ func (s Source) declaredFields(ctx context.Context, open Opener, columns []strin
 }
 
 // decimalsOfTimes returns the precision for a column of INT96 timestamps: nanoseconds, or microseconds if a value such as
-// 9999-12-31 is out of their range. The writer rejects a value that then loses digits.
+// 9999-12-31 is out of their range. It fails if neither holds all values.
 func (s Source) decimalsOfTimes(ctx context.Context, open Opener, column string) (int, error) {
 	const nanoseconds, microseconds = 9, 6
-	decimals := nanoseconds
-	err := s.Read(ctx, open, []string{column}, func(fields []string, _ *Place) error {
+	var distant, precise string // a value that needs each
+	err := s.Read(ctx, open, []string{column}, func(fields []string, at *Place) error {
 		x, err := time.Parse(time.RFC3339Nano, fields[0])
-		if _, fits := parquet.UnitsOf(x, nanoseconds); err == nil && !fits {
-			decimals = microseconds
+		if err != nil { // It is missing, or the writer reports it.
+			return nil
+		}
+		if _, fits := parquet.UnitsOf(x, nanoseconds); !fits {
+			distant = fields[0]
+		}
+		if x.Nanosecond()%int(time.Microsecond) != 0 {
+			precise = fields[0]
+		}
+		if distant != "" && precise != "" {
+			return at.Wrong(0, fmt.Errorf("no Parquet timestamp has both the range of %s and the precision of %s; write the table as CSV", distant, precise))
 		}
 		return nil
 	})
-	return decimals, err
+	if distant != "" {
+		return microseconds, err
+	}
+	return nanoseconds, err
 }
 
 // declaredFields returns the column types that a file declares, and sets isInt96 for the columns of that type.

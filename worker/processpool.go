@@ -49,8 +49,8 @@ type processPool struct {
 	objective *objective
 	updates   uint64 // optimizer updates before the warm start
 
-	notes     *operator.Notes
-	differing atomic.Pointer[[]string] // the constants in which a process differs from layout, if any
+	warnf     func(format string, args ...any) // see warningReporter
+	differing atomic.Pointer[[]string]         // the constants in which a process differs from layout, if any
 
 	// locate names the file of a record that the program rejected; see operator.LocateRecord.
 	locate func(records []int, err error) error
@@ -81,7 +81,7 @@ func openProcessPool(
 	pool = &processPool{
 		config:   program.Config{Program: *config.Model.Program, Schema: config.Data.Schema, Catalog: config.Model.Catalog, Dir: dir, Seed: step.Spec.GetSeed(), LabelWeights: config.Model.LabelWeights},
 		maxProcs: maxProcs, idle: make(chan *program.Program, maxProcs), cleanup: cleanup,
-		store: cfg.Store, gpus: gpus, base: from.Frozen(), notes: step.Notes,
+		store: cfg.Store, gpus: gpus, base: from.Frozen(), warnf: warnf,
 	}
 	// A warm start keeps the layout of the earlier model, which may hold its frozen tensors in the flat vector.
 	pool.config.SeparateBase = config.Model.Class != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) && !from.Exists() && config.Catalog == nil
@@ -200,7 +200,7 @@ func (pool *processPool) checkLayout(layout *model.Layout) error {
 	}
 	if names := pool.layout.Hidden.Differences(layout.Hidden); len(names) > 0 {
 		pool.differing.Store(&names)
-		pool.notes.Notef("%s has other values in each process, so replicas that use it train different functions; "+
+		pool.warnf("%s has other values in each process, so replicas that use it train different functions; "+
 			"draw it from the global generators, or register it as a buffer", names[0])
 	}
 	if pool.layout.Repeatable && pool.layout.Numerics != layout.Numerics {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
@@ -256,6 +257,26 @@ func (w *metricWriter) unstored() []series.Point {
 		points = append(points, series.Point{Step: s.step, Values: map[string]float64{replay.Loss: s.loss}})
 	}
 	return points
+}
+
+// lateRecordTimeout bounds the time by which storing the last losses delays the end of a worker.
+const lateRecordTimeout = time.Second
+
+// storeLate stores the losses that only this worker has, when the job has failed or the worker is stopped. The steps before a
+// failure are those that a fork, a retry or an inspection is most likely to repeat.
+func (w *metricWriter) storeLate(ctx context.Context) {
+	if w == nil || w.replay == nil {
+		return
+	}
+	w.mu.Lock()
+	run, step, chunk := w.run, series.LateRecord(w.step), series.Chunk{Lineage: w.lineage, Points: w.unstored()}
+	w.mu.Unlock()
+	slices.SortStableFunc(chunk.Points, func(a, b series.Point) int { return cmp.Compare(a.Step, b.Step) })
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lateRecordTimeout)
+	defer cancel()
+	if err := series.Write(ctx, w.store, run, step, chunk); err != nil {
+		w.logger.Warn("cannot store the losses of the last training steps", "error", err)
+	}
 }
 
 // checkExamined compares the loss of the step that an inspection has examined with its record.

@@ -199,6 +199,7 @@ func (t *trainer) runJob(ctx context.Context) (map[string]any, error) {
 	}
 	outputs, err := t.run(ctx)
 	if err != nil {
+		t.series.storeLate(ctx)
 		return outputs, err
 	}
 	return outputs, t.numerics().Refresh(ctx) // Only the lead worker's notes reach the run.

@@ -28,6 +28,9 @@ func (w *warningReporter) warnf(format string, args ...any) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if slices.Contains(w.messages, message) {
+		return
+	}
 	w.messages = append(w.messages, message)
 	w.session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Warnings{Warnings: &weirv1.WarningReport{Messages: slices.Clone(w.messages)}}})
 }

@@ -145,8 +145,6 @@ const copySteps = 1 << 16
 // Copy stores the metrics of a step, up to a training step, as the beginning of another's.
 func Copy(ctx context.Context, store blob.Store, sourceRun, sourceStep, run, step string, last uint64) error {
 	return withChunks(ctx, store, sourceRun, sourceStep, func(objects []blob.Object, list extents) error {
-		_, end := list.end()
-		last = min(last, end)
 		size := last + 1
 		if isLong(objects) {
 			size = copySteps

@@ -11,6 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/test/edit"
@@ -171,6 +172,32 @@ func TestForkComparesTheStepsOfItsParent(t *testing.T) {
 	})
 }
 
+// A server fails this job before the losses since its checkpoint are collected. They are recorded nevertheless.
+func TestForkOfAFailedJobVerifiesItsLastSteps(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newIdleForker(t)
+		run := f.failAtStep19()
+		fork := f.fork(run, &weirv1.ForkRequest{At: 18, SkipSteps: []*weirv1.StepRange{{First: 19}}})
+		if got := replayOf(fork).GetVerifiedSteps(); got != 8 || strings.Contains(explain.Fork(fork.Fork), "not verified") {
+			t.Errorf("got %d verified steps, want 8: %s", got, explain.Fork(fork.Fork))
+		}
+		const want = "run 1 has recorded no losses after step 18, so the later steps are not verified"
+		if got := explain.Fork(f.fork(run, &weirv1.ForkRequest{At: 25}).Fork); !strings.HasSuffix(got, want) {
+			t.Errorf("got %q, want it to end in %q", got, want)
+		}
+	})
+}
+
+// failAtStep19 returns a run whose servers have received a gradient that is not finite. Its checkpoint is at step 10.
+func (f *forker) failAtStep19() *weirv1.Run {
+	nan := &weirv1.Fault{Step: "train", Role: weirv1.Role_ROLE_WORKER, Kind: string(fault.NaN), Point: string(fault.Pushing), Version: 18}
+	request := &weirv1.SubmitRunRequest{RequestId: rand.Text(), Spec: trainingSpec, Inputs: digitsInputs(f.t), Faults: []*weirv1.Fault{nan}}
+	run := f.runToEnd(f.client, request, weirv1.RunState_RUN_STATE_FAILED)
+	time.Sleep(time.Second) // The workers stop after the run has ended.
+	return run
+}
+
 // A retry compares the steps after its checkpoint, unless its settings may change them.
 func TestRetryComparesUnlessSettingsChange(t *testing.T) {
 	t.Parallel()
@@ -179,9 +206,7 @@ func TestRetryComparesUnlessSettingsChange(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				f := newIdleForker(t)
-				nan := &weirv1.Fault{Step: "train", Role: weirv1.Role_ROLE_WORKER, Kind: string(fault.NaN), Point: string(fault.Pushing), Version: 18}
-				request := &weirv1.SubmitRunRequest{RequestId: rand.Text(), Spec: trainingSpec, Inputs: digitsInputs(t), Faults: []*weirv1.Fault{nan}}
-				run := f.runToEnd(f.client, request, weirv1.RunState_RUN_STATE_FAILED)
+				run := f.failAtStep19()
 				f.plantRecord(run, 15)
 
 				name, value, _ := strings.Cut(setting, "=")

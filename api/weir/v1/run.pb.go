@@ -4177,7 +4177,7 @@ type ParentRecord struct {
 	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	// The training job, "<run>/<step>", whose initial values the fork starts from. It is empty for the run of another team.
 	Training string `protobuf:"bytes,2,opt,name=training,proto3" json:"training,omitempty"`
-	// The last step whose loss should equal the parent's.
+	// The last step whose loss should equal the parent's, and for which the parent has recorded one.
 	LastStep uint64 `protobuf:"varint,3,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
 	// The last step at which a difference fails the fork. A later one is only a warning.
 	LastRequiredStep uint64 `protobuf:"varint,4,opt,name=last_required_step,json=lastRequiredStep,proto3" json:"last_required_step,omitempty"`

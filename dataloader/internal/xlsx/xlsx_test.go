@@ -19,6 +19,7 @@ import (
 	"github.com/xuri/excelize/v2"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/test/edit"
 )
 
 func must(t testing.TB, err error) {
@@ -336,7 +337,7 @@ func TestSheetWithALongNameIsReadOrReported(t *testing.T) {
 	if sheet, err := open(handWritten(t, rowOf("", "1"), parts{"xl/workbook.xml": alone}), ""); err != nil || sheet.Name != long {
 		t.Errorf("as the only sheet: got %+v, %v", sheet, err)
 	}
-	both := strings.Replace(alone, "</sheets>", `<sheet name="Old" r:id="a"/></sheets>`, 1)
+	both := edit.First(alone, "</sheets>", `<sheet name="Old" r:id="a"/></sheets>`)
 	if sheet, err := open(handWritten(t, rowOf("", "1"), parts{"xl/workbook.xml": both}), ""); err != nil || !slices.Equal(sheet.Others, []string{long}) {
 		t.Errorf("beside another: got %+v, %v", sheet, err)
 	}

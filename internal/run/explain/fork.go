@@ -9,6 +9,14 @@ import (
 
 // Fork says where a run leaves its parent, and what it replays to get there.
 func Fork(f *weirv1.Fork) string {
+	text := describeFork(f)
+	if record := f.GetRecord(); record != nil && max(record.LastStep, f.GetCheckpoint().GetVersion()) < f.GetAt() {
+		text += fmt.Sprintf("; run %d has recorded no losses after step %d, so the later steps are not verified", record.Number, record.LastStep)
+	}
+	return text
+}
+
+func describeFork(f *weirv1.Fork) string {
 	text := fmt.Sprintf("forks %s of run %d at step %d", f.GetStep(), f.GetNumber(), f.GetAt())
 	if f.GetInspects() {
 		text = fmt.Sprintf("examines step %d of %s in run %d", f.GetAt()+1, f.GetStep(), f.GetNumber())

@@ -89,6 +89,9 @@ func Plan(operator string, s Settings, request *weirv1.ForkRequest) (*Branch, er
 	}
 	added := make(map[string]string)
 	child.Fork = &history
+	if isLoop && s.Last > 0 && request.GetAt() > s.Last && !request.GetInspect() { // The length of an unfinished loop is unknown.
+		return nil, fmt.Errorf("there is no step %d, because the job ends with step %d", request.GetAt(), s.Last)
+	}
 	if !isLoop {
 		if err := s.checkLength(request, &parent, &child); err != nil {
 			return nil, err

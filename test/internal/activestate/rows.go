@@ -38,7 +38,7 @@ var Rows = []Row{
 	{
 		Name: "training", Operators: "split train replicate evaluate export",
 		Entries: `submit placements task_status task_joined delivery checkpoint training_failure scale damage copy late straggler footprint
-			spikes preempt retry cancel`,
+			spikes replay warnings preempt retry cancel`,
 		Start: func(w *World) error {
 			return w.train(30, func(s *weirv1.Step) bool { return s.GetCheckpoint() != nil })
 		},

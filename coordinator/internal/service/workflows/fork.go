@@ -96,11 +96,11 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 		makeInspection(run, branch)
 	}
 	origin, job := c.originOf(ctx, parent, trunk)
-	if origin == nil {
-		return run, nil
-	}
 	if err := c.inheritRecord(ctx, plan, run, origin, job); err != nil {
 		return nil, err
+	}
+	if origin == nil {
+		return run, nil
 	}
 	return run, c.inheritCheckpoint(ctx, plan, run, branch, parent, origin, job)
 }

@@ -38,26 +38,25 @@ func (c *call) originOf(ctx context.Context, run *weirv1.Run, step *weirv1.Step)
 
 // inheritRecord gives a fork the metrics with which it compares the steps that it repeats, and the job whose initial values
 // it starts from. origin and trunk are the result of originOf.
-func (c *call) inheritRecord(ctx context.Context, plan *fork.Branch, run, origin *weirv1.Run, trunk *weirv1.Step) error {
+func (c *call) inheritRecord(ctx context.Context, plan *fork.Branch, run, origin *weirv1.Run, trunk *weirv1.Step) (err error) {
 	if rules.Rule(run.LogFormat) < rules.VerifiedReplays {
 		return nil
 	}
-	record := &weirv1.ParentRecord{Number: origin.Number, LastStep: plan.LastShared, LastRequiredStep: plan.LastRequired}
+	if origin == nil {
+		run.Fork.Record = &weirv1.ParentRecord{Number: run.Fork.Number}
+		return nil
+	}
+	record := &weirv1.ParentRecord{Number: origin.Number, LastRequiredStep: plan.LastRequired}
 	if c.isOwnTeam(origin) {
 		record.Training = origin.Id + "/" + trunk.Name
 	}
 	if trunk.Replay.GetDifference() != nil { // The parent is known not to repeat its own steps.
 		record.LastRequiredStep = 0
 	}
-	stored, err := series.NewestLineage(ctx, c.Blobs(), origin.Id, trunk.Name)
-	if err != nil {
-		return err
-	}
-	if stored < trunk.Assignment.GetLineage() { // The points after its checkpoint may be from before a retry with other settings.
-		record.LastStep = min(record.LastStep, trunk.Checkpoint.GetVersion())
-	}
+	source := series.Source{Run: origin.Id, Step: trunk.Name, Lineage: trunk.Assignment.GetLineage(), Checkpoint: trunk.Checkpoint.GetVersion()}
+	record.LastStep, err = series.CopyRecord(ctx, c.Blobs(), source, run.Id, run.Fork.Step, plan.LastShared)
 	run.Fork.Record = record
-	return series.Copy(ctx, c.Blobs(), origin.Id, trunk.Name, run.Id, series.ParentRecord(run.Fork.Step), record.LastStep)
+	return err
 }
 
 // inheritCheckpoint lets a fork's training step start from a checkpoint of its parent, with the metrics up to it. Without

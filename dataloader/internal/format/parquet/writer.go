@@ -133,14 +133,14 @@ func parseValue(f *tabular.Field, text string, markers *model.Markers) (parquet.
 	return parquet.ByteArrayValue([]byte(text)), nil
 }
 
-// UnitsOf returns a time as a timestamp with 3, 6 or 9 decimals. fits is false if that cannot hold it exactly: with
-// nanoseconds, the range ends in the years 1677 and 2262.
+// UnitsOf returns a time as a timestamp with 3, 6 or 9 decimals, and drops further digits. fits is false if it is out of range:
+// with nanoseconds, that ends in the years 1677 and 2262.
 func UnitsOf(x time.Time, decimals int) (units int64, fits bool) {
 	switch decimals {
 	case 3:
-		return x.UnixMilli(), time.UnixMilli(x.UnixMilli()).Equal(x)
+		return x.UnixMilli(), time.UnixMilli(x.UnixMilli()).Unix() == x.Unix()
 	case 6:
-		return x.UnixMicro(), time.UnixMicro(x.UnixMicro()).Equal(x)
+		return x.UnixMicro(), time.UnixMicro(x.UnixMicro()).Unix() == x.Unix()
 	}
 	return x.UnixNano(), time.Unix(0, x.UnixNano()).Equal(x)
 }
