@@ -143,7 +143,7 @@ func TestPythonLoopHabits(t *testing.T) {
 			}
 		})
 	}
-	for _, habit := range []string{"matrix", "critic"} {
+	for _, habit := range []string{"matrix", "critic", "late matrix"} {
 		t.Run("diverging "+habit, func(t *testing.T) {
 			g, _ := habitJob{habits: habit, replicas: 2, workers: 2}.start(t, f)
 			select {

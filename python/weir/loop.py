@@ -17,7 +17,7 @@ from weir.gang import ONE_OPTIMIZER, ClusterGang, Gang, gang
 from weir.optimizers import COMMON, TORCH_SLOTS, Values, check
 from weir.replica import find, groups, optimizer_state, placement, schedules, state
 from weir.replica.batches import Batches, derive_seed, has_own_seed, seed_all
-from weir.replica.comparison import Comparison
+from weir.replica.comparison import SUMMED, Comparison
 from weir.replica.gradients import CarryDetector, ChangeDetector
 from weir.replica.loops import Loop, were_written
 from weir.replica.lost_state import LostStateDetector
@@ -407,7 +407,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             self._first_state = self._state.dump(self.param_groups, 0)
             self._first_pool = self._state.pool.copy()
             reserved = FLAGS + state.capacity(self._first_state) + self._state.pool.extra_capacity
-            summed = self._state.pool.size + self.size * self._private.slot_size
+            summed = self._state.pool.size + self.size * self._private.slot_size + (SUMMED if self._gang.sums else 0)
             self._vector = Vector(self._gang, self._parameters, self._state.averages, reserved, self._spec, steps, self._rewrite, summed)
             self._needs_restore = isinstance(self._gang, ClusterGang) and self._gang.version > 0
         else:
@@ -534,7 +534,10 @@ class DistributedOptimizer(torch.optim.Optimizer):
         vector.read()
         self._notes.receive(vector.flags)
         self._needs_restore = self._gang.version != expected
-        stored, pool = None if self._needs_restore else state.decode(vector.state), self._state.pool
+        if self._needs_restore:
+            return
+        self._comparison.check_models(vector.sums)
+        stored, pool = state.decode(vector.state), self._state.pool
         if stored and (stored != local_state or (self.rank > 0 and not pool.matches(vector.sums))):
             adopted = pool.load(stored, vector.sums)
             self._comparison.check(adopted, pool.load(local_state, None), vector.was_replaced)
@@ -550,6 +553,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             self._state.pool.write(self._vector.addends)
         if self._private.slot_size:
             state.encode(self._private.dumped, self._slot(self._vector.addends))
+        self._comparison.write(self._vector.addends)
 
     def _rewrite(self) -> None:
         """Write the gradient of the pending step again, because the worker has replaced its buffers."""

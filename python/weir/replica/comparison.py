@@ -5,14 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+import numpy as np
 import torch
 
 from weir.gang import Gang
+from weir.optimizers import Values
 from weir.replica.notes import Note, Notes
 from weir.replica.other_optimizers import OtherOptimizers
 from weir.replica.state import State
 
 _FIRST_STEPS, _INTERVAL = 4, 64  # Checksums are compared in the first steps, and then in one step per interval.
+# The last summed values: the number of replicas that send a checksum of other optimizers' parameters, and its four bytes.
+SUMMED = 5
 
 
 class Comparison:
@@ -21,23 +25,39 @@ class Comparison:
     def __init__(self, gang: Gang, state: State, kept: Mapping[str, Any], others: OtherOptimizers | None, notes: Notes) -> None:
         """`kept` has the shared objects of `opt.keep`. `others` is None outside a cluster."""
         self._gang, self._state, self._kept, self._others, self._notes = gang, state, kept, others, notes
+        self._addends: list[int] = []  # what this replica adds to the SUMMED values in the current step
 
     def checksums(self, step: int, last: int) -> dict[str, int]:
-        """Return the checksums to compare in a step of the loop that ends with step `last`."""
+        """Begin a step of the loop that ends with step `last`. Return the checksums to store with the state."""
+        self._addends = []
         is_due = step <= _FIRST_STEPS or step % _INTERVAL == 0 or step == last
         if not is_due or self._gang.size == 1 or self._others is None:
             return {}
-        checksums = self._others.checksums()
+        if self._gang.sums and (checksum := self._others.checksum()) is not None:
+            self._addends = [1, *checksum.to_bytes(SUMMED - 1, "little")]
         if any(isinstance(item, torch.nn.Module) for item in self._kept.values()):
-            checksums["modules"] = self._state.checksum_modules()
-        return checksums
+            return {"modules": self._state.checksum_modules()}
+        return {}
+
+    def write(self, addends: Values) -> None:
+        """Add this replica's checksum to the summed values."""
+        if self._addends:
+            addends[-SUMMED:] = self._addends
+
+    def check_models(self, sums: Values) -> None:
+        """Raise an error if other optimizers have made the models diverge.
+
+        Every replica sees the sums. Replica 0 must, because after the last step the job waits for no other.
+        """
+        if not self._addends or self._others is None or Note.RESTART in self._notes:  # A restart is known to lose their parameters.
+            return
+        if not np.array_equal(sums[-SUMMED:], sums[-SUMMED] * np.array(self._addends)):
+            raise self._others.divergence()
 
     def check(self, stored: Mapping[str, Any], own: Mapping[str, Any], was_replaced: bool) -> None:
         """Compare the loaded dumps of replica 0 and this replica. `was_replaced` means that their initial parameters differed."""
         theirs, mine = stored.get("checksums", {}), own.get("checksums", {})
         differing = {name for name in theirs.keys() & mine.keys() if theirs[name] != mine[name]}
-        if self._others and self._gang.sums and Note.RESTART not in self._notes:  # A restart is known to lose their parameters.
-            self._others.refuse(differing)
         if Note.KEPT not in self._notes:
             floats = not (was_replaced and self._gang.version == 1)  # A new moving average is a copy of those parameters.
             if "modules" in differing or not self._state.differing(stored, floats).isdisjoint(self._kept):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import weakref
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,7 +13,6 @@ from torch.optim.optimizer import register_optimizer_step_post_hook
 
 from weir.gang import ONE_OPTIMIZER, Gang
 from weir.replica import state
-from weir.replica.batches import derive_seed
 from weir.replica.notes import Note, Notes
 
 _WATCHED_STEPS = 16  # for which backward passes are observed after an optimizer has appeared
@@ -107,29 +106,21 @@ class OtherOptimizers:
             while self._hooks:
                 self._hooks.pop().remove()
 
-    def _by_name(self) -> dict[str, _Group]:
-        """Return the groups that can diverge, by names that are the same in all replicas."""
-        named: dict[str, _Group] = {}
-        for group in list(self._groups.values()):
-            if group.persists and group.private:
-                name = f"{derive_seed(group.kind, [tuple(tensor.shape) for tensor in group.tensors()]):x}"
-                while name in named:
-                    name += "+"
-                named[name] = group
-        return named
+    def _of_model(self) -> list[_Group]:
+        return [group for group in list(self._groups.values()) if group.persists and group.private and group.is_model]
 
-    def checksums(self) -> dict[str, int]:
-        """Return a checksum of the parameters of each optimizer."""
-        return {name: state.checksum(group.tensors()) for name, group in self._by_name().items()}
+    def checksum(self) -> int | None:
+        """Return a 32-bit checksum of the model's parameters that other optimizers train, or None if there are none."""
+        groups = self._of_model()
+        return sum(state.checksum(group.tensors()) for group in groups) % (1 << 32) if groups else None
 
-    def refuse(self, differing: Collection[str]) -> None:
-        """Raise an error if a checksum that differs from that of replica 0 belongs to the model."""
-        for name, group in self._by_name().items():
-            if name in differing and group.is_model:
-                raise RuntimeError(
-                    f"{group.kind}: this second optimizer uses only its replica's gradient, so the models of replicas 0 and "
-                    f"{self._gang.rank} have diverged by step {self._gang.version}; {ONE_OPTIMIZER}"
-                )
+    def divergence(self) -> RuntimeError:
+        """Return the error for a checksum that differs between the replicas."""
+        kinds = " or ".join(sorted({group.kind for group in self._of_model()}))
+        return RuntimeError(
+            f"{kinds}: this second optimizer uses only its replica's gradient, so the replicas' models have diverged by step "
+            f"{self._gang.version}; {ONE_OPTIMIZER}"
+        )
 
 
 def _values(slots: Any) -> Any:

@@ -15,6 +15,7 @@ from torch.utils.data import DataLoader, TensorDataset
 from train import await_fault
 
 EPOCHS, FAULT_STEP = 4, 34  # An epoch has 10 steps with two replicas.
+LATE_STEP = 35  # After it, the replicas compare their state only in the last step.
 
 
 class Kept:
@@ -72,13 +73,18 @@ def main(directory: str, *habits: str) -> None:
             output = net(a)
             loss = nn.functional.mse_loss(other(output) if "critic" in habits else output, b)
             loss.backward()
-            opt.step(loss)
+            try:
+                opt.step(loss)
+            except RuntimeError:
+                if "late" not in habits or rank == 0:  # The job does not wait for another replica's error in the last step.
+                    raise
             schedule.step()
             if "probe" in habits:
                 nn.functional.mse_loss(other(output.detach()), b).backward()
             if "same-data" in habits:
                 other(torch.ones(1)).sum().backward()
-            if not {"matrix", "critic", "probe", "same-data"}.isdisjoint(habits):
+            is_waiting = "late" in habits and step < LATE_STEP
+            if not is_waiting and not {"matrix", "critic", "probe", "same-data"}.isdisjoint(habits):
                 second.step()
             if "own-module" in habits:
                 module.weight += rank
