@@ -10,26 +10,27 @@ from pathlib import Path
 
 from weir.optimizers import Values
 
-_DIFFERS = "so the result can differ from that of a run without the failure"
+_RESUMED = "the loop resumed from a stored step"  # after a failure, or in a fork or an inspection
+_DIFFERS = "so the result can differ from that of an uninterrupted run"
 
 
 class Note(enum.Enum):
     """A warning. A member's position is the index of its flag in the parameter vector, so add new members at the end."""
 
     RANDOM = (
-        f"a replica was restarted and the loop draws random numbers, {_DIFFERS}; "
+        f"{_RESUMED} and draws random numbers, {_DIFFERS}; "
         "use opt.steps(n, seed=0) or opt.batches(loader) with the global generators, or seed your generators from the step"
     )
-    LOADER = f"a replica was restarted and its DataLoader did not resume at the same batch, {_DIFFERS}; use opt.batches(loader)"
+    LOADER = f"{_RESUMED} and its DataLoader did not resume at the same batch, {_DIFFERS}; use opt.batches(loader)"
     MODULE = (
-        f"a replica was restarted and the loop changes parameters or buffers that Weir does not store, {_DIFFERS}; "
+        f"{_RESUMED} and changes parameters or buffers that Weir does not store, {_DIFFERS}; "
         "call opt.keep(module) before the loop"
     )
     STATE = (
-        f"a replica was restarted and the state of a scheduler or of an object passed to opt.keep could not be restored, {_DIFFERS}; "
+        f"{_RESUMED} and the state of a scheduler or of an object passed to opt.keep could not be restored, {_DIFFERS}; "
         "create schedulers before the loop, pass them to opt.keep, and make sure that their state_dict can be pickled"
     )
-    STEPS = f"a replica was restarted and the loop calls opt.step() more than once per iteration, {_DIFFERS}; call it once"
+    STEPS = f"{_RESUMED} and calls opt.step() more than once per iteration, {_DIFFERS}; call it once"
     DISAGREEMENT = (
         "the replicas disagree on hyperparameters, frozen parameters, training mode or writes to parameters; the hyperparameters and "
         "writes of replica 0 were used; derive them only from the step and from values that all replicas share"
@@ -58,17 +59,17 @@ class Note(enum.Enum):
         "upgrade the cluster and submit a new run"
     )
     RESTART = (
-        "a replica was restarted or rolled back; restored: parameters, optimizer state, hyperparameters, buffers and training mode of the "
+        f"{_RESUMED}; restored: parameters, optimizer state, hyperparameters, buffers and training mode of the "
         "trained modules, schedulers and the objects of opt.keep; not restored: gradients, the last loss, and other Python variables and "
         "objects, such as counters, running losses and best scores; if the loop or its outputs depend on those, derive them from the "
         "step, or update them before opt.step() in an object that is passed to opt.keep"
     )
     CARRIED = (
-        f"a replica was restarted and the loop carries gradients across opt.step(), which are not stored, {_DIFFERS}; "
+        f"{_RESUMED} and carries gradients across opt.step(), which are not stored, {_DIFFERS}; "
         "call opt.zero_grad() in every iteration, and accumulate gradients by several backward() calls before one opt.step()"
     )
     PLATEAU = (
-        "a replica was restarted and the loop has a ReduceLROnPlateau; if its metric is a training loss, that loss was not restored, "
+        f"{_RESUMED} and has a ReduceLROnPlateau; if its metric is a training loss, that loss was not restored, "
         f"{_DIFFERS}; a validation loss that is computed after opt.step() is not affected"
     )
     CLIPPING = (
@@ -85,9 +86,9 @@ class Note(enum.Enum):
         "reproducible; PyTorch's warning in the log names the operation"
     )
     LOOPS = (
-        "a replica was restarted after its first loop, and reran the code between the finished loops with the newest parameters; if that "
-        "code keeps a history or a best model, stops early, or creates a scheduler, the result can differ from that of a run without "
-        "the failure; keep such state and the last epoch that it has seen in opt.keep, and skip that code for epochs up to that one"
+        "the script resumed after its first loop, and reran the code between the finished loops with the newest parameters; if that "
+        "code keeps a history or a best model, stops early, or creates a scheduler, the result can differ from that of an "
+        "uninterrupted run; keep such state and the last epoch that it has seen in opt.keep, and skip that code for epochs up to that one"
     )
     REENTERED = (
         "a loop was left early and entered again, so it continued where it had stopped and ran its steps only once in all; "
