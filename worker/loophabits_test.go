@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -143,12 +144,15 @@ func TestPythonLoopHabits(t *testing.T) {
 			}
 		})
 	}
-	for _, habit := range []string{"matrix", "critic", "late matrix"} {
-		t.Run("diverging "+habit, func(t *testing.T) {
+	const diverged = "diverged by step .* gang"
+	for habit, pattern := range map[string]string{
+		"matrix": diverged, "critic": diverged, "late matrix": diverged, "early-exit": "cannot end early.* one loop per epoch",
+	} {
+		t.Run("refused "+habit, func(t *testing.T) {
 			g, _ := habitJob{habits: habit, replicas: 2, workers: 2}.start(t, f)
 			select {
 			case failure := <-g.failure:
-				if message := failure.GetMessage(); !failure.GetPermanent() || !strings.Contains(message, "diverged") || !strings.Contains(message, "gang") {
+				if !failure.GetPermanent() || !regexp.MustCompile(pattern).MatchString(failure.GetMessage()) {
 					t.Errorf("got the failure %v", failure)
 				}
 			case <-g.outputs:

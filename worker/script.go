@@ -265,7 +265,8 @@ func (s *scriptPool) scriptError(p *script, err error) error {
 		return Permanent(fmt.Errorf("%s exited without training; it needs a loop such as 'for step in opt.steps(1000)' (see docs/guides/custom-loops.md)",
 			p.title()))
 	case exitStatus == exitSuccess:
-		return Permanent(fmt.Errorf("%s %w before its last step (%d); all replicas must run the same number of steps",
+		return Permanent(fmt.Errorf("%s %w before its last step (%d); a loop cannot end early, even in all replicas, "+
+			"so stop between two loops instead (see 'Run one loop per epoch' in docs/guides/custom-loops.md)",
 			p.title(), errScriptExited, p.request.Steps))
 	case strings.HasPrefix(exitStatus, "exit status"):
 		return Permanent(fmt.Errorf("%s failed (%s): %s", p.title(), exitStatus, p.process.LastOutput()))

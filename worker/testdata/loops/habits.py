@@ -86,6 +86,8 @@ def main(directory: str, *habits: str) -> None:
             is_waiting = "late" in habits and step < LATE_STEP
             if not is_waiting and not {"matrix", "critic", "probe", "same-data"}.isdisjoint(habits):
                 second.step()
+            if "early-exit" in habits:
+                return
             if "own-module" in habits:
                 module.weight += rank
             for shadow, parameter in zip(average.shadow, net.parameters(), strict=True):
