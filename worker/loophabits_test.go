@@ -108,7 +108,7 @@ func TestPythonLoopHabits(t *testing.T) {
 			if got.Digest != want.Digest || !reflect.DeepEqual(after, replicas) {
 				t.Errorf("got %s and %+v, want %s and %+v", got.Digest, after, want.Digest, replicas)
 			}
-			if strings.Contains(got.Notes, "output files") || strings.Contains(got.Notes, "differs between") {
+			if strings.Contains(got.Notes, "output files") || strings.Contains(got.Notes, "differs between") || strings.Contains(got.Notes, "no seed") {
 				t.Errorf("notes: %s", got.Notes)
 			}
 		})
@@ -132,7 +132,8 @@ func TestPythonLoopHabits(t *testing.T) {
 		{"shared-reader", "per_replica=True", 2},
 		{"own-module", "per_replica=True", 2},
 		{"long-schedule", "times as long as the job", 2},
-		{"matrix", "a second optimizer", 1},
+		{"unseeded", "has set no seed", 2},
+		{"unseeded matrix", "a second optimizer", 1},
 		{"same-data", "a second optimizer", 2},
 		{"probe", "a second optimizer", 2},
 	} {

@@ -16,7 +16,7 @@ from weir import aliases, gpu
 from weir.gang import ONE_OPTIMIZER, ClusterGang, Gang, gang
 from weir.optimizers import COMMON, TORCH_SLOTS, Values, check
 from weir.replica import find, groups, optimizer_state, placement, schedules, state
-from weir.replica.batches import Batches, derive_seed, has_own_seed, seed_all
+from weir.replica.batches import Batches, derive_seed, has_drawn_unseeded, has_own_seed, seed_all
 from weir.replica.comparison import SUMMED, Comparison
 from weir.replica.gradients import CarryDetector, ChangeDetector
 from weir.replica.loops import Loop, were_written
@@ -414,6 +414,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
             self._vector = Vector(self._gang, self._parameters, {}, 0, self._spec, steps, self._rewrite)
             if self._kept or self._state.averages:
                 self._notes.add(Note.EDITION)
+        if self._vector.was_replaced and has_drawn_unseeded():
+            self._notes.add(Note.UNSEEDED)
         self._vector.read()
         others = None
         if isinstance(self._gang, ClusterGang):

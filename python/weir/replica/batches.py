@@ -38,6 +38,12 @@ def has_own_seed(loader: DataLoader) -> bool:
     return any(generator is not None and 0 < generator.initial_seed() < 1 << 32 for generator in generators)
 
 
+def has_drawn_unseeded() -> bool:
+    """Report whether the script has drawn from a global generator of PyTorch without seeding it."""
+    on_gpus = torch.cuda.default_generators if torch.cuda.is_initialized() else ()
+    return any(_is_used(generator) for generator in (torch.default_generator, *on_gpus))
+
+
 def _is_used(generator: torch.Generator) -> bool:
     seed = generator.initial_seed()
     return seed >= 1 << 32 and not torch.equal(generator.get_state(), torch.Generator(generator.device).manual_seed(seed).get_state())

@@ -112,6 +112,11 @@ class Note(enum.Enum):
         "a learning rate schedule is sized by len(loader), but the replicas share the loader's batches, so the schedule is 'replicas' "
         "times as long as the job and stops before its end; size it by len(opt.batches(loader, epochs))"
     )
+    UNSEEDED = (
+        "the script has set no seed, and its initial parameters were replaced by those that replica 0 drew when the training first "
+        "started; whatever else it drew or derived before the loop, such as a random split or a copy of the parameters, was not replaced, "
+        "and so differs between replicas or from that start; call torch.manual_seed with the same seed in every replica before the setup"
+    )
 
 
 FLAGS = 32  # elements of the parameter vector that are reserved for flags

@@ -55,8 +55,8 @@ class Vector:
         self.values, self._gradient = gang.values, gang.gradient[:end]
         self._values, self._gradients = split(gang.values), split(gang.gradient)
         pairs = zip(self._trained, self._values, strict=False)
-        # Whether this replica had other initial values than the job.
-        self.was_replaced = gang.rank > 0 and any(not torch.equal(p.detach().cpu(), values.to(p.dtype)) for p, values in pairs)
+        # Whether the job is at its start, and has other initial values than this replica had.
+        self.was_replaced = gang.version == 0 and any(not torch.equal(p.detach().cpu().float(), values) for p, values in pairs)
         self._binding = Binding(zip(self._trained, [] if gang.scratch is None else split(gang.scratch), strict=False))
         self._as_read: dict[int, torch.Tensor] = {}  # by position, a copy of each parameter that is on a device
         self._distances = gang.gradient[end:][:reserved]

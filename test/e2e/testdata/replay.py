@@ -79,6 +79,7 @@ for step in "module", "pipeline", "loop":
     weir("run", "fork", "1", "--step", step, "--at", "2", "--watch")
     assert steps_of("last")[step]["outputs"]["digest"] == parent[step]["outputs"]["digest"], step
     assert f"{step}: 12 repeated steps verified" in weir("run", "show", "last")
+assert "has set no seed" in weir("run", "show", "last") and "has set no seed" not in weir("run", "show", "1")
 
 SWITCH.touch()
 for step in "module", "pipeline", "loop":

@@ -42,10 +42,14 @@ def main(directory: str, *habits: str) -> None:
     x = torch.randn(160, 4, generator=torch.Generator().manual_seed(3))
     y = x.prod(1, keepdim=True).sign()
     torch.manual_seed(11 + rank * ("rank-seed" in habits))
+    if "unseeded" in habits:
+        torch.seed()  # Forks of one server would otherwise draw the same numbers.
     while "rank-seed" in habits and rank == 0 and not Path(directory, "started").exists():
         time.sleep(0.01)  # Replica 0 is the last to join.
     net = nn.Sequential(nn.Linear(4, 128), nn.Tanh(), nn.Dropout(0.1), nn.Linear(128, 128, bias=False), nn.Tanh(), nn.Linear(128, 1))
     other = nn.Linear(1, 1)
+    if "unseeded" in habits:
+        other.load_state_dict({"weight": torch.ones(1, 1), "bias": torch.zeros(1)})
     own = [p for p in net.parameters() if "matrix" not in habits or p is not net[3].weight]
     opt = weir.DistributedOptimizer(optim.AdamW(own, lr=0.002))
     second = optim.Adam([net[3].weight] if "matrix" in habits else other.parameters())
