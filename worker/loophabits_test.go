@@ -113,6 +113,12 @@ func TestPythonLoopHabits(t *testing.T) {
 			}
 		})
 	}
+	t.Run("a rerun iteration appends to a log", func(t *testing.T) {
+		got, _ := habitJob{habits: "logs interrupted", replicas: 2, workers: 2}.run(t, f)
+		if !strings.Contains(got.Notes, `"out/after.csv: the loop resumed`) {
+			t.Errorf("notes: %s, want one that names only out/after.csv", got.Notes)
+		}
+	})
 	t.Run("a skipped step stores the state", func(t *testing.T) {
 		fork := new(workflow.Fork)
 		if err := json.Unmarshal([]byte(`{"skip_steps": [{"first": 33, "last": 34}]}`), fork); err != nil || !fork.HasStep(34) {

@@ -87,6 +87,10 @@ class Gang:
     def restore_files(self) -> None:
         """Return the step's output files to their state at the current version."""
 
+    def appended_files(self) -> list[str]:
+        """Return the output files to which the script has appended text since `restore_files`."""
+        return []
+
     def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
         """Send the gradient, summed over `records` records, and receive the updated parameters."""
         raise NotImplementedError
@@ -179,6 +183,11 @@ class ClusterGang(Gang):
         if self._files:
             with self._files.restoring() as (opened, busy):
                 self._call("restore", open=opened, busy=busy)
+            if self.version > 0:
+                self._files.mark()
+
+    def appended_files(self) -> list[str]:
+        return self._files.appended() if self._files else []
 
     def step(self, records: float, loss: float, control: Mapping[str, Any] | None = None) -> None:
         loading, self.loading = self.loading, 0.0

@@ -355,6 +355,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 )
             if self._replaying and self._lost_state:
                 self._replaying = False
+                if self._gang.version <= loop.end:  # Otherwise, a later loop restores the files.
+                    self._notes.add_appended(self._gang.appended_files())
                 self._check_lost_state()
                 self._lost_state.scan()  # The first iteration may have created an iterator.
         loop.exhausted = True

@@ -6,6 +6,7 @@ import contextlib
 import fcntl
 import gc
 import io
+import itertools
 import os
 import time
 import weakref
@@ -15,6 +16,7 @@ from typing import Any
 
 _BUFFERED = (io.BufferedWriter, io.BufferedRandom)
 _PAUSE_FACTOR = 500  # A search for open files is followed by a pause of this multiple of its duration.
+_MAX_FILES, _SAMPLE_BYTES = 1000, 256  # for the detection of appended text
 
 
 class OpenFiles:
@@ -25,6 +27,7 @@ class OpenFiles:
         self._paths: dict[int, str] = {}  # by descriptor
         self._objects: list[weakref.ref[Any]] = []
         self._next_search = 0.0
+        self._ends: dict[Path, tuple[int, bytes]] | None = None  # the offset and content of each file's last bytes
 
     def flush(self) -> None:
         """Write buffered content, so that the worker stores it with the step."""
@@ -48,6 +51,41 @@ class OpenFiles:
         for file in at_end:
             file.seek(0, os.SEEK_END)
 
+    def mark(self) -> None:
+        """Remember where the output files end, unless there are too many."""
+        paths = self._list()
+        if len(paths) > _MAX_FILES:
+            self._ends = None
+            return
+        self._ends = {}
+        for path in paths:
+            with contextlib.suppress(OSError):  # An unreadable file is not stored either.
+                size = path.stat().st_size
+                offset = max(size - _SAMPLE_BYTES, 0)
+                self._ends[path] = offset, _read(path, offset, size - offset)
+
+    def appended(self) -> list[str]:
+        """Return the names of the output files that have gained text since `mark`, and kept their earlier end."""
+        if self._ends is None:
+            return []
+        self._search()
+        self.flush()
+        names = []
+        for path in self._list():
+            offset, end = self._ends.get(path, (0, b""))
+            with contextlib.suppress(OSError):
+                content = _read(path, offset, len(end) + _SAMPLE_BYTES)
+                if len(content) > len(end) and content.startswith(end) and _is_text(content):
+                    names.append(os.path.relpath(path))
+        return sorted(names)
+
+    def _list(self) -> list[Path]:
+        """Return the regular output files, but at most one more than the limit."""
+        paths = (path for output in map(Path, self._outputs) for path in itertools.chain([output], output.rglob("*")))
+        with contextlib.suppress(OSError):  # A directory is unreadable, or was removed meanwhile.
+            return list(itertools.islice(filter(Path.is_file, paths), _MAX_FILES + 1))
+        return []
+
     def _files(self) -> list[Any]:
         return [file for reference in self._objects if (file := reference()) is not None and _descriptor(file) is not None]
 
@@ -64,6 +102,16 @@ class OpenFiles:
             kinds = {io.TextIOWrapper, *_BUFFERED}
             self._objects = [weakref.ref(item) for item in gc.get_objects() if type(item) in kinds and _descriptor(item) in paths]
         self._paths = paths
+
+
+def _read(path: Path, offset: int, count: int) -> bytes:
+    with path.open("rb") as file:
+        file.seek(offset)
+        return file.read(count)
+
+
+def _is_text(content: bytes) -> bool:
+    return all(byte >= ord(" ") or byte in b"\t\n\r" for byte in content)
 
 
 def _descriptor(file: Any) -> int | None:

@@ -6,6 +6,7 @@ import enum
 import json
 import os
 import warnings
+from collections.abc import Sequence
 from pathlib import Path
 
 from weir.optimizers import Values
@@ -128,6 +129,7 @@ class Notes:
 
     def __init__(self) -> None:
         self._known: set[Note] = set()
+        self._own: list[str] = []  # texts without a flag
         self._new: list[str] = []
 
     def __contains__(self, note: Note) -> bool:
@@ -138,11 +140,24 @@ class Notes:
         if note in self._known:
             return
         self._known.add(note)
-        self._new.append(note.value)
+        self._report(note.value)
+
+    def add_appended(self, paths: Sequence[str]) -> None:
+        """Report the output files, if any, to which a rerun iteration has appended text after opt.step()."""
+        text = (
+            f"{', '.join(paths)}: {_RESUMED}, reran that step with newer parameters, and appended to this output after opt.step(); "
+            "if it logs the training loss or another result of the forward pass, that entry is wrong; log such values before opt.step()"
+        )
+        if paths and text not in self._own:
+            self._own.append(text)
+            self._report(text)
+
+    def _report(self, text: str) -> None:
+        self._new.append(text)
         if path := os.environ.get("WEIR_NOTES"):
-            Path(path).write_text(json.dumps([each.value for each in _ALL if each in self._known]), "utf-8")
+            Path(path).write_text(json.dumps([each.value for each in _ALL if each in self._known] + self._own), "utf-8")
         # No single line of the script is the cause.
-        warnings.warn_explicit(note.value, RuntimeWarning, "weir.DistributedOptimizer", 0)
+        warnings.warn_explicit(text, RuntimeWarning, "weir.DistributedOptimizer", 0)
 
     def take_new(self) -> list[str]:
         """Return the texts of the notes since the last call."""

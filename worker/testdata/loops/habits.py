@@ -29,6 +29,11 @@ class Kept:
         vars(self).update(values)
 
 
+def append(path: str, value: float) -> None:
+    with Path(path).open("a") as file:
+        file.write(f"{value}\n")
+
+
 def inject_fault(habits: tuple[str, ...], directory: Path) -> None:
     if "interrupted" in habits and not (directory / "interrupted").exists():
         (directory / "interrupted").touch()
@@ -77,12 +82,18 @@ def main(directory: str, *habits: str) -> None:
             output = net(a)
             loss = nn.functional.mse_loss(other(output) if "critic" in habits else output, b)
             loss.backward()
+            if "logs" in habits and rank == 0:
+                append("out/before.csv", loss.item())
             try:
                 opt.step(loss)
             except RuntimeError:
                 if "late" not in habits or rank == 0:  # The job does not wait for another replica's error in the last step.
                     raise
             schedule.step()
+            if "logs" in habits and rank == 0:
+                append("out/after.csv", loss.item())
+                Path("out/step.txt").write_text(f"{step}\n")
+                torch.save(other.state_dict(), f"out/{step}.pt")
             if "probe" in habits:
                 nn.functional.mse_loss(other(output.detach()), b).backward()
             if "same-data" in habits:
