@@ -23,10 +23,7 @@ class Note(enum.Enum):
         "use opt.steps(n, seed=0) or opt.batches(loader) with the global generators, or seed your generators from the step"
     )
     LOADER = f"{_RESUMED} and its DataLoader did not resume at the same batch, {_DIFFERS}; use opt.batches(loader)"
-    MODULE = (
-        f"{_RESUMED} and changes parameters or buffers that Weir does not store, {_DIFFERS}; "
-        "call opt.keep(module) before the loop"
-    )
+    MODULE = f"{_RESUMED} and changes parameters or buffers that Weir does not store, {_DIFFERS}; call opt.keep(module) before the loop"
     STATE = (
         f"{_RESUMED} and the state of a scheduler or of an object passed to opt.keep could not be restored, {_DIFFERS}; "
         "create schedulers before the loop, pass them to opt.keep, and make sure that their state_dict can be pickled"
