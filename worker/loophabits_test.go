@@ -22,6 +22,7 @@ type habitJob struct {
 	replicas, workers int
 	fault             func(*gang) // happens in the last epoch
 	fork              *workflow.Fork
+	precision         string // of transfers
 }
 
 // habitResult is what a replica of habits.py reports.
@@ -39,12 +40,12 @@ func (j habitJob) start(t *testing.T, f *forkServer) (g *gang, directory string)
 	encoded, err := json.Marshal(workflow.ReplicateConfig{
 		Command:     slices.Concat(f.command, []string{"habits", directory}, strings.Fields(j.habits)),
 		Environment: map[string]string{"FAULT": socket}, Files: map[string]string{"out": "out"},
-		Replicas: j.replicas, Partitions: 6, CheckpointEvery: 1000, Fork: j.fork,
+		Replicas: j.replicas, Partitions: 6, CheckpointEvery: 1000, Fork: j.fork, TransferPrecision: j.precision,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	g = newGang(t, workflow.TrainConfig{Replicas: j.replicas, Partitions: 6})
+	g = newGang(t, workflow.TrainConfig{Replicas: j.replicas, Partitions: 6, TransferPrecision: j.precision})
 	g.spec.Operator, g.spec.Config, g.spec.Edition = "replicate", string(encoded), uint32(edition.Newest)
 	if j.fault == nil {
 		g.begin(j.workers, 2)
@@ -151,6 +152,12 @@ func TestPythonLoopHabits(t *testing.T) {
 			}
 		})
 	}
+	t.Run("rounded transfers cause no false alarm", func(t *testing.T) {
+		habitJob{habits: "same-data in-model", replicas: 2, workers: 2, precision: "int8"}.run(t, f)
+		if got, _ := (habitJob{habits: "unseeded", replicas: 1, workers: 1, precision: "int8"}).run(t, f); got.Notes != "" {
+			t.Errorf("notes: %s", got.Notes)
+		}
+	})
 	const diverged = "diverged by step .* gang"
 	for habit, pattern := range map[string]string{
 		"matrix": diverged, "critic": diverged, "late matrix": diverged, "early-exit": "cannot end early.* one loop per epoch",

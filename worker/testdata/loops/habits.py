@@ -57,6 +57,8 @@ def main(directory: str, *habits: str) -> None:
         other.load_state_dict({"weight": torch.ones(1, 1), "bias": torch.zeros(1)})
     own = [p for p in net.parameters() if "matrix" not in habits or p is not net[3].weight]
     opt = weir.DistributedOptimizer(optim.AdamW(own, lr=0.002))
+    if "in-model" in habits:
+        net[0].add_module("other", other)
     second = optim.Adam([net[3].weight] if "matrix" in habits else other.parameters())
     loader = DataLoader(TensorDataset(x, y), 8, shuffle=True)
     length = len(loader) if "long-schedule" in habits else len(opt.batches(loader, seed=0))
