@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +22,7 @@ type habitJob struct {
 	replicas, workers int
 	fault             func(*gang) // happens in the last epoch
 	fork              *workflow.Fork
+	precision         string // of transfers
 }
 
 // habitResult is what a replica of habits.py reports.
@@ -38,12 +40,12 @@ func (j habitJob) start(t *testing.T, f *forkServer) (g *gang, directory string)
 	encoded, err := json.Marshal(workflow.ReplicateConfig{
 		Command:     slices.Concat(f.command, []string{"habits", directory}, strings.Fields(j.habits)),
 		Environment: map[string]string{"FAULT": socket}, Files: map[string]string{"out": "out"},
-		Replicas: j.replicas, Partitions: 6, CheckpointEvery: 1000, Fork: j.fork,
+		Replicas: j.replicas, Partitions: 6, CheckpointEvery: 1000, Fork: j.fork, TransferPrecision: j.precision,
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	g = newGang(t, workflow.TrainConfig{Replicas: j.replicas, Partitions: 6})
+	g = newGang(t, workflow.TrainConfig{Replicas: j.replicas, Partitions: 6, TransferPrecision: j.precision})
 	g.spec.Operator, g.spec.Config, g.spec.Edition = "replicate", string(encoded), uint32(edition.Newest)
 	if j.fault == nil {
 		g.begin(j.workers, 2)
@@ -107,11 +109,17 @@ func TestPythonLoopHabits(t *testing.T) {
 			if got.Digest != want.Digest || !reflect.DeepEqual(after, replicas) {
 				t.Errorf("got %s and %+v, want %s and %+v", got.Digest, after, want.Digest, replicas)
 			}
-			if strings.Contains(got.Notes, "output files") || strings.Contains(got.Notes, "differs between") {
+			if strings.Contains(got.Notes, "output files") || strings.Contains(got.Notes, "differs between") || strings.Contains(got.Notes, "no seed") {
 				t.Errorf("notes: %s", got.Notes)
 			}
 		})
 	}
+	t.Run("a rerun iteration appends to a log", func(t *testing.T) {
+		got, _ := habitJob{habits: "logs interrupted", replicas: 2, workers: 2}.run(t, f)
+		if !strings.Contains(got.Notes, `"out/after.csv: the loop resumed`) {
+			t.Errorf("notes: %s, want one that names only out/after.csv", got.Notes)
+		}
+	})
 	t.Run("a skipped step stores the state", func(t *testing.T) {
 		fork := new(workflow.Fork)
 		if err := json.Unmarshal([]byte(`{"skip_steps": [{"first": 33, "last": 34}]}`), fork); err != nil || !fork.HasStep(34) {
@@ -131,7 +139,8 @@ func TestPythonLoopHabits(t *testing.T) {
 		{"shared-reader", "per_replica=True", 2},
 		{"own-module", "per_replica=True", 2},
 		{"long-schedule", "times as long as the job", 2},
-		{"matrix", "a second optimizer", 1},
+		{"unseeded", "has set no seed", 2},
+		{"unseeded matrix", "a second optimizer", 1},
 		{"same-data", "a second optimizer", 2},
 		{"probe", "a second optimizer", 2},
 	} {
@@ -143,12 +152,21 @@ func TestPythonLoopHabits(t *testing.T) {
 			}
 		})
 	}
-	for _, habit := range []string{"matrix", "critic"} {
-		t.Run("diverging "+habit, func(t *testing.T) {
+	t.Run("rounded transfers cause no false alarm", func(t *testing.T) {
+		habitJob{habits: "same-data in-model", replicas: 2, workers: 2, precision: "int8"}.run(t, f)
+		if got, _ := (habitJob{habits: "unseeded", replicas: 1, workers: 1, precision: "int8"}).run(t, f); got.Notes != "" {
+			t.Errorf("notes: %s", got.Notes)
+		}
+	})
+	const diverged = "diverged by step .* gang"
+	for habit, pattern := range map[string]string{
+		"matrix": diverged, "critic": diverged, "late matrix": diverged, "early-exit": "cannot end early.* one loop per epoch",
+	} {
+		t.Run("refused "+habit, func(t *testing.T) {
 			g, _ := habitJob{habits: habit, replicas: 2, workers: 2}.start(t, f)
 			select {
 			case failure := <-g.failure:
-				if message := failure.GetMessage(); !failure.GetPermanent() || !strings.Contains(message, "diverged") || !strings.Contains(message, "gang") {
+				if !failure.GetPermanent() || !regexp.MustCompile(pattern).MatchString(failure.GetMessage()) {
 					t.Errorf("got the failure %v", failure)
 				}
 			case <-g.outputs:

@@ -6,30 +6,29 @@ import enum
 import json
 import os
 import warnings
+from collections.abc import Sequence
 from pathlib import Path
 
 from weir.optimizers import Values
 
-_DIFFERS = "so the result can differ from that of a run without the failure"
+_RESUMED = "the loop resumed from a stored step"  # after a failure, or in a fork or an inspection
+_DIFFERS = "so the result can differ from that of an uninterrupted run"
 
 
 class Note(enum.Enum):
     """A warning. A member's position is the index of its flag in the parameter vector, so add new members at the end."""
 
     RANDOM = (
-        f"a replica was restarted and the loop draws random numbers, {_DIFFERS}; "
+        f"{_RESUMED} and draws random numbers, {_DIFFERS}; "
         "use opt.steps(n, seed=0) or opt.batches(loader) with the global generators, or seed your generators from the step"
     )
-    LOADER = f"a replica was restarted and its DataLoader did not resume at the same batch, {_DIFFERS}; use opt.batches(loader)"
-    MODULE = (
-        f"a replica was restarted and the loop changes parameters or buffers that Weir does not store, {_DIFFERS}; "
-        "call opt.keep(module) before the loop"
-    )
+    LOADER = f"{_RESUMED} and its DataLoader did not resume at the same batch, {_DIFFERS}; use opt.batches(loader)"
+    MODULE = f"{_RESUMED} and changes parameters or buffers that Weir does not store, {_DIFFERS}; call opt.keep(module) before the loop"
     STATE = (
-        f"a replica was restarted and the state of a scheduler or of an object passed to opt.keep could not be restored, {_DIFFERS}; "
+        f"{_RESUMED} and the state of a scheduler or of an object passed to opt.keep could not be restored, {_DIFFERS}; "
         "create schedulers before the loop, pass them to opt.keep, and make sure that their state_dict can be pickled"
     )
-    STEPS = f"a replica was restarted and the loop calls opt.step() more than once per iteration, {_DIFFERS}; call it once"
+    STEPS = f"{_RESUMED} and calls opt.step() more than once per iteration, {_DIFFERS}; call it once"
     DISAGREEMENT = (
         "the replicas disagree on hyperparameters, frozen parameters, training mode or writes to parameters; the hyperparameters and "
         "writes of replica 0 were used; derive them only from the step and from values that all replicas share"
@@ -58,17 +57,17 @@ class Note(enum.Enum):
         "upgrade the cluster and submit a new run"
     )
     RESTART = (
-        "a replica was restarted or rolled back; restored: parameters, optimizer state, hyperparameters, buffers and training mode of the "
+        f"{_RESUMED}; restored: parameters, optimizer state, hyperparameters, buffers and training mode of the "
         "trained modules, schedulers and the objects of opt.keep; not restored: gradients, the last loss, and other Python variables and "
         "objects, such as counters, running losses and best scores; if the loop or its outputs depend on those, derive them from the "
         "step, or update them before opt.step() in an object that is passed to opt.keep"
     )
     CARRIED = (
-        f"a replica was restarted and the loop carries gradients across opt.step(), which are not stored, {_DIFFERS}; "
+        f"{_RESUMED} and carries gradients across opt.step(), which are not stored, {_DIFFERS}; "
         "call opt.zero_grad() in every iteration, and accumulate gradients by several backward() calls before one opt.step()"
     )
     PLATEAU = (
-        "a replica was restarted and the loop has a ReduceLROnPlateau; if its metric is a training loss, that loss was not restored, "
+        f"{_RESUMED} and has a ReduceLROnPlateau; if its metric is a training loss, that loss was not restored, "
         f"{_DIFFERS}; a validation loss that is computed after opt.step() is not affected"
     )
     CLIPPING = (
@@ -85,9 +84,9 @@ class Note(enum.Enum):
         "reproducible; PyTorch's warning in the log names the operation"
     )
     LOOPS = (
-        "a replica was restarted after its first loop, and reran the code between the finished loops with the newest parameters; if that "
-        "code keeps a history or a best model, stops early, or creates a scheduler, the result can differ from that of a run without "
-        "the failure; keep such state and the last epoch that it has seen in opt.keep, and skip that code for epochs up to that one"
+        "the script resumed after its first loop, and reran the code between the finished loops with the newest parameters; if that "
+        "code keeps a history or a best model, stops early, or creates a scheduler, the result can differ from that of an "
+        "uninterrupted run; keep such state and the last epoch that it has seen in opt.keep, and skip that code for epochs up to that one"
     )
     REENTERED = (
         "a loop was left early and entered again, so it continued where it had stopped and ran its steps only once in all; "
@@ -111,6 +110,11 @@ class Note(enum.Enum):
         "a learning rate schedule is sized by len(loader), but the replicas share the loader's batches, so the schedule is 'replicas' "
         "times as long as the job and stops before its end; size it by len(opt.batches(loader, epochs))"
     )
+    UNSEEDED = (
+        "the script has set no seed, and its initial parameters were replaced by those that replica 0 drew when the training first "
+        "started; whatever else it drew or derived before the loop, such as a random split or a copy of the parameters, was not replaced, "
+        "and so differs between replicas or from that start; call torch.manual_seed with the same seed in every replica before the setup"
+    )
 
 
 FLAGS = 32  # elements of the parameter vector that are reserved for flags
@@ -122,6 +126,7 @@ class Notes:
 
     def __init__(self) -> None:
         self._known: set[Note] = set()
+        self._own: list[str] = []  # texts without a flag
         self._new: list[str] = []
 
     def __contains__(self, note: Note) -> bool:
@@ -132,11 +137,24 @@ class Notes:
         if note in self._known:
             return
         self._known.add(note)
-        self._new.append(note.value)
+        self._report(note.value)
+
+    def add_appended(self, paths: Sequence[str]) -> None:
+        """Report the output files, if any, to which a rerun iteration has appended text after opt.step()."""
+        text = (
+            f"{', '.join(paths)}: {_RESUMED}, reran that step with newer parameters, and appended to this output after opt.step(); "
+            "if it logs the training loss or another result of the forward pass, that entry is wrong; log such values before opt.step()"
+        )
+        if paths and text not in self._own:
+            self._own.append(text)
+            self._report(text)
+
+    def _report(self, text: str) -> None:
+        self._new.append(text)
         if path := os.environ.get("WEIR_NOTES"):
-            Path(path).write_text(json.dumps([each.value for each in _ALL if each in self._known]), "utf-8")
+            Path(path).write_text(json.dumps([each.value for each in _ALL if each in self._known] + self._own), "utf-8")
         # No single line of the script is the cause.
-        warnings.warn_explicit(note.value, RuntimeWarning, "weir.DistributedOptimizer", 0)
+        warnings.warn_explicit(text, RuntimeWarning, "weir.DistributedOptimizer", 0)
 
     def take_new(self) -> list[str]:
         """Return the texts of the notes since the last call."""

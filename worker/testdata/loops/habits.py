@@ -15,6 +15,7 @@ from torch.utils.data import DataLoader, TensorDataset
 from train import await_fault
 
 EPOCHS, FAULT_STEP = 4, 34  # An epoch has 10 steps with two replicas.
+LATE_STEP = 35  # After it, the replicas compare their state only in the last step.
 
 
 class Kept:
@@ -26,6 +27,11 @@ class Kept:
 
     def load_state_dict(self, values: dict[str, Any]) -> None:
         vars(self).update(values)
+
+
+def append(path: str, value: float) -> None:
+    with Path(path).open("a") as file:
+        file.write(f"{value}\n")
 
 
 def inject_fault(habits: tuple[str, ...], directory: Path) -> None:
@@ -41,12 +47,18 @@ def main(directory: str, *habits: str) -> None:
     x = torch.randn(160, 4, generator=torch.Generator().manual_seed(3))
     y = x.prod(1, keepdim=True).sign()
     torch.manual_seed(11 + rank * ("rank-seed" in habits))
+    if "unseeded" in habits:
+        torch.seed()  # Forks of one server would otherwise draw the same numbers.
     while "rank-seed" in habits and rank == 0 and not Path(directory, "started").exists():
         time.sleep(0.01)  # Replica 0 is the last to join.
     net = nn.Sequential(nn.Linear(4, 128), nn.Tanh(), nn.Dropout(0.1), nn.Linear(128, 128, bias=False), nn.Tanh(), nn.Linear(128, 1))
     other = nn.Linear(1, 1)
+    if "unseeded" in habits:
+        other.load_state_dict({"weight": torch.ones(1, 1), "bias": torch.zeros(1)})
     own = [p for p in net.parameters() if "matrix" not in habits or p is not net[3].weight]
     opt = weir.DistributedOptimizer(optim.AdamW(own, lr=0.002))
+    if "in-model" in habits:
+        net[0].add_module("other", other)
     second = optim.Adam([net[3].weight] if "matrix" in habits else other.parameters())
     loader = DataLoader(TensorDataset(x, y), 8, shuffle=True)
     length = len(loader) if "long-schedule" in habits else len(opt.batches(loader, seed=0))
@@ -72,14 +84,27 @@ def main(directory: str, *habits: str) -> None:
             output = net(a)
             loss = nn.functional.mse_loss(other(output) if "critic" in habits else output, b)
             loss.backward()
-            opt.step(loss)
+            if "logs" in habits and rank == 0:
+                append("out/before.csv", loss.item())
+            try:
+                opt.step(loss)
+            except RuntimeError:
+                if "late" not in habits or rank == 0:  # The job does not wait for another replica's error in the last step.
+                    raise
             schedule.step()
+            if "logs" in habits and rank == 0:
+                append("out/after.csv", loss.item())
+                Path("out/step.txt").write_text(f"{step}\n")
+                torch.save(other.state_dict(), f"out/{step}.pt")
             if "probe" in habits:
                 nn.functional.mse_loss(other(output.detach()), b).backward()
             if "same-data" in habits:
                 other(torch.ones(1)).sum().backward()
-            if not {"matrix", "critic", "probe", "same-data"}.isdisjoint(habits):
+            is_waiting = "late" in habits and step < LATE_STEP
+            if not is_waiting and not {"matrix", "critic", "probe", "same-data"}.isdisjoint(habits):
                 second.step()
+            if "early-exit" in habits:
+                return
             if "own-module" in habits:
                 module.weight += rank
             for shadow, parameter in zip(average.shadow, net.parameters(), strict=True):
