@@ -10,7 +10,7 @@ import (
 // variables. Weir does not store them, so they explain why a loaded model differs from the trained one. It has no value
 // that was computed from a training record.
 type HiddenState struct {
-	// Constants has a projection and the norm of each such tensor or array, as the constructor leaves it.
+	// Constants has a projection and the norm of each such tensor, array, list of numbers or number, as the constructor leaves it.
 	Constants map[string][2]float64 `json:"constants,omitempty"`
 	// Changed lists what the calls of the start-up check have created or changed.
 	Changed []string `json:"changed,omitempty"`
@@ -32,7 +32,7 @@ func (h *HiddenState) Differences(other *HiddenState) (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(h.Constants)) {
 		own := h.Constants[name]
 		theirs, exists := other.Constants[name]
-		if exists && !slices.Contains(h.Changed, name) && math.Abs(own[0]-theirs[0]) > tolerance*own[1] {
+		if exists && !slices.Contains(h.Changed, name) && math.Hypot(own[0]-theirs[0], own[1]-theirs[1]) > tolerance*own[1] {
 			names = append(names, name)
 		}
 	}

@@ -28,8 +28,14 @@ func (g gradientLoop) recordOutputs(ctx context.Context, trained *model.Trained)
 	if err != nil {
 		return err
 	}
-	if note != "" {
-		g.step.Notes.Notef("%s", note)
+	resetNote, err := p.ResetNote(parameters)
+	if err != nil {
+		return err
+	}
+	for _, text := range []string{note, resetNote} {
+		if text != "" {
+			g.step.Notes.Notef("%s", text)
+		}
 	}
 	if differing := g.pool.differing.Load(); differing != nil {
 		records.Differing = *differing

@@ -7,6 +7,7 @@ import hashlib
 import json
 import mmap
 import os
+import sys
 import warnings
 from collections.abc import Callable
 from pathlib import Path
@@ -22,8 +23,11 @@ ModuleT = TypeVar("ModuleT", bound=torch.nn.Module)
 def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
     """Instantiate a module with its trained weights and the constructor arguments and seed of its training job.
 
-    It warns if a tensor outside `state_dict` has other values than in training. It does not replay the model's
-    verification records, which stay in the cluster.
+    It warns if a tensor, a number or a list of numbers outside `state_dict` has other values than in training. It does
+    not replay the model's verification records, which stay in the cluster.
+
+    Training and serving run with `PYTHONHASHSEED=0`, on which the `hash` of a string and the order of a set depend. It
+    warns if the module's own code uses `hash`, and Python was started without that setting.
 
     Example:
         net = weir.load(Net, "sessions-1")  # after: weir model pull sessions
@@ -87,12 +91,17 @@ def load(kind: type[ModuleT], folder: str | os.PathLike[str]) -> ModuleT:
 
 
 def _check_hidden_state(module: torch.nn.Module, spec: dict[str, Any]) -> None:
-    """Warn of tensors that the files lack and the constructor does not reproduce. The module may not use them, so this is no error."""
+    """Warn of values that the files lack and the constructor does not reproduce. The module may not use them, so this is no error."""
     from weir.training.hidden import HiddenState
 
-    if not (trained := spec.get("layout", {}).get("hidden")):
-        return
-    if names := [*HiddenState(module).differences(trained), *filter(None, [trained.get("first_call")])]:
+    hidden, trained = HiddenState(module), spec.get("layout", {}).get("hidden") or {}
+    if sys.flags.hash_randomization and hidden.uses_hash():
+        warnings.warn(
+            f"{type(module).__name__}: its code uses hash(), which gives other values for strings than in training, so the outputs "
+            "may be wrong; start Python with PYTHONHASHSEED=0",
+            stacklevel=3,
+        )
+    if names := [*hidden.differences(trained), *filter(None, [trained.get("first_call")])]:
         warnings.warn(
             f"{type(module).__name__}: {names[0]} is not in state_dict and does not get the values that it had in training, so the "
             "outputs may be wrong; register it as a buffer in the constructor, and train again",

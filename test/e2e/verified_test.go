@@ -87,13 +87,14 @@ func TestPythonTrainedModulesAreVerified(t *testing.T) {
 	mustFit(write("seeded.yaml", string(content)+"seed: 99\n"), "export.name=warm", class("Prepared"), "train.from=prepared@1", "train.again=true",
 		"train.stop_after=1", "train.optimizer.learning_rate=0.0001")
 	train(spec, "export.name=unseeded", class("Unseeded"))
+	train(spec, "export.name=listed", class("Listed"))
 	mustRefuse(spec, "0.matrix, which has other values in each process", class("UnseededPrepared"))
 	towers := filepath.Join(dir, "towers.yaml")
 	train(towers)
 	mustRefuse(towers, "steps, which calls of the module change", `train.model={class: "nets:Towers", arguments: {warms_up: true}}`)
 
 	loads := []string{"load.py"}
-	models := [][2]string{{"Fourier", "graph"}, {"Fourier", "sharded"}, {"Prepared", "warm"}, {"Unseeded", "unseeded"}}
+	models := [][2]string{{"Fourier", "graph"}, {"Fourier", "sharded"}, {"Prepared", "warm"}, {"Unseeded", "unseeded"}, {"Listed", "listed"}}
 	for _, m := range models {
 		pulled := filepath.Join(t.TempDir(), "model")
 		c.mustPrint(t, "model pull "+m[1]+" "+pulled)
@@ -116,6 +117,9 @@ func TestPythonTrainedModulesAreVerified(t *testing.T) {
 	}
 	if !strings.Contains(lines[3], "0.matrix is not in state_dict") {
 		t.Errorf("weir.load gives no warning: %s", lines[3])
+	}
+	if !strings.Contains(lines[4], "shifts is not in state_dict") || !strings.Contains(lines[4], "PYTHONHASHSEED=0") {
+		t.Errorf("weir.load lacks a warning: %s", lines[4])
 	}
 
 	// A model that was right at its export is verified again whenever it is loaded.

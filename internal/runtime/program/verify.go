@@ -45,6 +45,10 @@ type Verification struct {
 	Tolerance float64 `json:"tolerance,omitempty"`
 	// Differing lists the constants of the training process that differ from those in the model's layout.
 	Differing []string `json:"differing,omitempty"`
+	// Unsaved lists variables outside the state_dict that training has changed, and on which the outputs depend.
+	Unsaved []string `json:"unsaved,omitempty"`
+	// Amplified has the outputs for the records with larger features, on which Unsaved may have more effect. It is optional.
+	Amplified floats `json:"amplified,omitempty"`
 	// Item has the records of the item tower, if the model has a catalog. The others are then those of the query tower.
 	Item *Verification `json:"item,omitempty"`
 }
@@ -132,14 +136,19 @@ func (p *Program) record(m *model.Model, hidden *model.HiddenState, parameters [
 	}
 	isCoupled := v.Alone == nil || difference(v.Alone, last[0].Outputs) > v.Tolerance
 	switch {
-	case err != nil || difference(again, outputs) > repeatTolerance*v.Tolerance/cpuTolerance, isCoupled && hidden.Draws:
+	case err != nil || difference(again, outputs) > v.repeatTolerance(), isCoupled && hidden.Draws:
 		return skip(whyUnsteady(hidden))
 	case isCoupled:
 		note = "the model's output for a record depends on the other records in the batch, so metrics and predictions vary with batching; " +
 			"if that is not intended, remove the operation that combines records in evaluation mode"
 	}
-	return v, note, nil
+	if err := p.recordUnsaved(v, parameters); err != nil {
+		return nil, "", err
+	}
+	return v, cmp.Or(v.unsavedNote(), note), nil
 }
+
+func (v *Verification) repeatTolerance() float64 { return repeatTolerance * v.Tolerance / cpuTolerance }
 
 // Unverified returns the note for a model that cannot be verified.
 func Unverified(reason string) string { return "the model is not verified, because " + reason }
@@ -229,6 +238,14 @@ func difference(got, want []float32) (largest float64) {
 	return largest
 }
 
+// largestDifference compares the outputs of a batch with those of its records.
+func largestDifference(outputs []float32, records []verificationRecord) (largest float64) {
+	for i, r := range records {
+		largest = max(largest, difference(outputs[i*len(r.Outputs):], r.Outputs))
+	}
+	return largest
+}
+
 // Verify replays stored verification records with b.Network, which must not have been called yet, and with the graph of
 // an item tower, if items is not nil. A difference is a *VerificationError. The note, if any, tells why the model is not
 // verified. Without records, it does nothing.
@@ -269,8 +286,10 @@ func (v *Verification) verify(b *model.Bundle, m *model.Model, network model.Net
 		return "", errDamagedRecords
 	}
 	problem, err := v.replay(network, width)
-	if problem == "" || err != nil {
+	if err != nil {
 		return "", err
+	} else if problem == "" {
+		return v.unsavedNote(), nil
 	}
 	hidden, differing := b.Spec.Program.Layout.Hidden, v.Differing
 	runner, isProgram := network.(*Runner)
@@ -282,7 +301,7 @@ func (v *Verification) verify(b *model.Bundle, m *model.Model, network model.Net
 		return Unverified("it draws random numbers in evaluation mode, and its outputs differ from those at the end of training; " +
 			"draw them only if self.training"), nil
 	}
-	return "", &VerificationError{fmt.Sprintf("%s %s; %s", b.Spec.Program.Title(), problem, likelyCause(hidden, differing))}
+	return "", &VerificationError{fmt.Sprintf("%s %s; %s", b.Spec.Program.Title(), problem, likelyCause(hidden, differing, v.Unsaved))}
 }
 
 // fits reports whether the records have the sizes that a model expects.
@@ -301,6 +320,9 @@ func (v *Verification) fits(m *model.Model, schema *model.Schema, width int) boo
 			}
 		}
 	}
+	if len(v.Amplified) > 0 && len(v.Amplified) != len(v.Records)*width {
+		return false
+	}
 	return len(v.Records) > 0 && (len(v.Alone) == 0 || len(v.Alone) == width)
 }
 
@@ -313,6 +335,9 @@ func (v *Verification) replay(network model.Network, width int) (problem string,
 		last.Outputs = v.Alone
 		batches = slices.Insert(batches, 0, []verificationRecord{last})
 	}
+	if len(v.Amplified) > 0 {
+		batches = append(batches, amplified(v.Records, v.Amplified))
+	}
 	for _, batch := range batches {
 		outputs, err := run(network, batch, width)
 		if _, isProgram := network.(*Runner); err != nil && isProgram && !errors.As(err, new(*Fault)) {
@@ -320,11 +345,7 @@ func (v *Verification) replay(network model.Network, width int) (problem string,
 		} else if err != nil { // It may quote a value.
 			return "fails on records for which it had outputs at the end of training", nil
 		}
-		var largest float64
-		for i, r := range batch {
-			largest = max(largest, difference(outputs[i*width:][:width], r.Outputs))
-		}
-		if largest > v.Tolerance {
+		if largest := largestDifference(outputs, batch); largest > v.Tolerance {
 			return fmt.Sprintf("does not compute what was trained: an output differs by %.3g%%, and the tolerance is %.3g%%",
 				100*largest, 100*v.Tolerance), nil
 		}
@@ -332,13 +353,16 @@ func (v *Verification) replay(network model.Network, width int) (problem string,
 	return "", nil
 }
 
-// likelyCause returns the cause of a failed verification, and its remedy. differing lists constants with other values.
-func likelyCause(hidden *model.HiddenState, differing []string) string {
+// likelyCause returns the cause of a failed verification, and its remedy. differing lists constants with other values, and
+// unsaved is Verification.Unsaved.
+func likelyCause(hidden *model.HiddenState, differing, unsaved []string) string {
 	var causes []string
 	if len(differing) > 0 {
 		causes = append(causes, list(differing)+", which has other values in each process")
 	}
-	if hidden.FirstCall != "" {
+	if len(unsaved) > 0 {
+		causes = append(causes, list(unsaved)+", which calls of the module change")
+	} else if hidden.FirstCall != "" {
 		causes = append(causes, hidden.FirstCall+", which the first call draws")
 	} else if len(hidden.Changed) > 0 {
 		causes = append(causes, list(hidden.Changed)+", which calls of the module change")

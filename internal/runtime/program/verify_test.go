@@ -100,9 +100,11 @@ func (m trainedModule) record(t *testing.T) (records []byte, note string) {
 	t.Helper()
 	v, note, err := m.program.Record(m.model, m.bundle.Spec.Layout.Hidden, m.bundle.Parameters, nil)
 	must(t, err)
+	resetNote, err := m.program.ResetNote(m.bundle.Parameters)
+	must(t, err)
 	records, err = json.Marshal(v)
 	must(t, err)
-	return records, note
+	return records, note + resetNote
 }
 
 // load gives the bundle its graph, or else a new process.
@@ -140,9 +142,17 @@ func TestPythonHiddenStateIsReproducedOrRefused(t *testing.T) {
 		{way: "unseeded_global", classes: inPython, refusal: "cause is UNSEEDED"},
 		{way: "closure", classes: "Prepared", refusal: "outside its state_dict"},
 		{way: "first_batch", classes: inPython, refusal: "mix.matrix, which calls of the module change"},
-		{way: "counter", classes: all, refusal: "mix.calls, which calls of the module change"},
-		{way: "reassigned", classes: all, refusal: "mix.unsaved, which calls of the module change"},
-		{way: "global_average", classes: all, refusal: "LATER[0], which calls of the module change"},
+		{way: "counter", classes: all, note: "depend on mix.calls", refusal: "mix.calls, which calls of the module change"},
+		{way: "reassigned", classes: all, note: "depend on mix.unsaved", refusal: "mix.unsaved, which calls of the module change"},
+		{way: "global_average", classes: all, note: "depend on LATER", refusal: "LATER, which calls of the module change"},
+		{way: "range", classes: all, note: "depend on mix.matrix", refusal: "mix.matrix, which calls of the module change"},
+		{way: "wide_range", classes: "Prepared", note: "depend on mix.holder"}, // No record shows a difference.
+		{way: "logs", classes: "Plain Staged"},
+		{way: "caches", classes: inPython},
+		{way: "reset_mean", classes: "Plain", note: "changes the buffer mix.unsaved"},
+		{way: "reset_counter", classes: "Prepared", note: "changes the buffer mix.unsaved"},
+		{way: "reset_cache", classes: "Prepared"},
+		{way: "unseeded_list", classes: "Prepared", refusal: "mix.numbers[0] or"},
 		{way: "samples", classes: all, note: "it samples in evaluation mode"},
 		{way: "batch", classes: all, note: "depends on the other records in the batch"},
 		{way: "every_call", classes: "Plain Staged", note: "its calls change mix.calls"},
@@ -181,11 +191,17 @@ func TestPythonHiddenStateIsReproducedOrRefused(t *testing.T) {
 // No process of such a pipeline has the state of all stages, so its records could not reveal it.
 func TestPythonShardedPipelineRefusesHiddenState(t *testing.T) {
 	interpreter := python.With(t, "torch", "numpy")
-	for way, want := range map[string]string{"counter": "keeps state between calls, probably in mix.calls", "first_call": "draws mix.matrix", "attribute": ""} {
+	for way, want := range map[string]string{
+		"counter": "keeps state between calls, probably in mix.calls", "range": "probably in mix.matrix", "first_call": "draws mix.matrix",
+		"attribute": "", "logs": "", "caches": "",
+	} {
 		cfg := hiddenConfig(t, interpreter, "Staged", way)
 		cfg.PipelineShards = 2
 		_, d, err := describeModule(t, cfg, nil)
 		if err == nil {
+			if notes := fmt.Sprint(d.Notes); strings.Contains(notes, "may differ") {
+				t.Errorf("%s: got the notes %s", way, notes)
+			}
 			_, _, err = describeModule(t, cfg, d.Findings)
 		}
 		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {

@@ -77,6 +77,7 @@ class Base:
         self._stored: dict[str, torch.Tensor] = {}
         self._volatile: set[str] = set()  # tensors that the module modifies through .data, which keeps their _version
         self._versions: dict[str, int] = {}
+        self.were_reset: set[str] = set()
         self._comparisons = 2  # after the check on the sample, and after the first request
         if not self.size:
             return
@@ -109,6 +110,7 @@ class Base:
             if tensor._version != self._versions[name] or name in self._volatile:
                 tensor.data.copy_(self._stored[name])
                 self._versions[name] = tensor._version
+                self.were_reset.add(name)
 
 
 def _bits(tensor: torch.Tensor) -> torch.Tensor:

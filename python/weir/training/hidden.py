@@ -6,13 +6,15 @@ Weir decides by outputs whether a loaded model is the trained one. What is found
 from __future__ import annotations
 
 import contextlib
+import dis
 import functools
 import inspect
 import itertools
 import math
 import sys
-from collections.abc import Iterator, Mapping
-from types import CodeType
+from collections.abc import Callable, Iterator, Mapping
+from numbers import Real
+from types import CodeType, FunctionType
 from typing import Any
 
 import torch
@@ -20,11 +22,14 @@ import torch
 from weir.training import device
 from weir.training.seeds import other_generator_states
 
-_MAX_DEPTH, _MAX_ITEMS, _MAX_NAMES, _SUMMARIZED_VALUES = 3, 32, 256, 256
+MAX_DEPTH, MAX_ITEMS, _MAX_NAMES, _SUMMARIZED_VALUES = 3, 32, 256, 256
 _TOLERANCE = 1e-2  # of a summary, as in Go's model.HiddenState
 _BOOKKEEPING = frozenset(vars(torch.nn.Module()))
 _HALF_TYPES = (torch.float16, torch.bfloat16)
 _HALF_NAMES = {"autocast", "autocast_instance", "bfloat16", "float16", "half", "set_float32_matmul_precision"}
+# With these, a number may be a time or a property of the process.
+_PROCESS_NAMES = {"time", "monotonic", "perf_counter", "now", "getpid", "environ", "getenv", "cpu_count", "get_num_threads", "device_count"}
+ABSENT = object()
 
 
 class HiddenState:
@@ -33,30 +38,55 @@ class HiddenState:
     def __init__(self, module: torch.nn.Module) -> None:
         self._module = module
         self._code = _UserCode(module)
-        values = self._values()
-        summaries = ((name, summary) for name, value in values.items() if (summary := _summary(value)))
+        values = self.values()
+        names = sorted((name for name in values if self._is_constant(name, values[name])), key=lambda name: not _is_array(values[name]))
+        summaries = ((name, summary) for name in names if (summary := _summary(values[name])))
         self.constants = dict(itertools.islice(summaries, _MAX_NAMES))
         self._initial = {name: _mark(value) for name, value in values.items()}
 
-    def _values(self) -> dict[str, Any]:
-        """Return the tensors, arrays and numbers by name."""
+    def _is_constant(self, name: str, value: Any) -> bool:
+        """Report whether a value should be the same in every process. Most Python numbers are settings that only the constructor uses."""
+        if _is_array(value):
+            return True
+        is_used = name.rpartition(".")[2].partition("[")[0] in self._code.names_in_calls
+        return is_used and (isinstance(value, list | tuple) or _PROCESS_NAMES.isdisjoint(self._code.names))
+
+    def _places(self) -> Iterator[tuple[str, Any, str]]:
+        """Yield the name of each variable, the dictionary or class that holds it, and its key there."""
+        for path, part in self._module.named_modules():
+            attributes = vars(part)
+            yield from ((f"{path}.{key}".lstrip("."), attributes, key) for key in attributes if key not in _BOOKKEEPING)
+            unsaved = [key for key in part._buffers if key in part._non_persistent_buffers_set]
+            yield from ((f"{path}.{key}".lstrip("."), part._buffers, key) for key in unsaved)
+        yield from self._code.places()
+
+    def variables(self) -> dict[str, Any]:
+        """Return the attributes, unsaved buffers and global variables by name."""
+        return {name: (vars(holder) if isinstance(holder, type) else holder)[key] for name, holder, key in self._places()}
+
+    def setters(self) -> dict[str, Callable[[Any], None]]:
+        """Return a function for each variable that assigns to it. The value ABSENT removes it."""
+        return {name: functools.partial(_assign, holder, key) for name, holder, key in self._places()}
+
+    def values(self) -> dict[str, Any]:
+        """Return the tensors, arrays, numbers and lists of numbers in the variables by name."""
         module = self._module
         seen = {id(part) for part in itertools.chain(module.modules(), module.parameters())}
-        roots: dict[str, Any] = {}
-        for path, part in module.named_modules():
-            own = {name: value for name, value in vars(part).items() if name not in _BOOKKEEPING}
-            for name, buffer in part.named_buffers(recurse=False):
-                if name in part._non_persistent_buffers_set:
-                    own[name] = buffer
-                else:
-                    seen.add(id(buffer))
-            roots |= {f"{path}.{name}".lstrip("."): value for name, value in own.items()}
-        roots |= self._code.variables()
-        return {name: leaf for root, value in roots.items() for name, leaf in _leaves(root, value, seen, _MAX_DEPTH)}
+        for part in module.modules():
+            seen.update(id(buffer) for key, buffer in part._buffers.items() if key not in part._non_persistent_buffers_set)
+        return {name: leaf for root, value in self.variables().items() for name, leaf in _leaves(root, value, seen, MAX_DEPTH)}
+
+    def marks(self) -> dict[str, Any]:
+        """Return something for each value that changes if it is replaced or written to."""
+        return {name: _mark(value) for name, value in self.values().items()}
+
+    def uses_hash(self) -> bool:
+        """Report whether the module's own code uses the builtin `hash`."""
+        return any(map(_uses_hash, self._code.functions))
 
     def changed(self, *, only_tensors: bool = False) -> list[str]:
         """Return the names of what was created or changed since the module was built."""
-        values = {name: value for name, value in self._values().items() if _is_array(value) or not only_tensors}
+        values = {name: value for name, value in self.values().items() if _is_array(value) or not only_tensors}
         return [name for name, value in values.items() if self._initial.get(name) != _mark(value)][:_MAX_NAMES]
 
     def describe(self, *, has_drawn: bool, draws: bool) -> dict[str, Any]:
@@ -85,7 +115,7 @@ class HiddenState:
             for name, (projection, size) in trained.get("constants", {}).items()
             if name in self.constants
             and name not in trained.get("changed", [])
-            and abs(self.constants[name][0] - projection) > _TOLERANCE * size
+            and math.dist(self.constants[name], (projection, size)) > _TOLERANCE * size
         ]
 
 
@@ -94,8 +124,10 @@ class _UserCode:
 
     def __init__(self, module: torch.nn.Module) -> None:
         kinds = dict.fromkeys(kind for part in module.modules() for kind in type(part).__mro__)
-        self._kinds = [kind for kind in kinds if _is_users(kind.__module__)]
+        self._kinds = [kind for kind in kinds if is_users(kind.__module__)]
+        self.functions: list[FunctionType] = []
         self.names: set[str] = set()
+        self.names_in_calls: set[str] = set()  # outside of constructors
         self._globals: dict[str, dict[str, Any]] = {}  # the namespace of each global variable that the code mentions
         pending = [_function_of(value) for kind in self._kinds for value in vars(kind).values()]
         while pending:
@@ -104,20 +136,40 @@ class _UserCode:
                 continue
             pending.append(getattr(function, "__wrapped__", None))
             names = sorted(_names_in(function.__code__))
+            self.functions.append(function)
             self.names.update(names)
+            if function.__name__ != "__init__":
+                self.names_in_calls.update(names)
             for name in names:
-                if name in function.__globals__ and name not in self._globals and _is_users(function.__globals__.get("__name__", "")):
+                if name in function.__globals__ and name not in self._globals and is_users(function.__globals__.get("__name__", "")):
                     self._globals[name] = function.__globals__
                     value = function.__globals__[name]
-                    if inspect.isfunction(value) and _is_users(value.__module__):
+                    if inspect.isfunction(value) and is_users(value.__module__):
                         pending.append(value)
 
-    def variables(self) -> dict[str, Any]:
-        """Return the global variables and class attributes."""
-        found = {name: namespace.get(name) for name, namespace in self._globals.items()}
+    def places(self) -> Iterator[tuple[str, Any, str]]:
+        """Yield the global variables and class attributes, as in `HiddenState._places`."""
+        yield from ((name, namespace, name) for name, namespace in self._globals.items() if name in namespace)
         for kind in self._kinds:
-            found |= {f"{kind.__name__}.{name}": value for name, value in vars(kind).items() if not name.startswith("__")}
-        return found
+            yield from ((f"{kind.__name__}.{key}", kind, key) for key in vars(kind) if not key.startswith("__"))
+
+
+def _assign(holder: Any, key: str, value: Any) -> None:
+    if isinstance(holder, type):
+        delattr(holder, key) if value is ABSENT else setattr(holder, key, value)
+    elif value is ABSENT:
+        del holder[key]
+    else:
+        holder[key] = value
+
+
+def _uses_hash(function: FunctionType) -> bool:
+    def loads(code: CodeType) -> bool:
+        is_loaded = any(step.opname == "LOAD_GLOBAL" and step.argval == "hash" for step in dis.get_instructions(code))
+        return is_loaded or any(loads(constant) for constant in code.co_consts if isinstance(constant, CodeType))
+
+    is_own = is_users(function.__globals__.get("__name__")) and function.__name__ != "__hash__"
+    return is_own and "hash" not in function.__globals__ and loads(function.__code__)
 
 
 def _function_of(member: Any) -> Any:
@@ -127,7 +179,7 @@ def _function_of(member: Any) -> Any:
 
 
 @functools.cache
-def _is_users(name: object) -> bool:
+def is_users(name: object) -> bool:
     """Report whether a Python module belongs to the user's code."""
     if not isinstance(name, str) or name.partition(".")[0] in {"torch", "weir", "", *sys.stdlib_module_names} - {"__main__"}:
         return False
@@ -144,15 +196,22 @@ def _is_array(value: Any) -> bool:
     return isinstance(value, torch.Tensor) or (numpy is not None and isinstance(value, numpy.ndarray))
 
 
+def is_leaf(value: Any) -> bool:
+    """Report whether a value is a tensor, an array, a number, or a list or tuple of numbers."""
+    if isinstance(value, list | tuple):
+        return bool(value) and all(isinstance(item, Real) for item in value[:MAX_ITEMS])
+    return isinstance(value, Real) or _is_array(value)
+
+
 def _leaves(name: str, value: Any, seen: set[int], depth: int) -> Iterator[tuple[str, Any]]:
-    """Yield the tensors, arrays and numbers in a value. A name never contains a dictionary's key, which may come from the data."""
-    if isinstance(value, int | float):
+    """Yield the leaves of a value. A name never contains a dictionary's key, which may come from the data."""
+    if isinstance(value, Real):
         yield name, value
         return
     if id(value) in seen:
         return
     seen.add(id(value))
-    if _is_array(value):
+    if is_leaf(value):
         yield name, value
         return
     parts: Iterator[tuple[str, Any]]
@@ -160,18 +219,25 @@ def _leaves(name: str, value: Any, seen: set[int], depth: int) -> Iterator[tuple
         parts = ((f"{name}.{key}", tensor) for key, tensor in itertools.chain(value.named_parameters(), value.named_buffers()))
     elif isinstance(value, dict | list | tuple):
         parts = ((f"{name}[{index}]", item) for index, item in enumerate(value.values() if isinstance(value, dict) else value))
-    elif _is_users(type(value).__module__):
+    elif is_users(type(value).__module__):
         parts = ((f"{name}.{key}", item) for key, item in getattr(value, "__dict__", {}).items())
     else:
         return
-    for part, item in itertools.islice(parts, _MAX_ITEMS if depth else 0):
+    for part, item in itertools.islice(parts, MAX_ITEMS if depth else 0):
         yield from _leaves(part, item, seen, depth - 1)
+
+
+def content(value: Any) -> Any:
+    """Return something that is the same for equal leaves."""
+    if isinstance(value, list | tuple):
+        return len(value), _summary(value)
+    return _summary(value) if _is_array(value) else repr(value)
 
 
 def _mark(value: Any) -> Any:
     """Return something that changes if a value is replaced or written to."""
     if not _is_array(value):
-        return value if value == value else "nan"
+        return content(value)
     version = None
     with contextlib.suppress(AttributeError, RuntimeError, ValueError):  # Arrays, lazy tensors and inference tensors have none.
         version = value._version
@@ -179,17 +245,17 @@ def _mark(value: Any) -> Any:
 
 
 def _summary(value: Any) -> list[float]:
-    """Return a projection and the norm of some values of a tensor or array. Unlike a digest, they tolerate rounding."""
-    if not _is_array(value):
-        return []
+    """Return a projection and the norm of some values of a leaf. Unlike a digest, they tolerate rounding."""
+    if isinstance(value, Real):
+        value = [value]
     try:
-        size = math.prod(value.shape)
+        size = math.prod(value.shape) if _is_array(value) else len(value)
         positions = list(range(0, size, max(size // _SUMMARIZED_VALUES, 1)))[:_SUMMARIZED_VALUES]
         if isinstance(value, torch.Tensor):
-            taken = value.detach().take(torch.tensor(positions, device=value.device))
+            taken = value.detach().take(torch.tensor(positions, device=value.device)).tolist()
         else:
-            taken = value.flat[positions]
-        numbers = [number if math.isfinite(number) else 0.0 for number in map(float, taken.tolist())]
+            taken = value.flat[positions].tolist() if _is_array(value) else [value[position] for position in positions]
+        numbers = [number if math.isfinite(number) else 0.0 for number in map(float, taken)]
     except Exception:  # It has no values, or they are not real numbers.
         return []
     summary = [sum(number * math.cos(index * index) for index, number in enumerate(numbers)), math.hypot(*numbers)]

@@ -27,6 +27,7 @@ from weir.training.scaling import integer_note
 from weir.training.seeds import seed_all, seed_torch
 from weir.training.step import Step
 from weir.training.unregistered import unregistered_layers
+from weir.training.unsaved import UnsavedState, reset_buffers
 from weir.training.values import Values
 
 Request = Mapping[str, Any]
@@ -41,6 +42,7 @@ class UserModule(abc.ABC):
         self.regions = Regions(descriptor)
         self.module = self._build()
         self.hidden = HiddenState(self.module) if request.get("hidden") else None
+        self.unsaved = UnsavedState(self.hidden) if self.hidden and "sample" in request else None
         self.observed: dict[str, Any] = {}  # what the check has learned about the hidden state
         self.embeddings = embeddings(self.module)
         self.processing = self._find_processing()
@@ -100,13 +102,16 @@ class UserModule(abc.ABC):
         if self.sample is None:
             return Findings(), []
         check = SanityCheck(self.module, trainable, self.loss, backward, self.request, self.sample)
-        if self.hidden:
+        if self.hidden and self.unsaved:
             self.observed = check.observe(self.hidden)
+            check.check_shards(self.unsaved)
         return check.findings, check.notes
 
     def _description(self, findings: Findings, notes: list[str], tensors: Mapping[str, torch.Tensor]) -> dict[str, Any]:
         """Apply the findings of the check, and return what every description has."""
         self.module.eval()  # The first gradient then switches all layers to training, including those that a library left in this mode.
+        if self.unsaved:
+            self.unsaved.begin_training()
         if not findings.deterministic:
             allow_nondeterminism()
         self.loss.returns_sum, self.loss.reads_groups = findings.returns_sum, findings.reads_groups
@@ -277,6 +282,25 @@ class TrainedModule(UserModule):
             features, *embedded = self._inputs([self.regions.tensor(part) for part in request["inputs"]], request.get("raw"))
             outputs = expand_logits(run_forward(self.module, features, embedded), self.request["outputs"])
             self.regions.values(request["result"]).copy_(outputs.reshape(-1))
+
+    def resets(self, request: Request) -> list[str]:
+        """Return the buffers that calls have changed, and whose reset changes a result."""
+        if (sample := self.sample) is None:
+            return []
+
+        def load() -> None:
+            self.base.reset()
+            self.values.load(self.regions.values(request["parameters"]))
+
+        def call() -> torch.Tensor:
+            inputs = sample.inputs(self.embeddings)
+            if not self.module.training:
+                return run_forward(self.module, inputs[0], inputs[1:])
+            target = sample.target[: sample.limit]
+            groups = torch.zeros(len(target), dtype=torch.int64) if self.request.get("groups") else None
+            return self._loss(inputs, target, None, groups)[0]
+
+        return reset_buffers(self.module, self.values.were_reset | self.base.were_reset, load, call)
 
     def network(self) -> dict[str, Any]:
         """Write the module's ONNX graph to the shared memory."""

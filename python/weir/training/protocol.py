@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from weir.training.module import TrainedModule
     from weir.training.pipeline import PipelineModule
     from weir.training.towers import TowerModule
+    from weir.training.unsaved import Search
 
 # The inherited file descriptors. The protocol avoids standard output, because the model may print to it.
 REQUESTS, RESPONSES, MEMORY = 3, 4, 5
@@ -40,10 +41,12 @@ class Handlers:
         self.module: TrainedModule | TowerModule | None = None
         self.pipeline: PipelineModule | None = None  # in place of the module, with its own handlers
         self.probe: Mapping[str, Any] | None = None  # see _measure
+        self.search: Search | None = None  # see unsaved
         self.steps: dict[bytes, Any] = {}  # cached by the request's text without the step and seed
         self.verbs: dict[str, Callable[[Request], Request]] = {
             "outputs": self.outputs, "describe": self.describe, "network": self.network, "share": self.share,
             "tower": self.tower, "build": self.build, "release": self.release, "probe": lambda _: {"probe": self.probe},
+            "unsaved": self.unsaved, "resets": lambda request: {"names": self._require_module().resets(request)},
         }  # fmt: skip
 
     def build(self, request: Request) -> Request:
@@ -96,6 +99,20 @@ class Handlers:
 
         if "sample" in request:
             self.probe = probe.measure(device.current)
+
+    def unsaved(self, request: Request) -> Request:
+        """Start or continue the search for unsaved state. While it continues, the worker requests outputs and compares them."""
+        state = (self.pipeline or self._require_module()).unsaved
+        search, self.search = self.search, None
+        try:
+            if search:
+                search.send(request["differs"])
+            elif state:
+                next(search := state.search())
+        except StopIteration as end:
+            return {"names": end.value}
+        self.search = search
+        return {"continues": search is not None}
 
     def release(self, request: Request) -> Request:
         from weir.training import sizing

@@ -23,6 +23,9 @@ from weir.training.scaling import integer_note
 from weir.training.seeds import other_generator_states, seed_all
 from weir.training.sizing import trim_heap
 from weir.training.unregistered import unregistered_layers
+from weir.training.unsaved import UnsavedState, are_close, complete
+
+_AMPLIFICATION = 16  # as in Go's package program
 
 
 def allow_nondeterminism() -> None:
@@ -84,6 +87,13 @@ def _state_of(module: torch.nn.Module) -> list[Any]:
         for part in module.modules()
         for name, value in vars(part).items()
     ]
+
+
+def _state_in_shards(names: list[str]) -> str:
+    return (
+        f"a stage keeps state between calls, probably in {' or '.join(names[:3])}, which a pipeline with several shards "
+        "does not support; compute the outputs only from the inputs, parameters and constant buffers"
+    )
 
 
 class SanityCheck:
@@ -156,18 +166,39 @@ class SanityCheck:
         changed = hidden.changed() if is_sharded and self.findings.reproducible else []
         if not self.has_drawn and not changed:
             return hidden.describe(has_drawn=False, draws=False)
-        self.module.eval()
         before = generator_states()
-        with torch.no_grad():
-            outputs = run_forward(self.module, self.inputs[0], self.inputs[1:])
+        outputs = self._evaluate(self.inputs[0])
         draws = generator_states() != before  # A module that samples draws again, unlike one that has initialized something.
         # No process of a sharded pipeline has the state of all stages, so none could record what was trained.
         if changed and not draws and not torch.allclose(outputs, self.outputs, 1e-5, 1e-6, equal_nan=True):
-            raise errors.UserError(
-                f"a stage keeps state between calls, probably in {' or '.join(changed[:3])}, which a pipeline with several shards "
-                "does not support; compute the outputs only from the inputs, parameters and constant buffers"
-            )
+            raise errors.UserError(_state_in_shards(changed))
         return hidden.describe(has_drawn=self.has_drawn, draws=draws)
+
+    def check_shards(self, unsaved: UnsavedState) -> None:
+        """Look for state in a sharded pipeline that has no effect on the sample, but may have one on other records."""
+        if self.request.get("pipeline_shards", 0) <= 1 or not self.findings.reproducible:
+            return
+
+        def differs(features: Any, usual: torch.Tensor) -> bool:
+            with contextlib.suppress(Exception):  # The module may reject the values of an experiment.
+                return not are_close(self._evaluate(features), usual)
+            return False
+
+        features, is_shown = self.inputs[0], False
+        if not (names := complete(unsaved.search(), lambda: differs(features, self.outputs))):
+            return
+        with contextlib.suppress(Exception):  # The features may be records, or IDs.
+            trained = self._evaluate(features * _AMPLIFICATION)
+            with unsaved.as_constructed():
+                is_shown = differs(features * _AMPLIFICATION, trained)
+        if is_shown:
+            raise errors.UserError(_state_in_shards(names))
+        self.notes.append(f"the stored model may differ from the trained one: {_state_in_shards(names)}")
+
+    def _evaluate(self, features: Any) -> torch.Tensor:
+        self.module.eval()
+        with torch.no_grad():
+            return run_forward(self.module, features, self.inputs[1:])
 
     def _check_prepare(self, records: Records) -> None:
         """Detect augmentation with a generator that Weir does not seed."""

@@ -21,6 +21,7 @@ from weir.training.sample import Sample
 from weir.training.sanity import allow_nondeterminism
 from weir.training.seeds import seed_all
 from weir.training.unregistered import unregistered_layers
+from weir.training.unsaved import UnsavedState, reset_buffers
 from weir.training.values import Values
 
 Request = Mapping[str, Any]
@@ -102,6 +103,7 @@ class TowerModule:
         if device.current is not None:
             self.module.to(device.current)
         self.hidden = HiddenState(self.module) if request.get("hidden") else None
+        self.unsaved = UnsavedState(self.hidden) if self.hidden else None
         self.embeddings = embeddings(self.module)
         items = {"records": 3, "features": [0.5] * 3 * derived["item_inputs"], "targets": [1] * 3}
         self.samples = {"query": Sample(request), "item": Sample({"sample": items, "features": derived["item_inputs"], "classes": 0})}
@@ -161,6 +163,8 @@ class TowerModule:
         notes = unregistered_layers(self.module)
         if not (repeatable := self._is_deterministic()):
             notes.append("this training job is not bit-for-bit reproducible, because the module uses a nondeterministic operation")
+        if self.unsaved:
+            self.unsaved.begin_training()
         return {
             "tensors": [{"name": name, "shape": list(tensor.shape)} for name, tensor in tensors.items()],
             "averages": sum(tensor.numel() for tensor in self.values.averages.values()),
@@ -209,6 +213,15 @@ class TowerModule:
         with torch.inference_mode():
             vectors = self._vectors(self.selected, [self.regions.tensor(part) for part in request["inputs"]])
             self.regions.values(request["result"]).copy_(vectors.reshape(-1))
+
+    def resets(self, request: Request) -> list[str]:
+        """Return the buffers that calls have changed, and whose reset changes a vector."""
+
+        def call() -> torch.Tensor:
+            return torch.cat([self._vectors(name, self.samples[name].inputs(embeddings(self.towers[name]))) for name in _NAMES])
+
+        parameters = self.regions.values(request["parameters"])
+        return reset_buffers(self.module, self.values.were_reset, lambda: self.values.load(parameters), call)
 
     def network(self) -> dict[str, Any]:
         """Write the ONNX graph of the selected tower to the shared memory."""

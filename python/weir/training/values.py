@@ -29,8 +29,9 @@ class Values:
         self.trainable = {name: parameters[name] for name in sorted(parameters) if parameters[name].requires_grad}
         self.averages = {name: averages[name] for name in sorted(averages)}
         self.is_buffer = [name in buffers for name in self.averages]
-        others = [buffer for name, buffer in module.named_buffers() if name not in buffers and name not in base]
-        self.unstored = [(buffer, buffer.clone(), buffer._version) for buffer in others]
+        others = {name: buffer for name, buffer in module.named_buffers() if name not in buffers and name not in base}
+        self.unstored = {name: (buffer, buffer.clone(), buffer._version) for name, buffer in others.items()}
+        self.were_reset: set[str] = set()
         self._mirror: device.Mirror | None = None
         if device.current is not None:
             self._mirror = device.Mirror(sum(tensor.numel() for tensor in self.all().values()), device.current)
@@ -61,11 +62,12 @@ class Values:
             self._mirror.upload(vector)
             with torch.no_grad():
                 torch._foreach_copy_(list(self.all().values()), self.split(self._mirror.parameters))
-        for index, (buffer, initial, version) in enumerate(self.unstored):
+        for name, (buffer, initial, version) in self.unstored.items():
             if buffer._version != version:
                 with torch.no_grad():
                     buffer.copy_(initial)
-                self.unstored[index] = (buffer, initial, buffer._version)
+                self.unstored[name] = (buffer, initial, buffer._version)
+                self.were_reset.add(name)
 
     def _load_in_place(self, vector: torch.Tensor) -> None:
         """Make the parameters views of the vector, so that only the running averages are copied."""

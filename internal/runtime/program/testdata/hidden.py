@@ -33,6 +33,12 @@ class Mix(nn.Linear):
             self.matrix = torch.tensor(np.random.default_rng().normal(size=(4, 4)), dtype=torch.float32)
         if way == "unseeded_global":
             UNSEEDED[:] = np.random.default_rng().normal(size=(4, 4))
+        if way == "unseeded_list":
+            self.numbers = np.random.default_rng().normal(size=(4, 4)).tolist()
+        if way == "caches":
+            self.table, self.masks = torch.arange(4.0).cos(), {}
+        if way == "reset_cache":
+            self.register_buffer("uses", torch.zeros(()), persistent=False)
         if way == "closure":
             secret = types.SimpleNamespace(scale=random.SystemRandom().uniform(1, 1000))
             self.scale = lambda: secret.scale
@@ -96,6 +102,51 @@ class Mix(nn.Linear):
         if self.training:
             LATER["mean"] = LATER.get("mean", 0) + x.detach().abs().mean(0)
         return x - LATER.get("mean", 0)
+
+    def mix_unseeded_list(self, x):
+        return self.mix_random(x)
+
+    def mix_range(self, x):
+        if self.training:
+            largest = x.detach().abs().amax(0)
+            self.matrix = largest if self.matrix is None else torch.maximum(self.matrix, largest)
+        return x if self.matrix is None else torch.clamp(x, -self.matrix, self.matrix)
+
+    def mix_wide_range(self, x):
+        if self.training:
+            self.holder.limit = getattr(self.holder, "limit", 1) + 1
+        limit = getattr(self.holder, "limit", 1)
+        return x.tanh().clamp(-limit, limit)
+
+    def mix_logs(self, x):
+        if self.training:
+            self.penalty, self.view = x.square().mean(), self.weight.detach()
+            self.numbers.append(x.sum().item())
+        return x
+
+    def mix_caches(self, x):
+        if len(x) > len(self.table):
+            self.table = torch.arange(float(len(x))).cos()
+        if len(x) not in self.masks:
+            self.masks[len(x)] = torch.ones(len(x), 4)
+        return x * self.table[:4] * self.masks[len(x)]
+
+    def mix_reset_mean(self, x):
+        if self.training:
+            self.unsaved.lerp_(x.detach().mean(0), 0.2)
+        return x - self.unsaved[0]
+
+    def mix_reset_counter(self, x):
+        if not self.training:
+            return x
+        self.unsaved += 1
+        return x * 2 if self.unsaved[0, 0] > 100 else x
+
+    def mix_reset_cache(self, x):
+        self.uses += 1
+        if self.unsaved[0, 0] == 0:
+            self.unsaved.copy_(torch.eye(4))
+        return x @ self.unsaved
 
     def mix_samples(self, x):
         return x + torch.randn_like(x)

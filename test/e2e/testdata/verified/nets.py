@@ -49,6 +49,18 @@ class UnseededPrepared(Unseeded):
         return records["features"]
 
 
+class Listed(nn.Module):
+    """Keeps unseeded constants as Python numbers, and uses the hash of a string."""
+
+    def __init__(self, inputs, outputs):
+        super().__init__()
+        self.waves, self.head = Waves(inputs), nn.Linear(32, outputs)
+        self.shifts = np.random.default_rng().normal(size=32).tolist()
+
+    def forward(self, x):
+        return self.head(self.waves(x) + torch.tensor(self.shifts)) + hash("word") % 2
+
+
 class ReadsFile(Prepared):
     def __init__(self, inputs, outputs, path):
         super().__init__(inputs, outputs)
