@@ -32,7 +32,7 @@ func (h *HiddenState) Differences(other *HiddenState) (names []string) {
 	for _, name := range slices.Sorted(maps.Keys(h.Constants)) {
 		own := h.Constants[name]
 		theirs, exists := other.Constants[name]
-		if exists && !slices.Contains(h.Changed, name) && math.Hypot(own[0]-theirs[0], own[1]-theirs[1]) > tolerance*own[1] {
+		if exists && !slices.Contains(h.Changed, name) && max(math.Abs(own[0]-theirs[0]), math.Abs(own[1]-theirs[1])) > tolerance*own[1] {
 			names = append(names, name)
 		}
 	}

@@ -115,7 +115,7 @@ class HiddenState:
             for name, (projection, size) in trained.get("constants", {}).items()
             if name in self.constants
             and name not in trained.get("changed", [])
-            and math.dist(self.constants[name], (projection, size)) > _TOLERANCE * size
+            and max(abs(self.constants[name][0] - projection), abs(self.constants[name][1] - size)) > _TOLERANCE * size
         ]
 
 

@@ -117,7 +117,7 @@ def _copy(name: str, value: Any, replace: Callable[[str, Any], Any] = lambda _, 
             for index, key in zip(range(hidden.MAX_ITEMS), value, strict=False):
                 result[key] = _copy(f"{name}[{index}]", value[key], replace, depth - 1)
             return result
-        if hidden.is_users(type(value).__module__):
+        if hidden.is_users(type(value).__module__) and not hasattr(type(value), "__del__"):  # A copy must not close a shared file.
             result = object.__new__(type(value))  # This runs none of the user's code.
             vars(result).update({key: _copy(f"{name}.{key}", item, replace, depth - 1) for key, item in vars(value).items()})
             return result
@@ -158,7 +158,7 @@ def _extends(value: Any, earlier: Any) -> bool:
 
 def are_close(a: torch.Tensor, b: torch.Tensor) -> bool:
     """Report whether two tensors are equal except for rounding."""
-    return a.shape == b.shape and torch.allclose(a.detach().cpu().double(), b.detach().cpu().double(), 1e-4, 1e-5, equal_nan=True)
+    return a.shape == b.shape and bool(torch.allclose(a.detach().cpu().double(), b.detach().cpu().double(), 1e-4, 1e-5, equal_nan=True))
 
 
 def reset_buffers(module: torch.nn.Module, names: Collection[str], load: Callable[[], None], call: Callable[[], torch.Tensor]) -> list[str]:
