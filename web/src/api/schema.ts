@@ -4446,7 +4446,7 @@ export interface components {
         ParentRecord: {
             /** @description The last step at which a difference fails the fork. A later one is only a warning. */
             last_required_step?: number;
-            /** @description The last step whose loss should equal the parent's. */
+            /** @description The last step whose loss should equal the parent's, and for which the parent has recorded one. */
             last_step?: number;
             /** @description The number of the parent. */
             number?: number;
