@@ -44,7 +44,8 @@ func TestActiveStateWithEarlierAgents(t *testing.T) {
 				node := "old-" + release + "-" + row.Name
 				w := startWorld(t, node, old)
 				if err := row.Start(w); err != nil {
-					mayRefuse := release == firstRelease || release == "d5192cf2"
+					lacksForks := row.Name == "fork" && release != "746b2a59"
+					mayRefuse := release == firstRelease || release == "d5192cf2" || lacksForks
 					if !mayRefuse || !regexp.MustCompile(`\w: node `+node+` runs an earlier release`).MatchString(err.Error()) {
 						t.Fatal(err)
 					}

@@ -81,9 +81,12 @@ var jobs = []job{
 	{name: "overload", minutes: 4, contents: "training on an overloaded machine", tests: e2e("TestOverloadDoesNotStopTraining")},
 	{name: "coordinators", minutes: 3, contents: "leader kills, full disks, 500 clients and usage records", tests: e2e(`TestWriteLatencyAfterLeaderCrash
 		TestFullDisksLoseNoAcceptedRuns TestThunderingHerd TestUsageMatchesTheKernelAndSurvivesTheLeader`)},
-	{name: "upgrade", minutes: 6, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
-		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestTrainingContinuesDuringUpgrade
-		TestLegacyPortsServeAfterAnUpgrade`)},
+	{name: "upgrade", minutes: 5, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
+		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestLegacyPortsServeAfterAnUpgrade`)},
+	{
+		name: "upgrade-training", minutes: 5, contents: "training that continues during an upgrade from every release",
+		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingContinuesDuringUpgrade"),
+	},
 	{name: "kubernetes-restart", minutes: 3, contents: "a rolling restart and a restore on a real node", tests: kubernetes("TestRestartAndRestore")},
 	{
 		name: "kubernetes-upgrade", minutes: 5, contents: "an upgrade from the last release's manifests, and then to Helm",
