@@ -187,7 +187,8 @@ func TestPythonLoopPatterns(t *testing.T) {
 				t.Errorf("notes: %s", want.Notes)
 			}
 			for j, fault := range faults {
-				if j != i%len(faults) && !soak.Enabled() {
+				// Clamping writes to the parameters, which each kind of fault must undo in another way.
+				if j != i%len(faults) && pattern != "Clamping" && !soak.Enabled() {
 					continue
 				}
 				got, after := f.replicate(t, pattern, edition.Newest, fault.inject)

@@ -568,7 +568,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
 
     def _restore(self) -> None:
         """Restore the state of the current version."""
-        self._vector.read()
+        self._vector.reset()
         self._notes.receive(self._vector.flags)
         self._notes.add(Note.RESTART)
         if self._has_plateau:

@@ -79,6 +79,13 @@ class Vector:
             if member.tensor is not None and member.tensor.shape == values.shape:
                 member.tensor.copy_(values)
 
+    def reset(self) -> None:
+        """Like `read`, but also undo the script's writes to bound parameters, which only a new version would replace."""
+        self.read()
+        for parameter, values in zip(self._trained, self._values, strict=False):
+            if self._binding.holds(parameter) and not _is_copy(parameter, values):
+                parameter.copy_(values)
+
     def keep_aliases(self) -> None:
         """Prepare for the arrival of the next version, which must change no tensor but the parameters."""
         self._binding.keep_released()
