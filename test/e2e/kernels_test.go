@@ -15,7 +15,7 @@ import (
 func TestPythonMixedKernelsGiveOneDigestOrAWarning(t *testing.T) {
 	t.Parallel()
 	if !plugin.HasCapability("avx2") {
-		t.Skip("SKIPPED: this CPU has no avx2")
+		t.Skip("SKIPPED: the test forces the Haswell kernels of OpenBLAS, which need a CPU with AVX2")
 	}
 	c := newPythonCluster(t, python.With(t, "torch"))
 	// The first node chooses by its processor, the second is like one without AVX-512, and the third cannot be pinned.

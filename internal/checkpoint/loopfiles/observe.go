@@ -23,7 +23,7 @@ const (
 type file struct {
 	entry
 	info fs.FileInfo
-	tail []byte // The last bytes, which tell an append from a rewrite.
+	tail []byte // The last bytes, which distinguish an append from a rewrite.
 
 	isAppended bool   // All pending changes are appends.
 	changedAt  uint64 // version of the last change
