@@ -43,16 +43,11 @@ func (d Dataset) WriteTable(ctx context.Context, open Opener, name string, w io.
 	if d.Files[0].IsRecord() {
 		names = names[1:]
 	}
-	fields := make([]Field, len(names))
-	for i, name := range names {
-		fields[i] = Field{Name: name, Storage: StoreText}
+	columns, err := source.PlanCopy(ctx, open, names, name)
+	if err != nil {
+		return err
 	}
-	if NeedsFields(name) {
-		if fields, err = source.Fields(ctx, open, names); err != nil {
-			return err
-		}
-	}
-	encoder, err := NewEncoder(name, fields, source.Markers())
+	encoder, err := NewEncoder(name, columns.Fields, source.Markers())
 	if err != nil {
 		return err
 	}
@@ -62,7 +57,7 @@ func (d Dataset) WriteTable(ctx context.Context, open Opener, name string, w io.
 		}
 		return err
 	}
-	if err := source.Read(ctx, open, names, func(record []string, _ *Place) error {
+	if err := columns.Read(ctx, open, nil, func(record []string, _ *Place) error {
 		if err := encoder.Add(record); err != nil || !encoder.IsFull() {
 			return err
 		}

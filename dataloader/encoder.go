@@ -86,7 +86,7 @@ func NewEncoder(name string, fields []Field, markers model.Markers) (*Encoder, e
 	return w, err
 }
 
-// Add appends a record. Its values are strings as a Source returns them; numbers may be in any notation.
+// Add appends a record. Its values are strings as a Source or a Copy returns them; numbers may be in any notation.
 func (w *Encoder) Add(record []string) error {
 	if len(record) != len(w.fields) {
 		panic(fmt.Sprintf("dataloader: a record has %d fields, but there are %d columns", len(record), len(w.fields)))
@@ -102,7 +102,7 @@ const sectionBytes = 16 << 20
 func (w *Encoder) IsFull() bool { return w.writer.Size() >= sectionBytes }
 
 // Section returns the encoding of the records added since the last call. It is valid until the next call.
-func (compressor *Encoder) Section() ([]byte, error) { return compressor.writer.Section() }
+func (w *Encoder) Section() ([]byte, error) { return w.writer.Section() }
 
 // End returns the bytes that follow the last section.
 func (w *Encoder) End() ([]byte, error) { return w.writer.End() }
@@ -194,9 +194,9 @@ func (w *csvWriter) Add(record []string) error {
 	return w.lines.Write(record)
 }
 
-func (compressor *csvWriter) Section() ([]byte, error) {
-	compressor.lines.Flush()
-	return compressor.textWriter.Section()
+func (w *csvWriter) Section() ([]byte, error) {
+	w.lines.Flush()
+	return w.textWriter.Section()
 }
 
 func (w *csvWriter) Restore(state []byte) error {
@@ -209,6 +209,7 @@ type jsonWriter struct {
 	textWriter
 	names    [][]byte // quoted keys, with the punctuation before and after them
 	unquoted []bool   // columns whose values are written without quotes
+	isJSON   []bool   // columns whose values are JSON already
 	markers  model.Markers
 }
 
@@ -220,6 +221,7 @@ func newJSONWriter(name string, fields []Field, markers model.Markers) *jsonWrit
 			delimiter = '{'
 		}
 		w.names = append(w.names, append(appendJSON([]byte{delimiter}, f.Name), ':'))
+		w.isJSON = append(w.isJSON, tabular.JSONType(f) != nil)
 		w.unquoted = append(w.unquoted, f.Quantity || f.Storage == StoreBoolean)
 	}
 	return w
@@ -232,7 +234,7 @@ func (w *jsonWriter) Add(record []string) error {
 		switch {
 		case text == "", w.unquoted[i] && w.markers.Missing(strings.TrimSpace(text), true):
 			line = append(line, "null"...)
-		case w.unquoted[i] && (tabular.IsJSONNumber(text) || text == "true" || text == "false"):
+		case w.isJSON[i], w.unquoted[i] && (tabular.IsJSONNumber(text) || text == "true" || text == "false"):
 			line = append(line, text...)
 		default:
 			line = appendJSON(line, text)

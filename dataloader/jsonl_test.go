@@ -65,7 +65,7 @@ func TestInvalidJSONLinesAreRejected(t *testing.T) {
 	valid := `{"x": 1, "y": "a"}` + "\n"
 	checkRejected(t, []invalidFile{
 		{"a.jsonl", valid + `{"x": [1], "y": "b"}`, "a.jsonl:2: column x: expected a number, got a list; add the column to 'ignore', or add each(COLUMN) to 'categories'"},
-		{"a.jsonl", valid + `{"x": {"a": [1]}, "y": "b"}`, "a.jsonl:2: column x: the value is a struct, not a scalar; add the column to 'ignore'"},
+		{"a.jsonl", valid + `{"x": {"a": [1]}, "y": "b"}`, "a.jsonl:2: column x: the value is a struct, not a scalar; leave the column out"},
 		{"a.jsonl", valid + `{"x": [1 2], "y": "b"}`, "a.jsonl:2:10: expected a comma or ] after a list element"},
 		{"a.jsonl", valid + `{"y": "b"}`, "a.jsonl:2: column x: the value is missing"},
 		{"a.jsonl", valid + `{"x": 1 "y": "b"}`, `a.jsonl:2:9: expected a comma or } after the value of field "x"`},

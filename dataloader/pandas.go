@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"slices"
 
+	"github.com/weir-ml/weir/dataloader/internal/datatype"
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
@@ -29,11 +30,15 @@ func readPandas(r tabular.Reader) (metadata pandasMetadata) {
 	return metadata
 }
 
-// PandasTypes returns the NumPy type of each column, such as timedelta64[us], if pandas wrote the record's file.
+// PandasTypes returns the NumPy type of each column, such as timedelta64[us], if pandas wrote the record's file. Durations
+// of any writer are included, in the unit in which they are read.
 func (p *Place) PandasTypes() map[string]string {
 	types := make(map[string]string)
 	for _, c := range readPandas(p.reader).Columns {
 		types[c.FieldName] = c.NumPyType
+	}
+	for name, decimals := range durationsOf(p.reader) {
+		types[name] = "timedelta64[" + datatype.Unit(decimals) + "]"
 	}
 	return types
 }

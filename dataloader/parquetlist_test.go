@@ -139,7 +139,7 @@ func TestParquetListSchemas(t *testing.T) {
 func TestUnsupportedNestedTypesAreRejected(t *testing.T) {
 	text, number := parquet.String(), parquet.Leaf(parquet.Int64Type)
 	structure := parquet.Group{"a": text, "b": text}
-	const unsupported = ", but only scalars and lists of scalars are supported; list the column under 'ignore'"
+	const unsupported = ", but only scalars and lists of scalars are supported here; leave the column out"
 	for _, c := range []struct {
 		column     parquet.Node
 		categories []string

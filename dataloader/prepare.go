@@ -52,6 +52,7 @@ func (p Preparation) Prepare(ctx context.Context, open Opener, files []File) (_ 
 	if err := addLaterColumns(samples); err != nil {
 		return nil, nil, err
 	}
+	unifyDurations(samples)
 	for i := range samples {
 		samples[i].chooseMarks(evidence)
 		options := samples[i].options
@@ -76,7 +77,8 @@ type fileSample struct {
 	Preparation
 	name       string
 	options    FileOptions
-	header     []string // nil for an empty file, and for formats without a header
+	header     []string       // nil for an empty file, and for formats without a header
+	durations  map[string]int // see durationsOf
 	separator  byte
 	columns    []dialect.Column // set for text files
 	log        *noteLog
@@ -112,6 +114,7 @@ func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings 
 		}
 		if formatNamed(format).has(hasHeader) {
 			s.header = slices.Clone(r.Columns().Header)
+			s.durations = durationsOf(r)
 		}
 		if s.budget != nil && s.columns != nil && s.separator != ',' {
 			s.searchMark(ctx, r)

@@ -104,7 +104,44 @@ func (d Dataset) invalidRecords(ctx context.Context, open Opener, f File) ([]int
 // fieldLocator maps the requested fields to the columns of a reader.
 type fieldLocator struct {
 	reader  tabular.Reader
-	columns []int // column index of each requested field
+	columns []int  // column index of each requested field
+	isJSON  []bool // fields that hold the JSON form of their value
+}
+
+// jsonReaderOf returns the reader of JSON forms, or nil if the format has none.
+func jsonReaderOf(r tabular.Reader) tabular.JSONReader {
+	if blocks, ok := r.(*tabular.BlockReader); ok {
+		if rows, ok := blocks.RecordReader.(*tabular.RowReader); ok && rows.HasJSON {
+			return rows
+		}
+	}
+	reader, _ := r.(tabular.JSONReader) // It is nil for the other formats.
+	return reader
+}
+
+// project selects the columns that a reader decodes. copied specifies for the first columns whether they are read as JSON;
+// the reader's rules do so for the others.
+func project(r tabular.Reader, columns []string, copied []bool) (*fieldLocator, error) {
+	l := r.Columns()
+	at := &fieldLocator{r, make([]int, len(columns)), make([]bool, len(columns))}
+	l.Projection = []int{}
+	for i, name := range columns {
+		index, err := l.Column(name)
+		if err != nil {
+			return nil, err
+		}
+		asJSON := slices.Contains(l.Rules.JSON, name)
+		if i < len(copied) {
+			asJSON = copied[i]
+		}
+		at.columns[i], at.isJSON[i] = index, asJSON && jsonReaderOf(r) != nil
+		if at.isJSON[i] {
+			l.JSONProjection = append(l.JSONProjection, index)
+		} else {
+			l.Projection = append(l.Projection, index)
+		}
+	}
+	return at, nil
 }
 
 func (l *fieldLocator) wrapError(field int, err error) error {
@@ -141,16 +178,18 @@ func readStrings(
 // visitStrings is readStrings for a file that is already open.
 func visitStrings(
 	ctx context.Context, r tabular.Reader, bad []int64, columns []string, visit func(fields []string, number int64, at *fieldLocator) error,
-) (err error) {
-	l := r.Columns()
-	at := &fieldLocator{r, make([]int, len(columns))}
-	for i, name := range columns {
-		if at.columns[i], err = l.Column(name); err != nil {
-			return err
-		}
+) error {
+	at, err := project(r, columns, nil)
+	if err != nil {
+		return err
 	}
-	l.Projection = at.columns
-	fields := make([]string, len(columns))
+	return visitFields(ctx, at, bad, visit)
+}
+
+// visitFields is visitStrings for a reader whose columns have been selected.
+func visitFields(ctx context.Context, at *fieldLocator, bad []int64, visit func(fields []string, number int64, at *fieldLocator) error) error {
+	r, forms := at.reader, jsonReaderOf(at.reader)
+	fields := make([]string, len(at.columns))
 	for number := int64(1); ctx.Err() == nil; number++ {
 		record, err := r.ReadStrings()
 		if errors.Is(err, io.EOF) {
@@ -164,8 +203,13 @@ func visitStrings(
 			return err
 		}
 		for i, index := range at.columns {
-			if fields[i] = l.AbsentText(); index < len(record) {
+			switch {
+			case at.isJSON[i]:
+				fields[i] = forms.JSON(index)
+			case index < len(record):
 				fields[i] = record[index]
+			default:
+				fields[i] = r.Columns().AbsentText()
 			}
 		}
 		if err := visit(fields, number, at); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // Opener opens an input file. The caller supplies it, so that this package performs no I/O of its own; package source
@@ -92,7 +93,11 @@ func (in *input) newReader() (tabular.Reader, error) {
 	if err != nil {
 		return nil, err
 	}
+	if in.options.Scales != nil && !in.Edition.Has(edition.DurationUnits) {
+		return nil, fmt.Errorf("%s: its durations have another unit than those of other files; write all files in one unit", in.path)
+	}
 	l := r.Columns()
+	l.Scales = in.options.Scales
 	if l.Rules, l.Markers = in.Rules, in.Rules.MissingMarkers(); l.OpenEnded {
 		l.Constants = in.options.Constants
 	} else {

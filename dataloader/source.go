@@ -29,8 +29,17 @@ type Source struct {
 	MissingValues []string
 	// Edition selects the rules. The default is the newest edition, and the earliest that Source implements is 2.
 	Edition edition.Edition
+	// JSON names columns that Read returns as the JSON text of their values, with "" for null. Other formats than JSON and
+	// Parquet return the field as it is.
+	JSON []string
+	// NestedAsJSON makes Read return the objects and nested lists of other columns as JSON text. Otherwise they are errors.
+	NestedAsJSON bool
 
 	dataset *Dataset // selects the records; nil selects all
+	// copied specifies for the first columns of a Read whether they are read as JSON, so that a Copy can read a column in
+	// both forms.
+	copied    []bool
+	toParquet bool // see tabular.Rules
 }
 
 // Source returns a Source for the dataset's records, in the same order as Open. It has all columns of the files.
@@ -62,12 +71,13 @@ func NewSource(files []File, header, missingValues []string) (Source, error) {
 }
 
 func (s Source) rules() tabular.Rules {
+	rules := tabular.Rules{Edition: max(cmp.Or(s.Edition, edition.Newest), edition.Tables), GivenHeader: s.Header, MissingValues: s.MissingValues}
 	if s.dataset != nil { // Records must be numbered as the split numbered them.
-		rules := s.dataset.rules()
-		rules.Exact = true
-		return rules
+		rules = s.dataset.rules()
 	}
-	return tabular.Rules{Edition: max(cmp.Or(s.Edition, edition.Newest), edition.Tables), GivenHeader: s.Header, MissingValues: s.MissingValues, Exact: true}
+	rules.Exact, rules.JSON, rules.ToParquet = true, s.JSON, s.toParquet
+	rules.NestedAsJSON = s.NestedAsJSON && rules.Edition.Has(edition.TypedCopies)
+	return rules
 }
 
 // Markers returns the strings that denote a missing value.
@@ -168,17 +178,14 @@ func (s Source) readFile(ctx context.Context, open Opener, f File, invalid []int
 	if r == nil {
 		return err
 	}
-	l := r.Columns()
-	at := &Place{name: l.Name}
-	failure := visitStrings(ctx, r, invalid, columns, func(fields []string, recordNumber int64, locator *fieldLocator) error {
-		at.fieldLocator, at.record = *locator, recordNumber
-		for i, column := range locator.columns {
-			if l.Shapes[column] == tabular.Nested {
-				return fmt.Errorf("%s: column %s contains structs, which cannot be copied; exclude it", l.Name, columns[i])
-			}
-		}
-		return visit(fields, at)
-	})
+	locator, failure := project(r, columns, s.copied)
+	if failure == nil {
+		at := &Place{fieldLocator: *locator, name: r.Columns().Name}
+		failure = visitFields(ctx, locator, invalid, func(fields []string, recordNumber int64, _ *fieldLocator) error {
+			at.record = recordNumber
+			return visit(fields, at)
+		})
+	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -194,7 +201,7 @@ func (s Source) readFile(ctx context.Context, open Opener, f File, invalid []int
 func (s Source) IsPlainParquet() bool {
 	return s.dataset == nil && !slices.ContainsFunc(s.Files, func(f File) bool {
 		format, _ := f.format()
-		return format != formatParquet || f.Skip > 0 || hasExtension(f.Path, ".zip")
+		return format != formatParquet || f.Skip > 0 || f.options().Scales != nil || hasExtension(f.Path, ".zip")
 	})
 }
 
@@ -221,6 +228,9 @@ func (p *Place) HasEmptyStrings(field int) bool {
 // Plain returns a field of the record in the canonical form that datasets use, which is the form that a model was
 // trained on.
 func (p *Place) Plain(field int, text string) string {
+	if p.isJSON[field] {
+		return text
+	}
 	switch r := p.reader.(type) {
 	case *tabular.BlockReader:
 		if rows, ok := r.RecordReader.(*tabular.RowReader); ok {

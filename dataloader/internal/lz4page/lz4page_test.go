@@ -16,22 +16,20 @@ func frame(text string) []byte {
 func TestHadoopFramesAndBareBlocks(t *testing.T) {
 	framed := append(frame("hello, "), frame("world")...)
 	for _, page := range [][]byte{framed, literals("hello, world")} {
-		if got, err := Decode(page, 12, true); err != nil || string(got) != "hello, world" {
+		if got, err := new(Codec).Decode(nil, page); err != nil || string(got) != "hello, world" {
 			t.Errorf("got %q, error %v", got, err)
 		}
-		for _, size := range []int{-1, 11, 13, 1 << 30} {
-			if _, err := Decode(page, size, true); err == nil {
-				t.Errorf("a size of %d is accepted", size)
-			}
+		if _, err := new(Codec).Decode(nil, page[:len(page)-1]); err == nil {
+			t.Error("a truncated page is accepted")
 		}
 	}
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add(frame("hello"), 5, true)
-	f.Fuzz(func(t *testing.T, page []byte, size int, framed bool) {
-		if got, err := Decode(page, size, framed); err == nil && len(got) != size {
-			t.Errorf("got %d bytes, want %d", len(got), size)
+	f.Add(frame("hello"))
+	f.Fuzz(func(t *testing.T, page []byte) {
+		if got, err := new(Codec).Decode(nil, page); err == nil && len(got) > maxRatio*len(page) {
+			t.Errorf("got %d bytes from %d", len(got), len(page))
 		}
 	})
 }

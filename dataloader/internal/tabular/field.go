@@ -1,5 +1,11 @@
 package tabular
 
+import (
+	"encoding/json"
+
+	"github.com/weir-ml/weir/dataloader/internal/datatype"
+)
+
 // Storage is the type in which a typed format stores a column.
 type Storage string
 
@@ -26,7 +32,18 @@ type Field struct {
 	Instant bool `json:"instant,omitempty"`
 	// Quantity means that all values are numbers, regardless of how they are stored.
 	Quantity bool `json:"quantity,omitempty"`
+
+	jsonType *datatype.Type // see JSONField
 }
+
+// JSONField returns a column whose values a writer receives in the JSON form of t, with "" for null. Only a writer of
+// Parquet uses the type.
+func JSONField(name string, t *datatype.Type) Field {
+	return Field{Name: name, Storage: "json", jsonType: t}
+}
+
+// JSONType returns the type of a JSONField, or nil for any other field.
+func JSONType(f Field) *datatype.Type { return f.jsonType }
 
 // FileOptions records what was determined about one file, so that every reader of a dataset gets the same records. A
 // file without any is read as in editions 1 and 2.
@@ -42,6 +59,8 @@ type FileOptions struct {
 	// DecimalComma and DecimalPoint are the indexes of the columns whose numbers are rewritten to the form 1234.5.
 	DecimalComma []int `json:"decimal_comma,omitempty"`
 	DecimalPoint []int `json:"decimal_point,omitempty"`
+	// Scales has, for columns of durations, the power of ten that converts them to the unit of the table.
+	Scales map[string]int `json:"scales,omitempty"`
 	// Constants are appended to every record, unless the file has a column of the same name.
 	Constants []Constant `json:"constants,omitempty"`
 	// Schema lists the columns of the Delta Lake table to which the file belongs. Only Prepare uses it.
@@ -54,6 +73,15 @@ type Constant struct {
 	Field
 	// Value is empty if it is missing.
 	Value string `json:"value,omitempty"`
+}
+
+// ConstantJSON returns the value of a constant as JSON, or "" if it is missing.
+func ConstantJSON(c Constant) string {
+	if c.Value == "" || c.Storage == StoreBoolean || (c.Storage != StoreText && IsJSONNumber(c.Value)) {
+		return c.Value
+	}
+	quoted, _ := json.Marshal(c.Value) // Encoding a string cannot fail.
+	return string(quoted)
 }
 
 // LocalTimeLayout is the layout of a time without a zone.

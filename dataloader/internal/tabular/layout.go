@@ -38,6 +38,9 @@ type Layout struct {
 	VectorLength func(column int) (int, error)
 	Elements     map[int]VectorElement // the columns after the file's own, each of which is one element of a vector
 
+	JSONProjection []int          // columns that JSONReader must return
+	Scales         map[string]int // see FileOptions
+
 	Projection []int       // columns that ReadStrings must return; nil for all
 	Transcoder *Transcoder // nil for formats that define their text encoding
 	Label      int         // index of the label column; -1 if the label is numeric
@@ -257,8 +260,7 @@ func (l *Layout) vectorColumn(name string) (column int, ok bool, err error) {
 	return 0, false, nil
 }
 
-// NoteShape records that a column holds lists or nested values. Nested takes precedence, because such a column is
-// unusable.
+// NoteShape records that a column holds lists or nested values. Nested takes precedence.
 func (l *Layout) NoteShape(column int, shape Kind) {
 	if l.Shapes[column] >= shape {
 		return

@@ -39,6 +39,13 @@ type Reader interface {
 	WrapError(column int, err error) error
 }
 
+// JSONReader is implemented by the readers of formats with nested values.
+type JSONReader interface {
+	// JSON returns a column of Layout.JSONProjection in the last record that ReadStrings returned, or "" if it is null or
+	// absent. Unlike the string, it loses nothing: see datatype.Kind.
+	JSON(column int) string
+}
+
 // RecordReader reads one record at a time. BlockReader adapts it to Reader.
 type RecordReader interface {
 	Columns() *Layout
@@ -79,6 +86,12 @@ type Rules struct {
 	Exact bool
 	// Verbatim names columns that are read as with Exact, and whose numbers are never rewritten.
 	Verbatim []string
+	// JSON names columns that are read as the JSON form of their values. Formats without nested values return the string.
+	JSON []string
+	// NestedAsJSON makes the JSON form the string of a nested value. Otherwise it is an error to request that string.
+	NestedAsJSON bool
+	// ToParquet means that JSON forms are only written to Parquet again, so they need not be readable.
+	ToParquet bool
 	// IsSheet means that CSV text comes from a spreadsheet.
 	IsSheet bool
 }

@@ -2,6 +2,7 @@ package tabular
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/weir-ml/weir/internal/edition"
@@ -20,6 +21,10 @@ type RowReader struct {
 	namedSource   NamedSource // source, if records name their columns
 	Values        []Value     // values of the current record, one per column
 	filledColumns []int       // columns that the current record has named
+
+	// HasJSON is set by a source that calls FillJSON.
+	HasJSON bool
+	json    []string // by column; valid where the current record has a value
 
 	vectors map[string][]int // column of each element, by vector name
 
@@ -173,6 +178,9 @@ func (r *RowReader) ReadStrings() ([]string, error) {
 		f := r.Value(column)
 		if f.Kind >= List {
 			r.NoteShape(column, f.Kind)
+			if f.Kind == Nested && !r.NestedAsJSON && slices.Contains(r.Projection, column) {
+				return nil, r.Errorf(column, "column %s: %w", r.Header[column], errNested)
+			}
 		}
 		if r.IsExact(column) {
 			r.strings = append(r.strings, f.exactText())
@@ -260,6 +268,22 @@ func (r *RowReader) Fill(index int, v Value) error {
 	return nil
 }
 
+// FillJSON sets the JSON form of the value that Fill sets. It is only needed if there is a JSONProjection.
+func (r *RowReader) FillJSON(index int, text string) {
+	for len(r.json) <= index {
+		r.json = append(r.json, "")
+	}
+	r.json[index] = text
+}
+
+// JSON implements JSONReader, if HasJSON is set.
+func (r *RowReader) JSON(column int) string {
+	if kind := r.Values[column].Kind; kind == Absent || kind == Null {
+		return ""
+	}
+	return r.json[column]
+}
+
 // fillConstants adds the constants that the current record does not name.
 func (r *RowReader) fillConstants() error {
 	for _, c := range r.Constants {
@@ -269,6 +293,9 @@ func (r *RowReader) fillConstants() error {
 		}
 		if index < 0 || r.Values[index].Kind != Absent {
 			continue
+		}
+		if r.JSONProjection != nil {
+			r.FillJSON(index, ConstantJSON(c))
 		}
 		value := Value{Kind: String, Str: c.Value}
 		if c.Value == "" {
@@ -307,6 +334,9 @@ func (r *RowReader) FillVector(vector, joined string) error {
 		value := Value{Kind: Decimal}
 		if value.Str, joined, _ = strings.Cut(joined, ListSeparator); value.Str == "" {
 			value.Kind = Null
+		}
+		if r.JSONProjection != nil && index >= 0 {
+			r.FillJSON(index, value.Str)
 		}
 		if err := r.Fill(index, value); err != nil {
 			return err

@@ -14,7 +14,7 @@ import (
 // Value is a typed value of a record. Equal values yield the same number, category and class in every format.
 type Value struct {
 	Kind  Kind
-	Str   string // for String, Decimal and List
+	Str   string // for String, Decimal and List; the JSON form of Nested
 	exact bool   // A Decimal keeps all its digits; see edition.EqualValues.
 	Int   int64  // for Integer and Boolean
 	Float float64
@@ -63,10 +63,13 @@ func (v *Value) Number() (float32, error) {
 	return MissingNumber, ErrMissing
 }
 
+// NestedAdvice is the fix for a nested value where a scalar is needed.
+const NestedAdvice = "leave the column out ('ignore' in a split step), or list it under 'text' to pass it to a PyTorch module"
+
 // Errors for values that are not scalars.
 var (
 	ErrList   = errors.New("expected a number, got a list; add the column to 'ignore', or add each(COLUMN) to 'categories'")
-	errNested = errors.New("the value is a struct, not a scalar; add the column to 'ignore'")
+	errNested = errors.New("the value is a struct, not a scalar; " + NestedAdvice)
 )
 
 // flatText is like Text, but returns an error for a nested value.
@@ -112,7 +115,7 @@ func (v *Value) Text() string {
 // exactText returns the value as it is written, or "" if it is missing.
 func (v *Value) exactText() string {
 	switch v.Kind {
-	case String, List:
+	case String, List, Nested:
 		return v.Str
 	case Decimal:
 		return strings.TrimPrefix(v.Str, "+") // LibSVM labels are often written +1.

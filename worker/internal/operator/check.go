@@ -37,6 +37,7 @@ func runCheck(ctx context.Context, step Step, config workflow.CheckConfig) (map[
 		missingValues = config.Like.Schema.MissingValues
 	}
 	source, err := step.newSource(files, config.Header, missingValues)
+	source.NestedAsJSON = true
 	if err != nil {
 		return nil, Permanent(err)
 	}

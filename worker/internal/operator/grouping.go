@@ -2,6 +2,7 @@ package operator
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/weir-ml/weir/internal/text/formula"
@@ -36,6 +37,7 @@ func (d *distinctRecords) add(record []string) (isNew bool, err error) {
 type groups struct {
 	keyCols *keyColumns
 	totals  []*computedColumn
+	carried []int // slots of the first record of a group that follow its totals
 	markers *model.Markers
 	budget  *memoryBudget
 	indices map[string]int // index in all, by key
@@ -46,6 +48,7 @@ type group struct {
 	values  []string
 	origins []*formula.Origin // of the values
 	totals  []*formula.Totals
+	carried []string
 }
 
 func (g *groups) add(r row) error {
@@ -59,12 +62,15 @@ func (g *groups) add(r row) error {
 			next.values = append(next.values, strings.Clone(r.fields[column]))
 			next.origins = append(next.origins, r.origins[column])
 		}
+		for _, slot := range g.carried {
+			next.carried = append(next.carried, strings.Clone(r.fields[slot]))
+		}
 		for _, total := range g.totals {
 			next.totals = append(next.totals, total.NewTotals())
 		}
 		index = len(g.all)
 		g.indices[key], g.all = index, append(g.all, next)
-		if err := g.budget.charge("group", append([]string{key, strings.Repeat(" ", 150*len(g.totals))}, next.values...)); err != nil {
+		if err := g.budget.charge("group", slices.Concat([]string{key, strings.Repeat(" ", 150*len(g.totals))}, next.values, next.carried)); err != nil {
 			return err
 		}
 	}
@@ -94,6 +100,7 @@ func (g *groups) forEach(next func(row) error) error {
 			r.fields, r.origins = append(r.fields, total.Format(v)), append(r.origins, total.originOf(v))
 			total.observe(v)
 		}
+		r.fields = append(r.fields, group.carried...)
 		if err := next(r); err != nil {
 			return err
 		}

@@ -15,12 +15,14 @@ import (
 
 // join is a hash join that appends the columns of another table, which it holds in memory.
 type join struct {
-	name      string
-	left      *keyColumns // key columns of the input record
-	onNoMatch string
-	rightRows map[string][]string // by key: the key columns, then the added ones
-	empty     []string
-	timeCheck *timeFormatCheck // of the other table's keys
+	data, name string // the setting, and its last element
+	table      *inputTable
+	right      *keyColumns // key columns of the table
+	left       *keyColumns // key columns of the input record
+	onNoMatch  string
+	rightRows  map[string][]string // by key: the key columns, then the fields for table.slots
+	empty      []string
+	timeCheck  *timeFormatCheck // of the other table's keys
 
 	// matched reports whether any record found a match, and attempted whether any was looked up. leftExample and
 	// rightExample are the first complete key of each table.
@@ -28,7 +30,9 @@ type join struct {
 	leftExample, rightExample string
 }
 
-// addJoin loads the right-hand table of a join.
+func joinError(data string, err error) error { return fmt.Errorf("join: %.200s: %w", data, err) }
+
+// addJoin resolves the keys of a join, and adds the columns of its table to the record.
 func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig) error {
 	files, err := t.step.resolve(ctx, config.Data, dataloader.Preparation{ReadOptions: config.Read})
 	if err != nil {
@@ -42,9 +46,9 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 	if err != nil {
 		return err
 	}
-	j := &join{name: filepath.Base(config.Data), onNoMatch: config.Otherwise, rightRows: make(map[string][]string)}
+	j := &join{data: config.Data, name: filepath.Base(config.Data), onNoMatch: config.Otherwise, rightRows: make(map[string][]string)}
 	j.left = t.newKeyColumns("join")
-	right := &keyColumns{}
+	j.right = new(keyColumns)
 	var keys []string
 	for pair := range strings.SplitSeq(config.On, ",") {
 		leftName, rightName, isPair := strings.Cut(pair, "=")
@@ -54,7 +58,7 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 		leftName, rightName = strings.TrimSpace(leftName), strings.TrimSpace(rightName)
 		leftName, isExact := t.keyColumn(leftName, func(name string) bool { return dataloader.FieldNamed(t.columns, name) >= 0 })
 		rightName, isOtherExact := t.keyColumn(rightName, func(name string) bool { return slices.Contains(names, name) })
-		index, err := t.columnIndex(leftName)
+		index, err := t.inputIndex(leftName)
 		if err != nil {
 			return fmt.Errorf("on: %w", err)
 		}
@@ -63,7 +67,7 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 		}
 		t.needOrigin(index)
 		j.left.addColumn(leftName, index, isExact || isOtherExact)
-		right.addColumn(rightName, len(keys), isExact || isOtherExact)
+		j.right.addColumn(rightName, len(keys), isExact || isOtherExact)
 		keys = append(keys, rightName)
 	}
 	added := config.Columns
@@ -78,31 +82,35 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 			return fmt.Errorf("both tables have a column %s; exclude it by listing only the columns to add, as in 'columns: [%s]'", name, names[len(names)-1])
 		}
 	}
-	fields := []dataloader.Field{}
-	if len(added) > 0 {
-		if fields, err = fieldsOf(ctx, t.step.files().Open, source, t.config.To, added); err != nil {
-			return err
-		}
-	}
-	j.empty = make([]string, len(added))
+	j.table = t.addTable(ctx, source, added)
+	t.joins = append(t.joins, j)
+	return nil
+}
+
+// load reads the table of a join.
+func (t *transformation) load(ctx context.Context, j *join) error {
+	right, keys, numAdded := j.right, j.right.names, len(j.table.slots)
+	j.empty = make([]string, numAdded)
 	j.timeCheck = t.newTimeFormatCheck("join", func(string) string {
 		return "convert the key of both tables with time() in earlier transform steps"
 	}, keys)
-	types := newColumnTypes(ctx, t.step.files().Open, source)
+	types := newColumnTypes(ctx, t.step.files().Open, j.table.source)
 	origins, indices := make([]*formula.Origin, len(keys)), make([]int, len(keys))
 	for i, name := range keys {
 		origins[i], indices[i] = types.origin(name), i
 	}
-	err = source.Read(ctx, t.step.files().Open, slices.Concat(keys, added), func(record []string, location *dataloader.Place) error {
+	return j.table.copy.Read(ctx, t.step.files().Open, slices.Concat(j.table.inputs, keys), func(fields []string, location *dataloader.Place) error {
+		record := slices.Concat(fields[numAdded:], fields[:numAdded])
+		wrapErr := func(key int, err error) error { return location.Wrong(numAdded+key, err) }
 		if !right.isComplete(record) {
 			return nil
 		}
 		key := right.key(record)
 		if first, isDuplicate := j.rightRows[key]; isDuplicate {
 			if merge := right.describeMerge(first, record); merge != "" && t.edition.Has(edition.ExactKeys) {
-				return location.Wrong(0, fmt.Errorf("a join needs unique keys, but %s", merge))
+				return wrapErr(0, fmt.Errorf("a join needs unique keys, but %s", merge))
 			}
-			return location.Wrong(0, fmt.Errorf("duplicate key %.80q: a join needs unique keys; deduplicate with 'unique' or 'group' in a transform step",
+			return wrapErr(0, fmt.Errorf("duplicate key %.80q: a join needs unique keys; deduplicate with 'unique' or 'group' in a transform step",
 				strings.Join(record[:len(keys)], ", ")))
 		}
 		if j.rightExample == "" {
@@ -111,28 +119,27 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 		if err := t.budget.charge("the table", record); err != nil {
 			return err
 		}
-		j.timeCheck.add(row{record, origins, location.Wrong}, indices)
-		j.rightRows[key] = slices.Clone(record)
+		j.timeCheck.add(row{record, origins, wrapErr}, indices)
+		j.rightRows[key] = record
 		return nil
 	})
-	t.addTable(ctx, source, fields)
-	t.columns, t.joins = append(t.columns, fields...), append(t.joins, j)
-	return err
 }
 
-// extend appends the columns of the matching record, or empty values if there is none.
-func (j *join) extend(record []string) (extended []string, found bool) {
+// extend fills in the columns of the matching record, or empty values if there is none.
+func (j *join) extend(record []string) (found bool) {
 	j.attempted = true
 	match, found := j.rightRows[j.left.key(record)] // Keys with a missing value are never in the map.
 	if !found {
 		if j.leftExample == "" && j.left.isComplete(record) {
 			j.leftExample = j.left.quote(record)
 		}
-		return append(record, j.empty...), false
+		j.table.fill(record, j.empty)
+		return false
 	}
 	j.matched = true
 	j.left.warnIfMerged(match, record)
-	return append(record, match[len(j.left.indices):]...), true
+	j.table.fill(record, match[len(j.left.indices):])
+	return true
 }
 
 func (j *join) matchesNothing() bool { return j.attempted && !j.matched }

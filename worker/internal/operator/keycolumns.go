@@ -37,7 +37,7 @@ func (t *transformation) keyColumns(setting string, keys []string) (*keyColumns,
 	k := t.newKeyColumns(setting)
 	for _, key := range keys {
 		name, isExact := t.keyColumn(key, func(name string) bool { return dataloader.FieldNamed(t.columns, name) >= 0 })
-		index, err := t.columnIndex(name)
+		index, err := t.inputIndex(name)
 		if err != nil {
 			return nil, err
 		}

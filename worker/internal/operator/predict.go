@@ -51,7 +51,7 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	}
 	source, files := p.source, p.source.Files
 	p.omitsInvalid = edition.Edition(step.Spec.GetEdition()).Has(edition.MissingPredictions)
-	fields, err := p.plan(ctx, config.To)
+	fields, err := p.plan(ctx, step, config.To)
 	if err != nil {
 		return nil, DataError(err)
 	}
@@ -141,9 +141,9 @@ type predictPipeline struct {
 	source dataloader.Source
 	open   dataloader.Opener
 	top    int // items per record, or 0
-	// passthrough lists the input columns that are copied to the output. read lists all columns to read: those, then
-	// the model's inputs.
-	passthrough, read []string
+	// passthrough lists the input columns that are copied to the output.
+	passthrough []string
+	copy        *dataloader.Copy
 	// values counts the categorical values, and unknown those that the model never saw in training.
 	values, unknown int
 	// invalid counts the records whose prediction is not finite. With omitsInvalid they get missing values.
@@ -152,8 +152,8 @@ type predictPipeline struct {
 	omitsInvalid bool
 }
 
-// plan returns the columns of the output table, and sets p.passthrough and p.read.
-func (p *predictPipeline) plan(ctx context.Context, to string) (fields []dataloader.Field, err error) {
+// plan returns the columns of the output table, and sets p.passthrough and p.copy.
+func (p *predictPipeline) plan(ctx context.Context, step Step, to string) (fields []dataloader.Field, err error) {
 	names, err := p.source.Names(ctx, p.open)
 	if err != nil {
 		return nil, err
@@ -163,10 +163,10 @@ func (p *predictPipeline) plan(ctx context.Context, to string) (fields []dataloa
 			p.passthrough = []string{dataloader.PathColumn}
 		}
 	}
-	if fields, err = fieldsOf(ctx, p.open, p.source, to, p.passthrough); err != nil {
+	if p.copy, err = step.planCopy(ctx, p.open, p.source, p.passthrough, to); err != nil {
 		return nil, err
 	}
-	p.read = slices.Concat(p.passthrough, p.info.Columns())
+	fields = slices.Clone(p.copy.Fields)
 	for _, added := range p.predictionFields() {
 		if dataloader.FieldNamed(fields, added.Name) >= 0 {
 			return nil, fmt.Errorf("the data already has a column %s; exclude it by listing only the columns to keep, as in 'columns: [%s]'",
@@ -322,7 +322,7 @@ func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*
 		return send(full)
 	}
 	index, size := 0, batchSize(p.info)
-	err := p.source.Read(ctx, p.open, p.read, func(fields []string, location *dataloader.Place) error {
+	err := p.copy.Read(ctx, p.open, p.info.Columns(), func(fields []string, location *dataloader.Place) error {
 		if index++; index <= skip {
 			return nil
 		}

@@ -29,6 +29,7 @@ func (t *transformation) sortKeys() (keys []sortKey, err error) {
 			return nil, err
 		}
 		if t.groups == nil {
+			t.isInput[key.index] = true
 			t.needOrigin(key.index)
 		} else if key.index < len(t.groups.keyCols.indices) {
 			t.needOrigin(t.groups.keyCols.indices[key.index])

@@ -36,6 +36,18 @@ type resumeState struct {
 // maxResumeBytes limits a resume state, which holds one chunk in base64 and the row group metadata.
 const maxResumeBytes = 256 << 20
 
+// planCopy is source.PlanCopy, and warns of the columns whose type changes.
+func (step Step) planCopy(ctx context.Context, open dataloader.Opener, source dataloader.Source, columns []string, to string) (*dataloader.Copy, error) {
+	c, err := source.PlanCopy(ctx, open, columns, to)
+	if err != nil {
+		return nil, err
+	}
+	for _, note := range c.Notes {
+		step.Notes.Notef("%s", note)
+	}
+	return c, nil
+}
+
 // newTableOutput starts a table, or resumes one with the same fingerprint that an earlier process of the step started.
 // fingerprint must cover everything that determines the content; if it is empty, the table is not resumable.
 func newTableOutput(ctx context.Context, step Step, name string, fields []dataloader.Field, markers model.Markers, fingerprint string) (*tableOutput, error) {
@@ -87,7 +99,7 @@ func (o *tableOutput) resume(ctx context.Context, fields []dataloader.Field, mar
 // add appends a record.
 func (o *tableOutput) add(ctx context.Context, record []string) error {
 	if err := o.encoder.Add(record); err != nil {
-		return Permanent(fmt.Errorf("%s: %w", o.name, err))
+		return Permanent(fmt.Errorf("%s, record %d: %w", o.name, o.encoder.Records, err))
 	}
 	if !o.encoder.IsFull() {
 		return nil

@@ -40,12 +40,17 @@ var errWidened = errors.New("a new column needs a wider type")
 // errWidened after it changes the map.
 func transform(ctx context.Context, step Step, config workflow.TransformConfig, widened map[string]dataloader.Storage) (map[string]any, error) {
 	t := &transformation{
-		config: config, step: step, edition: edition.Edition(step.Spec.GetEdition()), widened: widened,
+		config: config, step: step, edition: edition.Edition(step.Spec.GetEdition()), widened: widened, isInput: make(map[int]bool),
 		markers: dataloader.Source{}.Markers(), budget: &memoryBudget{remaining: int64(step.Spec.GetResources().GetMemoryBytes()) / 2},
 	}
 	t.budget.bounded = t.budget.remaining > 0
 	if err := t.plan(ctx); err != nil {
 		return nil, DataError(err)
+	}
+	for _, j := range t.joins {
+		if err := t.load(ctx, j); err != nil {
+			return nil, DataError(joinError(j.data, err))
+		}
 	}
 	output, err := newTableOutput(ctx, step, t.config.To, t.outputFields(), t.markers, "")
 	if err != nil {
@@ -75,8 +80,8 @@ func transform(ctx context.Context, step Step, config workflow.TransformConfig, 
 	return map[string]any{"table": table, "records": output.encoder.Records}, nil
 }
 
-// transformation makes one pass over a table. A record grows as it is processed: the source columns come first, then
-// those of the joins, then the computed ones.
+// transformation makes one pass over a table. A record has the source columns first, then those of the joins, then the
+// computed ones. projection.go describes which of them are read.
 type transformation struct {
 	config  workflow.TransformConfig
 	step    Step
@@ -89,15 +94,17 @@ type transformation struct {
 	tables  []tableColumn
 	origins []*formula.Origin
 
-	source      dataloader.Source
-	sourceNames []string // column names of the source
-	columns     []dataloader.Field
-	joins       []*join
-	computed    []*computedColumn
-	where       *boundFormula
-	unique      *distinctRecords
-	groups      *groups // nil unless records are grouped
-	selected    []int   // indices of the output columns, among the grouped columns if there are groups
+	source   *inputTable
+	columns  []dataloader.Field // only computed ones have a type
+	isInput  map[int]bool       // by slot
+	numSlots int
+	joins    []*join
+	computed []*computedColumn
+	where    *boundFormula
+	unique   *distinctRecords
+	groups   *groups // nil unless records are grouped
+	sort     []sortKey
+	output   []outputColumn
 
 	read int
 }
@@ -154,12 +161,16 @@ type tableColumn struct {
 	name  string
 }
 
-// addTable registers the columns that a table adds to the record.
-func (t *transformation) addTable(ctx context.Context, source dataloader.Source, fields []dataloader.Field) {
+// addTable adds columns of a table to the record.
+func (t *transformation) addTable(ctx context.Context, source dataloader.Source, names []string) *inputTable {
+	source.NestedAsJSON = true
+	table := &inputTable{source: source, names: names, firstSlot: len(t.columns)}
 	types := newColumnTypes(ctx, t.step.files().Open, source)
-	for _, f := range fields {
-		t.tables, t.origins = append(t.tables, tableColumn{types, f.Name}), append(t.origins, nil)
+	for _, name := range names {
+		t.tables, t.origins = append(t.tables, tableColumn{types, name}), append(t.origins, nil)
+		t.columns = append(t.columns, dataloader.Field{Name: name})
 	}
+	return table
 }
 
 // needOrigin gives a table column an origin, which includes it in type detection.
@@ -226,7 +237,7 @@ func (t *transformation) columnIndices(names []string) ([]int, error) {
 func (t *transformation) bind(f *formula.Formula) (*boundFormula, error) {
 	bound := &boundFormula{Formula: f, fields: make([]formula.Value, len(f.Columns())), notes: t.step.Notes}
 	for _, column := range f.Columns() {
-		index, err := t.columnIndex(column.Name)
+		index, err := t.inputIndex(column.Name)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", f, err)
 		}
@@ -243,10 +254,11 @@ func (t *transformation) plan(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if t.source, err = t.step.newSource(files, t.config.Header, nil); err != nil {
+	source, err := t.step.newSource(files, t.config.Header, nil)
+	if err != nil {
 		return err
 	}
-	t.markers = t.source.Markers()
+	t.markers = source.Markers()
 	if t.config.KeepsFormat() {
 		// A name without a known extension yields CSV, unless the content has shown the format.
 		format, _ := dataloader.FormatOf(files[0].Path)
@@ -255,21 +267,20 @@ func (t *transformation) plan(ctx context.Context) error {
 		}
 		t.config.To = "table" + extensionFor(format)
 	}
-	if t.columns, err = fieldsOf(ctx, t.step.files().Open, t.source, t.config.To, nil); err != nil {
+	names, err := source.Names(ctx, t.step.files().Open)
+	if err != nil {
 		return err
 	}
-	for _, f := range t.columns {
-		t.sourceNames = append(t.sourceNames, f.Name)
-	}
-	t.addTable(ctx, t.source, t.columns)
+	t.source = t.addTable(ctx, source, names)
 	for _, config := range t.config.Join {
 		if err := t.addJoin(ctx, config); err != nil {
-			return fmt.Errorf("join: %.200s: %w", config.Data, err)
+			return joinError(config.Data, err)
 		}
 	}
 	if err := t.planColumns(); err != nil {
 		return fmt.Errorf("new: %w", err)
 	}
+	t.numSlots = len(t.columns)
 	if t.config.Where != "" {
 		f, err := formula.Parse(t.edition, t.config.Where)
 		if err != nil {
@@ -302,26 +313,14 @@ func (t *transformation) plan(ctx context.Context) error {
 		}
 		t.columns = grouped
 	}
-	return t.selectColumns()
-}
-
-// fieldsOf returns the named columns of a source, or all of them if names is nil. It detects their types only if the
-// output format requires them.
-func fieldsOf(ctx context.Context, open dataloader.Opener, source dataloader.Source, to string, names []string) ([]dataloader.Field, error) {
-	if names == nil {
-		var err error
-		if names, err = source.Names(ctx, open); err != nil {
-			return nil, err
-		}
+	if t.sort, err = t.sortKeys(); err != nil {
+		return fmt.Errorf("sort: %w", err)
 	}
-	if dataloader.NeedsFields(to) {
-		return source.Fields(ctx, open, names)
+	selected, err := t.selectColumns()
+	if err != nil {
+		return err
 	}
-	fields := make([]dataloader.Field, len(names))
-	for i, name := range names {
-		fields[i] = dataloader.Field{Name: name, Storage: dataloader.StoreText}
-	}
-	return fields, nil
+	return t.planOutput(ctx, selected)
 }
 
 func (t *transformation) fieldOfFormula(name string, f *formula.Formula) dataloader.Field {
@@ -386,37 +385,36 @@ func (t *transformation) planColumns() error {
 }
 
 // selectColumns resolves the output columns and checks that the renamed ones exist.
-func (t *transformation) selectColumns() (err error) {
+func (t *transformation) selectColumns() (selected []int, err error) {
 	if t.config.Columns != nil {
-		if t.selected, err = t.columnIndices(t.config.Columns); err != nil {
-			return fmt.Errorf("columns: %w", err)
+		if selected, err = t.columnIndices(t.config.Columns); err != nil {
+			return nil, fmt.Errorf("columns: %w", err)
 		}
 	} else {
 		for i := range t.columns {
-			t.selected = append(t.selected, i)
+			selected = append(selected, i)
 		}
 	}
 	for _, old := range slices.Sorted(maps.Keys(t.config.Rename)) {
 		if _, err := t.columnIndex(old); err != nil {
-			return fmt.Errorf("rename: %w", err)
+			return nil, fmt.Errorf("rename: %w", err)
 		}
 	}
-	return nil
+	return selected, nil
 }
 
 // outputFields returns the columns of the output table.
 func (t *transformation) outputFields() []dataloader.Field {
-	fields := make([]dataloader.Field, len(t.selected))
-	for i, index := range t.selected {
-		fields[i] = t.columns[index]
-		fields[i].Name = cmp.Or(t.config.Rename[fields[i].Name], fields[i].Name)
+	fields := make([]dataloader.Field, len(t.output))
+	for i, column := range t.output {
+		fields[i] = column.field
 	}
 	return fields
 }
 
 // run reads the source and writes the transformed records.
 func (t *transformation) run(ctx context.Context, output *tableOutput) error {
-	selected := make([]string, len(t.selected))
+	selected := make([]string, len(t.output))
 	var typedColumns []*computedColumn                                      // columns whose type the file declares
 	if format, _ := dataloader.FormatOf(t.config.To); format == "parquet" { // newTableOutput has checked the name.
 		if typedColumns = t.computed; t.groups != nil {
@@ -427,18 +425,14 @@ func (t *transformation) run(ctx context.Context, output *tableOutput) error {
 		if err := t.widen(typedColumns); err != nil {
 			return err
 		}
-		for i, index := range t.selected {
-			selected[i] = record[index]
+		for i, column := range t.output {
+			selected[i] = record[column.slot]
 		}
 		return output.add(ctx, selected)
 	}
 	var sorted *sortedRecords
-	if len(t.config.Sort) > 0 {
-		keys, err := t.sortKeys()
-		if err != nil {
-			return Permanent(fmt.Errorf("sort: %w", err))
-		}
-		sorted = &sortedRecords{keys: keys, budget: t.budget, markers: &t.markers, notes: t.step.Notes, typed: t.edition.Has(edition.TypedFormulas)}
+	if len(t.sort) > 0 {
+		sorted = &sortedRecords{keys: t.sort, budget: t.budget, markers: &t.markers, notes: t.step.Notes, typed: t.edition.Has(edition.TypedFormulas)}
 	}
 	last := func(r row) error { return write(r.fields) }
 	if sorted != nil {
@@ -481,7 +475,7 @@ func (t *transformation) run(ctx context.Context, output *tableOutput) error {
 // readSource calls next for each record that passes the sample, the joins and the filter. The row is valid until next
 // returns.
 func (t *transformation) readSource(ctx context.Context, next func(row) error) error {
-	var record []string
+	record := make([]string, t.numSlots)
 	var names []string // of the record's columns, which differ from t.columns if there are groups
 	for _, column := range t.tables {
 		names = append(names, column.name)
@@ -493,7 +487,7 @@ func (t *transformation) readSource(ctx context.Context, next func(row) error) e
 	}
 	origins := make([]*formula.Origin, len(names))
 	var nextErr error // from next, as opposed to an error in the data
-	err := t.source.Read(ctx, t.step.files().Open, t.sourceNames, func(fields []string, location *dataloader.Place) error {
+	err := t.source.copy.Read(ctx, t.step.files().Open, t.source.inputs, func(fields []string, location *dataloader.Place) error {
 		t.read++
 		if fraction := t.config.Sample; fraction > 0 {
 			draw := float64(random.Uint64(random.Key{Seed: t.step.Spec.GetSeed(), Purpose: random.Sample}, uint64(t.read-1))>>11) / (1 << 53)
@@ -502,15 +496,14 @@ func (t *transformation) readSource(ctx context.Context, next func(row) error) e
 			}
 		}
 		wrapErr := func(index int, err error) error {
-			if index < len(t.sourceNames) {
-				return location.Wrong(index, err)
+			if field := slices.Index(t.source.slots, index); field >= 0 {
+				return location.Wrong(field, err)
 			}
 			return fmt.Errorf("%s: column %s: %w", location.Later(), names[index], err)
 		}
-		record = append(record[:0], fields...)
+		t.source.fill(record, fields)
 		for _, j := range t.joins {
-			var found bool
-			if record, found = j.extend(record); found {
+			if j.extend(record) {
 				continue
 			}
 			j.timeCheck.check(row{record, t.origins, wrapErr}, j.left.indices)
@@ -522,7 +515,6 @@ func (t *transformation) readSource(ctx context.Context, next func(row) error) e
 			}
 			return wrapErr(j.left.indices[0], fmt.Errorf("%q has no match in %s", record[j.left.indices[0]], j.name))
 		}
-		record = slices.Grow(record, len(names)-len(record))[:len(names)]
 		copy(origins, t.origins)
 		r := row{record, origins, wrapErr}
 		for _, column := range t.computed {

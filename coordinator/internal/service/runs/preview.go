@@ -66,6 +66,7 @@ func previewTable(ctx context.Context, store blob.Store, file cas.File) (*weirv1
 	if err != nil {
 		return nil, err
 	}
+	records.NestedAsJSON = true
 	names, err := records.Names(ctx, files.Open)
 	if err != nil {
 		return nil, err

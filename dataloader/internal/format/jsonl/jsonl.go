@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weir-ml/weir/dataloader/internal/jsonarray"
+	"github.com/weir-ml/weir/dataloader/internal/jsonvalue"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
 )
@@ -25,6 +26,7 @@ type source struct {
 	// lenient accepts NaN as a missing value, and Infinity as a string that is not a finite number. Many programs write
 	// both. See edition.MissingMarkers.
 	lenient bool
+	nested  jsonvalue.Parser
 	array   *jsonarray.Scanner // if not nil, splits the records instead of LineReader
 }
 
@@ -33,12 +35,18 @@ var ArrayStart = regexp.MustCompile(`^\x{feff}?\s*\[\s*\{`)
 
 // NewArrayReader returns a reader for a JSON array of objects, or for a sequence of objects that may span lines.
 func NewArrayReader(name string, content io.Reader) *tabular.RowReader {
-	return tabular.NewNamedReader(name, &source{LineReader: tabular.LineReader{Name: name}, array: jsonarray.New(content, tabular.MaxRecordBytes)})
+	return newReader(name, &source{LineReader: tabular.LineReader{Name: name}, array: jsonarray.New(content, tabular.MaxRecordBytes)})
 }
 
 // NewReader returns a reader for JSON Lines. name is used in messages.
 func NewReader(name string, content io.Reader) *tabular.RowReader {
-	return tabular.NewNamedReader(name, &source{LineReader: tabular.NewLineReader(name, content)})
+	return newReader(name, &source{LineReader: tabular.NewLineReader(name, content)})
+}
+
+func newReader(name string, s *source) *tabular.RowReader {
+	r := tabular.NewNamedReader(name, s)
+	r.HasJSON = true
+	return r
 }
 
 func (s *source) Position() string {
@@ -71,6 +79,7 @@ func (s *source) errorf(format string, args ...any) error {
 
 func (s *source) Decode(r *tabular.RowReader) error {
 	s.lenient = r.Edition.Has(edition.MissingMarkers)
+	s.nested.Finite = !r.Edition.Has(edition.NestedNaN)
 	if !s.accept('{') {
 		return s.errorf(`%s is not an object; JSON Lines needs one object per line, such as {"a": 1}`, tabular.Excerpt(s.Line))
 	}
@@ -89,9 +98,13 @@ func (s *source) Decode(r *tabular.RowReader) error {
 		if err != nil {
 			return err
 		}
+		start := s.pos
 		value, err := s.parseValue()
 		if err != nil {
 			return err
+		}
+		if r.JSONProjection != nil && column >= 0 {
+			r.FillJSON(column, jsonvalue.OneLine(strings.TrimSpace(s.Line[start:s.pos])))
 		}
 		if column < 0 && value.Kind == tabular.List {
 			err = r.FillVector(name, value.Str)
@@ -143,7 +156,7 @@ func (s *source) parseValue() (tabular.Value, error) {
 	case s.nextIs('['):
 		return s.parseList()
 	case s.nextIs('{'):
-		return s.skipNested()
+		return s.parseNested()
 	}
 	rest := s.Line[s.pos:]
 	end := strings.IndexAny(rest, ",}] \t\r\n")
@@ -195,7 +208,7 @@ func (s *source) parseString() (string, error) {
 	return text, nil
 }
 
-// parseList parses an array of scalars. An array that contains arrays or objects is skipped as nested.
+// parseList parses an array of scalars. An array that contains arrays or objects is nested.
 func (s *source) parseList() (tabular.Value, error) {
 	start := s.pos
 	s.accept('[')
@@ -203,7 +216,7 @@ func (s *source) parseList() (tabular.Value, error) {
 	for more := !s.accept(']'); more; {
 		if s.nextIs('[') || s.nextIs('{') {
 			s.pos = start
-			return s.skipNested()
+			return s.parseNested()
 		}
 		value, err := s.parseValue()
 		if err != nil {
@@ -217,16 +230,12 @@ func (s *source) parseList() (tabular.Value, error) {
 	return tabular.ListValue(values), nil
 }
 
-// skipNested skips an object or a nested array.
-func (s *source) skipNested() (tabular.Value, error) {
-	var value json.RawMessage
-	decoder := json.NewDecoder(strings.NewReader(s.Line[s.pos:]))
-	if err := decoder.Decode(&value); err != nil {
-		if errors.Is(err, io.ErrUnexpectedEOF) {
-			err = errors.New("unclosed bracket")
-		}
+// parseNested parses an object or a nested array.
+func (s *source) parseNested() (tabular.Value, error) {
+	value, err := s.nested.ParsePrefix(s.Line[s.pos:])
+	if err != nil {
 		return tabular.Value{}, s.errorf("%w", err)
 	}
-	s.pos += int(decoder.InputOffset())
-	return tabular.Value{Kind: tabular.Nested}, nil
+	s.pos += len(value.JSON())
+	return tabular.Value{Kind: tabular.Nested, Str: value.JSON()}, nil
 }

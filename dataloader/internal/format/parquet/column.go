@@ -22,6 +22,7 @@ type columnReader struct {
 	leaf      *parquet.Column
 	logical   format.LogicalTypeValue // nil for plain numbers and bytes
 	edition   edition.Edition
+	scale     int  // power of ten by which a duration is multiplied
 	width     int  // words per value
 	isFeature bool // The word holds the bits of a float32.
 	isVector  bool // Each word holds the float32 bits of one list element.
@@ -70,26 +71,8 @@ type invalidValue struct {
 // setLeaf sets the leaf column to read and determines its logical type.
 func (c *columnReader) setLeaf(r *Reader, leaf *parquet.Column) {
 	c.layout, c.leaf, c.edition = &r.Layout, leaf, r.Edition
-	if logical := leaf.Type().LogicalType(); logical != nil {
-		c.logical = logical.Value
-	} else if leaf.Type().Kind() == parquet.FixedLenByteArray && leaf.Type().Length() == 2 {
-		c.logical = r.float16Type(leaf.Index())
-	}
-}
-
-// float16Type returns the logical type of a leaf column if it is Float16, or else nil. The library does not report that
-// type (parquet-go v0.32, schemaElementTypeOf).
-func (r *Reader) float16Type(leaf int) format.LogicalTypeValue {
-	for _, element := range r.file.Metadata().Schema {
-		if !element.Type.Valid { // a group
-			continue
-		}
-		if set, ok := element.LogicalType.Value.(*format.Float16Type); ok && leaf == 0 {
-			return set
-		}
-		leaf--
-	}
-	return nil
+	c.logical = logicalTypeOf(leaf)
+	c.scale = r.Scales[leaf.Path()[0]]
 }
 
 func (c *columnReader) metadata(r *Reader) *format.ColumnMetaData {
@@ -127,16 +110,10 @@ func (c *columnReader) load(r *Reader) (decodedBytes int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	if codec := c.metadata(r).Codec; isLZ4(codec) {
-		if err := c.chunk.inflate(codec == format.Lz4, r.checkMemory); err != nil {
-			return 0, err
-		}
-		decodedBytes += int64(len(c.chunk.data))
-	}
-	patched := &r.file.Metadata().RowGroups[r.group].Columns[c.leaf.Index()].MetaData
-	if err := c.chunk.rewriteAsPlain(c.leaf, patched.Codec, r.checkMemory); err != nil {
+	if err := c.chunk.rewriteDeltas(c.leaf, r.checkMemory); err != nil {
 		return 0, err
 	}
+	patched := &r.file.Metadata().RowGroups[r.group].Columns[c.leaf.Index()].MetaData
 	patched.TotalCompressedSize = int64(len(c.chunk.data)) // Repairs may have enlarged the chunk.
 	// A list column has one value per element, and one for each empty list.
 	if isList := c.leaf.MaxRepetitionLevel() > 0; c.chunkRemaining != r.groupRemaining && !(isList && c.chunkRemaining > r.groupRemaining) {
@@ -223,7 +200,8 @@ func (c *columnReader) reject(index int, err error) {
 	clear(c.words[(c.done+index)*c.width:][:c.width])
 }
 
-func (c *columnReader) nextPage() error {
+// readPage makes the next page the current one.
+func (c *columnReader) readPage() error {
 	c.release()
 	page, err := c.pages.ReadPage()
 	if err != nil {
@@ -231,6 +209,15 @@ func (c *columnReader) nextPage() error {
 	}
 	c.page, c.pageRemaining = page, int(page.NumValues())
 	c.chunkRemaining -= page.NumValues()
+	return nil
+}
+
+// nextPage is readPage, and selects the form in which readWords decodes the page.
+func (c *columnReader) nextPage() error {
+	if err := c.readPage(); err != nil {
+		return err
+	}
+	page := c.page
 	switch dictionary := page.Dictionary(); {
 	case dictionary != nil:
 		c.useDictionary(dictionary)

@@ -12,21 +12,13 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 )
 
-// misreadEncodings lists, by physical type, the encodings for which parquet-go v0.32 returns wrong values without an error.
-var misreadEncodings = map[parquet.Kind]struct {
-	encoding format.Encoding
-	// decode converts at most limit values to the plain encoding, for which it needs bytesPerValue of memory each.
-	decode        func(encoded []byte, limit int) ([]byte, error)
-	bytesPerValue int
-}{
-	parquet.Boolean: {format.RLE, decodeBooleans, 1},                   // rle.decodeBits
-	parquet.Int32:   {format.DeltaBinaryPacked, decodeInt32Deltas, 12}, // delta.decodeInt32
-}
+// bytesPerDelta is the memory that decodeInt32Deltas needs for a value.
+const bytesPerDelta = 12
 
-// rewriteAsPlain rewrites the pages of a chunk, which checkPages has accepted, that have a misread encoding.
-func (c *chunk) rewriteAsPlain(leaf *parquet.Column, compression format.CompressionCodec, checkMemory func(needed int64) error) error {
-	misread, exists := misreadEncodings[leaf.Type().Kind()]
-	if !exists || !slices.Contains(c.encodings, misread.encoding) {
+// rewriteDeltas converts the pages with delta-encoded 32-bit integers to the plain encoding, in a chunk that checkPages has
+// accepted. parquet-go v0.34 misreads some of them without an error; see decodeInt32Deltas.
+func (c *chunk) rewriteDeltas(leaf *parquet.Column, checkMemory func(needed int64) error) error {
+	if leaf.Type().Kind() != parquet.Int32 || !slices.Contains(c.encodings, format.DeltaBinaryPacked) {
 		return nil
 	}
 	var fixed []byte
@@ -39,11 +31,11 @@ func (c *chunk) rewriteAsPlain(leaf *parquet.Column, compression format.Compress
 		whole := rest[:n+int(header.CompressedPageSize)]
 		page, v1, v2 := whole[n:], &header.DataPageHeader.V, &header.DataPageHeaderV2.V
 		rest = rest[len(whole):]
-		codec, start, count := parquet.LookupCompressionCodec(compression), 0, 0
+		codec, start, count := leaf.Compression(), 0, 0
 		switch {
-		case header.Type == format.DataPage && v1.Encoding == misread.encoding:
+		case header.Type == format.DataPage && v1.Encoding == format.DeltaBinaryPacked:
 			v1.Encoding, count = format.Plain, int(v1.NumValues)
-		case header.Type == format.DataPageV2 && v2.Encoding == misread.encoding:
+		case header.Type == format.DataPageV2 && v2.Encoding == format.DeltaBinaryPacked:
 			v2.Encoding, count = format.Plain, int(v2.NumValues)
 			start = int(v2.RepetitionLevelsByteLength) + int(v2.DefinitionLevelsByteLength) // These are never compressed.
 			if v2.IsCompressed.Valid && !v2.IsCompressed.V {
@@ -53,7 +45,7 @@ func (c *chunk) rewriteAsPlain(leaf *parquet.Column, compression format.Compress
 			fixed = append(fixed, whole...)
 			continue
 		}
-		if err := checkMemory(int64(len(c.data)+len(fixed)+count*misread.bytesPerValue) + int64(header.UncompressedPageSize)); err != nil {
+		if err := checkMemory(int64(len(c.data)+len(fixed)+count*bytesPerDelta) + int64(header.UncompressedPageSize)); err != nil {
 			return err
 		}
 		if header.CRC != 0 && uint32(header.CRC) != crc32.ChecksumIEEE(page) {
@@ -71,7 +63,7 @@ func (c *chunk) rewriteAsPlain(leaf *parquet.Column, compression format.Compress
 			encoded = skipLevels(encoded, v1.RepetitionLevelEncoding, leaf.MaxRepetitionLevel(), count)
 			encoded = skipLevels(encoded, v1.DefinitionLevelEncoding, leaf.MaxDefinitionLevel(), count)
 		}
-		values, err := misread.decode(encoded, count)
+		values, err := decodeInt32Deltas(encoded, count)
 		if err != nil {
 			return err
 		}

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"runtime/debug"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
 
+	"github.com/weir-ml/weir/dataloader/internal/lz4page"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
@@ -33,7 +33,7 @@ func maxGroupBytes() int64 {
 }
 
 // openFooter reads the footer, which describes all columns and row groups. storedMetadata is the metadata as written;
-// that of file may have been rewritten for the library (see decodeFooter).
+// in that of file, the size of a chunk changes when it is repaired.
 func openFooter(in tabular.Input) (file *parquet.File, storedMetadata *format.FileMetaData, err error) {
 	defer recoverCorruption(&err)
 	size := in.Size()
@@ -55,20 +55,15 @@ func openFooter(in tabular.Input) (file *parquet.File, storedMetadata *format.Fi
 	if _, err := in.ReadAt(footer, size-int64(len(tail))-length); err != nil {
 		return nil, nil, err
 	}
-	metadata, replacement, err := decodeFooter(footer)
-	if err != nil {
+	var metadata format.FileMetaData
+	if _, err := decodeThrift(footer, &metadata); err != nil {
 		return nil, nil, fmt.Errorf("the footer is damaged: %w", err)
 	}
 	if n := len(metadata.Schema); n > 4*tabular.MaxColumns { // The schema also lists the groups of nested columns.
 		return nil, nil, fmt.Errorf("too many columns and column groups: got %d, the limit is %d", n, 4*tabular.MaxColumns)
 	}
-	var content io.ReaderAt = in
-	if replacement != nil {
-		repaired := patchedFile{in, size - int64(len(tail)) - length, append(binary.LittleEndian.AppendUint32(replacement, uint32(len(replacement))), Magic...)}
-		content, size = repaired, repaired.offset+int64(len(repaired.end))
-	}
-	file, err = parquet.OpenFile(content, size, parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true))
-	return file, metadata, err
+	file, err = parquet.OpenFile(in, size, parquet.SkipPageIndex(true), parquet.SkipBloomFilters(true), parquet.FileCompressionCodecs(new(lz4page.Codec)))
+	return file, &metadata, err
 }
 
 // recoverCorruption converts a panic, which the library can raise on a corrupt file, to an error. It must be deferred.

@@ -17,10 +17,8 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// Parquet stores a list column as the concatenated elements of all rows, with two levels per entry. A repetition level
-// of 0 starts a new row. The definition level distinguishes an element, a null element and an empty list, which also
-// has an entry. A list may continue on the next page. See Melnik et al. 2010 (Dremel), and the format's LogicalTypes.md
-// for the list schemas that writers use.
+// This file decodes lists of scalars for training, block by block. shape.go explains their levels. A list may continue on
+// the next page.
 
 // listElements decodes the elements of a list column. The enclosing columnReader assembles them into words for whole
 // lists.
@@ -50,11 +48,7 @@ func listShape(column *parquet.Column) (repeated, elements *parquet.Column, err 
 		}
 		return nil, nil, nil
 	}
-	var annotation format.LogicalTypeValue
-	if logical := column.Type().LogicalType(); logical != nil {
-		annotation = logical.Value
-	}
-	switch annotation.(type) {
+	switch logicalTypeOf(column).(type) {
 	case *format.MapType:
 		if !hasOnlyKeys(column) {
 			return nil, nil, nestedError("maps")
@@ -70,10 +64,8 @@ func listShape(column *parquet.Column) (repeated, elements *parquet.Column, err 
 	if repeated.Leaf() { // the legacy two-level layout
 		return repeated, repeated, nil
 	}
-	// A struct with one field looks like the third level of a list. Legacy writers distinguish it by these names.
-	isElement := repeated.Name() == "array" || repeated.Name() == column.Name()+"_tuple"
-	if fields := repeated.Columns(); !isElement && len(fields) == 1 && fields[0].Leaf() && !fields[0].Repeated() {
-		return repeated, fields[0], nil
+	if wrapsElement(column, repeated) && repeated.Columns()[0].Leaf() {
+		return repeated, repeated.Columns()[0], nil
 	}
 	return nil, nil, nestedError("lists of lists or structs")
 }
@@ -85,7 +77,7 @@ func hasOnlyKeys(column *parquet.Column) bool {
 }
 
 func nestedError(description string) error {
-	return fmt.Errorf("contains %s, but only scalars and lists of scalars are supported; list the column under 'ignore'", description)
+	return fmt.Errorf("contains %s, but only scalars and lists of scalars are supported here; %s", description, tabular.NestedAdvice)
 }
 
 // newListElements returns a reader for the elements of a list column.

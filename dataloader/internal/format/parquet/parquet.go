@@ -1,7 +1,10 @@
-// Package parquet reads and writes Parquet files with scalar and list columns. It uses parquet-go to decompress and
-// decode pages, but validates all declared sizes first, converts the library's panics to errors, and repairs files that
-// the library cannot read. Values are converted column by column, and each dictionary entry only once. Start with
+// Package parquet reads and writes Parquet files. It uses parquet-go to decompress and decode pages, but validates all
+// declared sizes first, converts the library's panics to errors, and repairs files that the library cannot read. Start with
 // NewReader and NewWriter.
+//
+// There are two ways to read a column. A columnReader converts scalars and lists of scalars to numbers, keys or strings,
+// block by block, and each dictionary entry only once. An assembler returns values of any type without loss, as JSON, which
+// a shredder can write again.
 package parquet
 
 import (
@@ -25,6 +28,7 @@ type Reader struct {
 	in             tabular.Input
 	file           *parquet.File
 	storedMetadata *format.FileMetaData // see openFooter
+	schema         *fileSchema          // built when it is first needed
 	maxBytes       int64                // memory limit for a row group
 
 	featureColumns []*columnReader // feature columns; a vector column provides several features
@@ -32,6 +36,7 @@ type Reader struct {
 	termColumns    []*columnReader // categorical columns, in the order of model.Keys
 	labelColumn    *columnReader   // nil if the label is numeric
 	values         [][]uint64      // words of each column in terms
+	assemblers     []*assembler    // columns that ReadStrings decodes as JSON
 	stringRows     *stringRows     // nil unless ReadStrings is used
 
 	group          int   // index of the current row group
@@ -181,6 +186,11 @@ func (r *Reader) nextGroup() error {
 		return nil
 	}
 	columns := slices.DeleteFunc(slices.Clone(r.activeColumns()), func(c *columnReader) bool { return c.constant != nil })
+	for _, a := range r.assemblers {
+		for _, leaf := range a.leaves {
+			columns = append(columns, &leaf.columnReader)
+		}
+	}
 	var storedBytes int64
 	for _, c := range columns {
 		_, size, err := chunkRange(c.metadata(r), r.in.Size())
@@ -358,13 +368,6 @@ func (r *Reader) constantAt(index int) *tabular.Constant {
 func (r *Reader) Metadata(key string) string {
 	value, _ := r.file.Lookup(key)
 	return value
-}
-
-// IsInt96 reports whether a column has the legacy timestamps of Spark, Hive and Impala. They have the precision of
-// nanoseconds and the range of milliseconds, so no other type can hold all of them.
-func (r *Reader) IsInt96(column int) bool {
-	leaves := r.file.Root().Columns()
-	return column < len(leaves) && leaves[column].Leaf() && !leaves[column].Repeated() && leaves[column].Type().Kind() == parquet.Int96
 }
 
 // DescribeField fills in the declared type of a column. It leaves f unchanged for lists and nested columns.

@@ -13,40 +13,65 @@ import (
 type stringRows struct {
 	rows, next int
 	fields     []string
+	json       []string      // by column
+	nested     []int         // columns whose field is their JSON form
 	vectors    map[int][]int // columns of a vector's elements, by the vector's column
 }
 
-// ReadStrings implements tabular.Reader. Lists are joined as in a CSV file. Nested columns are empty, or an error if
-// the projection includes them.
-func (r *Reader) ReadStrings() ([]string, error) {
-	t := r.stringRows
-	if t == nil {
-		t = &stringRows{fields: make([]string, len(r.Header))}
-		r.stringRows = t
-		for index, part := range r.Elements {
-			if t.vectors == nil {
-				t.vectors = make(map[int][]int)
-			}
-			t.vectors[part.Column] = tabular.SetElementColumn(t.vectors[part.Column], part.Index, index)
+// selectStrings creates the readers for the columns that ReadStrings and JSON return.
+func (r *Reader) selectStrings() error {
+	t := &stringRows{fields: make([]string, len(r.Header)), json: make([]string, len(r.Header))}
+	for index, part := range r.Elements {
+		if t.vectors == nil {
+			t.vectors = make(map[int][]int)
 		}
-		for index, column := range r.file.Root().Columns() {
-			repeated, _, err := listShape(column)
-			switch {
-			case err != nil:
-				r.NoteShape(index, tabular.Nested)
-			case repeated != nil:
-				r.NoteShape(index, tabular.List)
-			}
-			if slices.Contains(r.Projection, index) || t.vectors[index] != nil || r.Projection == nil && err == nil {
-				r.Features = append(r.Features, index)
-			}
+		t.vectors[part.Column] = tabular.SetElementColumn(t.vectors[part.Column], part.Index, index)
+	}
+	for index, column := range r.file.Root().Columns() {
+		repeated, _, err := listShape(column)
+		isNested := err != nil
+		if isNested {
+			r.NoteShape(index, tabular.Nested)
+		} else if repeated != nil {
+			r.NoteShape(index, tabular.List)
 		}
-		for i := range r.Constants {
-			if index := len(r.file.Root().Columns()) + i; r.Projection == nil || slices.Contains(r.Projection, index) {
-				r.Features = append(r.Features, index)
+		asString := slices.Contains(r.Projection, index) || t.vectors[index] != nil || (r.Projection == nil && !isNested)
+		asJSON := slices.Contains(r.JSONProjection, index)
+		if asString && isNested && r.NestedAsJSON {
+			asString, asJSON = false, true
+			t.nested = append(t.nested, index)
+		}
+		if asString {
+			r.Features = append(r.Features, index)
+		}
+		if asJSON {
+			a, err := r.newAssembler(index)
+			if err != nil {
+				return err
 			}
+			r.assemblers = append(r.assemblers, a)
 		}
 	}
+	for i, constant := range r.Constants {
+		index := len(r.file.Root().Columns()) + i
+		t.json[index] = tabular.ConstantJSON(constant)
+		if r.Projection == nil || slices.Contains(r.Projection, index) {
+			r.Features = append(r.Features, index)
+		}
+	}
+	r.stringRows = t
+	return nil
+}
+
+// ReadStrings implements tabular.Reader. Lists are joined as in a CSV file. Nested columns are empty unless the projection
+// includes them.
+func (r *Reader) ReadStrings() ([]string, error) {
+	if r.stringRows == nil {
+		if err := r.selectStrings(); err != nil {
+			return nil, err
+		}
+	}
+	t := r.stringRows
 	if t.next == t.rows {
 		if err := r.fillStringRows(t); err != nil {
 			return nil, err
@@ -56,6 +81,16 @@ func (r *Reader) ReadStrings() ([]string, error) {
 		t.fields[c.index] = c.strings[c.words[t.next]]
 	}
 	t.next++
+	for _, a := range r.assemblers {
+		text, err := a.next(r.groupRemaining == 0 && t.next == t.rows)
+		if err != nil {
+			return nil, r.errorAt(a.index, r.lastRow(), err)
+		}
+		t.json[a.index] = text
+	}
+	for _, column := range t.nested {
+		t.fields[column] = t.json[column]
+	}
 	for vector, indexes := range t.vectors {
 		if err := tabular.SplitVector(t.fields, t.fields[vector], indexes); err != nil {
 			return nil, r.WrapError(vector, err)
@@ -63,6 +98,9 @@ func (r *Reader) ReadStrings() ([]string, error) {
 	}
 	return t.fields, nil
 }
+
+// JSON implements tabular.JSONReader.
+func (r *Reader) JSON(column int) string { return r.stringRows.json[column] }
 
 // StoresStrings reports whether the file stores a column that ReadStrings returns as strings, and not as numbers or
 // times.
@@ -84,9 +122,11 @@ func (r *Reader) HasEmptyStrings(column int) bool {
 
 // WrapError implements tabular.Reader.
 func (r *Reader) WrapError(column int, err error) error {
-	row := r.row - int64(r.stringRows.rows-r.stringRows.next) - 1 // r.row is the end of the buffered block.
-	return &tabular.RecordError{Err: r.errorAt(column, row, err)}
+	return &tabular.RecordError{Err: r.errorAt(column, r.lastRow(), err)}
 }
+
+// lastRow returns the index of the row that ReadStrings returned last. r.row is the end of the buffered block.
+func (r *Reader) lastRow() int64 { return r.row - int64(r.stringRows.rows-r.stringRows.next) - 1 }
 
 func (r *Reader) fillStringRows(t *stringRows) error {
 	for r.groupRemaining == 0 {

@@ -34,6 +34,9 @@ func (c *columnReader) number(v *parquet.Value) (float32, error) {
 	}
 	switch c.logical.(type) {
 	case nil, *format.IntType:
+		if c.scale > 0 {
+			return tabular.ParseNumber(c.text(v))
+		}
 	case *format.DateType, *format.TimestampType, *format.TimeType:
 		return 0, errTime
 	case *format.DecimalType:
@@ -65,10 +68,10 @@ func (c *columnReader) number(v *parquet.Value) (float32, error) {
 	return 0, fmt.Errorf("expected a number, got a value of type %s", c.leaf.Type())
 }
 
-// isPlain reports whether the column has no logical type other than integer.
+// isPlain reports whether the column has no logical type other than integer, and no scale.
 func (c *columnReader) isPlain() bool {
 	_, isInteger := c.logical.(*format.IntType)
-	return c.logical == nil || isInteger
+	return (c.logical == nil || isInteger) && c.scale == 0
 }
 
 func (c *columnReader) isFloat16() bool {
@@ -110,20 +113,25 @@ func (c *columnReader) exactText(v *parquet.Value) string {
 	if v.IsNull() {
 		return ""
 	}
-	if logical, ok := c.logical.(*format.TimestampType); ok {
+	c.scratch = c.appendExactText(c.scratch[:0], v)
+	return string(c.scratch)
+}
+
+func (c *columnReader) appendExactText(b []byte, v *parquet.Value) []byte {
+	switch logical := c.logical.(type) {
+	case *format.TimestampType:
 		layout := time.RFC3339Nano
 		if !logical.IsAdjustedToUTC {
 			layout = tabular.LocalTimeLayout
 		}
-		return unixTime(signedValue(v), logical.Unit).Format(layout)
-	}
-	if logical, ok := c.logical.(*format.TimeType); ok {
-		return unixTime(signedValue(v), logical.Unit).Format("15:04:05.999999999")
+		return unixTime(signedValue(v), logical.Unit).AppendFormat(b, layout)
+	case *format.TimeType:
+		return appendTimeOfDay(b, signedValue(v), logical.Unit.Value.Duration())
 	}
 	if v.Kind() == parquet.Int96 {
-		return int96Time(v.Bytes()).Format(time.RFC3339Nano)
+		return int96Time(v.Bytes()).AppendFormat(b, time.RFC3339Nano)
 	}
-	return string(c.appendText(nil, v))
+	return c.appendText(b, v)
 }
 
 // checkName applies model.CheckFloatName to the values of floating-point columns.
@@ -144,7 +152,7 @@ func (c *columnReader) appendText(b []byte, v *parquet.Value) []byte {
 	hasTypes := c.edition.Has(edition.ParquetTypes)
 	switch logical := c.logical.(type) {
 	case *format.DateType:
-		return time.Unix(24*60*60*signedValue(v), 0).UTC().AppendFormat(b, time.DateOnly)
+		return time.Unix(secondsPerDay*signedValue(v), 0).UTC().AppendFormat(b, time.DateOnly)
 	case *format.TimestampType:
 		if logical.IsAdjustedToUTC && c.edition.Has(edition.Times) {
 			return unixTime(signedValue(v), logical.Unit).AppendFormat(b, time.RFC3339)
@@ -170,7 +178,11 @@ func (c *columnReader) appendText(b []byte, v *parquet.Value) []byte {
 		if c.isUnsigned() {
 			return strconv.AppendUint(b, unsignedValue(v), 10)
 		}
-		return strconv.AppendInt(b, signedValue(v), 10)
+		b = strconv.AppendInt(b, signedValue(v), 10)
+		if c.scale > 0 && signedValue(v) != 0 { // Unlike a multiplication, this cannot overflow.
+			b = append(b, strings.Repeat("0", c.scale)...)
+		}
+		return b
 	case parquet.Float:
 		return model.AppendFloat(b, float64(v.Float()), 32)
 	case parquet.Double:
@@ -201,8 +213,8 @@ func appendBytes(b []byte, v *parquet.Value) []byte {
 // number.
 func int96Time(b []byte) time.Time {
 	const unixEpochJulianDay = 2_440_588 // 1970-01-01
-	nanoseconds, day := int64(binary.LittleEndian.Uint64(b)), int64(binary.LittleEndian.Uint32(b[8:]))
-	return time.Unix((day-unixEpochJulianDay)*24*60*60, nanoseconds).UTC()
+	nanoseconds, day := int64(binary.LittleEndian.Uint64(b)), int64(int32(binary.LittleEndian.Uint32(b[8:])))
+	return time.Unix((day-unixEpochJulianDay)*secondsPerDay, nanoseconds).UTC()
 }
 
 // float16Value decodes a half-precision number.
@@ -311,13 +323,7 @@ func (c *columnReader) describe(f *tabular.Field) {
 	case *format.DateType:
 		f.Storage = tabular.StoreDate
 	case *format.TimestampType:
-		f.Storage, f.Instant, f.Decimals = tabular.StoreTime, logical.IsAdjustedToUTC, 9
-		switch logical.Unit.Value.(type) {
-		case *format.MilliSeconds:
-			f.Decimals = 3
-		case *format.MicroSeconds:
-			f.Decimals = 6
-		}
+		f.Storage, f.Instant, f.Decimals = tabular.StoreTime, logical.IsAdjustedToUTC, decimalsOf(logical.Unit)
 	case *format.DecimalType:
 		f.Quantity = true
 		if logical.Precision <= 18 && logical.Scale >= 0 {
