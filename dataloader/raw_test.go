@@ -189,7 +189,7 @@ func TestNestedTextIsRefused(t *testing.T) {
 	if err == nil {
 		_, err = dataloader.Open(t.Context(), source.Open, train)
 	}
-	if err == nil || !strings.Contains(err.Error(), "a.jsonl:2") || !strings.Contains(err.Error(), "'text' needs a string") {
+	if err == nil || !strings.Contains(err.Error(), "a.jsonl:2") || !strings.Contains(err.Error(), "not a scalar") {
 		t.Errorf("got %v, want an error about the second record", err)
 	}
 }

@@ -12,10 +12,11 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/datatype"
 )
 
-// IsNeeded reports whether Parquet's own types cannot express a type.
+// IsNeeded reports whether Parquet's own types cannot express a type. Polars also needs the schema for Null.
 func IsNeeded(t *datatype.Type) bool {
 	return t.Contains(func(t *datatype.Type) bool {
-		return t.Kind == datatype.Duration || t.Zone != "" || t.Categorical || t.Extension != nil || (t.Kind == datatype.List && t.Size > 0)
+		isFixedList := t.Kind == datatype.List && t.Size > 0
+		return t.Kind == datatype.Duration || t.Kind == datatype.Null || isFixedList || t.Zone != "" || t.Categorical || t.Extension != nil
 	})
 }
 

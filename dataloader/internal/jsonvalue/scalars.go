@@ -128,14 +128,12 @@ func FitsFloat(number string) bool {
 	return !underflows && len(digits)-strings.Count(digits, ".") <= maxDigits
 }
 
-// OneLine removes the line breaks and indentation from a JSON text. Strings cannot contain line breaks.
+// OneLine removes the line breaks from a JSON text. Its strings cannot contain any.
 func OneLine(text string) string {
-	if !strings.Contains(text, "\n") {
+	if !strings.Contains(text, "\n") && !strings.Contains(text, "\r") {
 		return text
 	}
-	var line strings.Builder
-	for part := range strings.Lines(text) {
-		line.WriteString(strings.TrimSpace(part))
-	}
-	return line.String()
+	return lineBreaks.Replace(text)
 }
+
+var lineBreaks = strings.NewReplacer("\r", "", "\n", "")

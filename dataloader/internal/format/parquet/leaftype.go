@@ -110,6 +110,9 @@ func leafNode(t *datatype.Type) parquet.Node {
 		physical := map[int]parquet.Type{16: parquet.FixedLenByteArrayType(2), 32: parquet.FloatType, 64: parquet.DoubleType}
 		return parquet.Leaf(physical[t.Bits])
 	case datatype.Decimal:
+		if t.Precision <= maxInt32Digits {
+			return parquet.Decimal(t.Decimals, t.Precision, parquet.Int32Type)
+		}
 		if t.Precision <= maxInt64Digits {
 			return parquet.Decimal(t.Decimals, t.Precision, parquet.Int64Type)
 		}
@@ -133,8 +136,11 @@ func leafNode(t *datatype.Type) parquet.Node {
 
 func isFloat16(t *datatype.Type) bool { return t.Kind == datatype.Float && t.Bits == 16 }
 
-// maxInt64Digits is the precision of the widest decimal that is stored as an integer.
-const maxInt64Digits = 18
+// The precisions of the widest decimals that are stored as integers.
+const (
+	maxInt32Digits = 9
+	maxInt64Digits = 18
+)
 
 // decimalBytes returns the size in which Arrow holds a wider decimal.
 func decimalBytes(precision int) int {

@@ -92,6 +92,9 @@ func parseDecimal(text string, precision, decimals int) (v parquet.Value, ok boo
 	digits := whole + fraction + strings.Repeat("0", decimals-len(fraction))
 	if precision <= maxInt64Digits {
 		x, err := strconv.ParseInt(digits, 10, 64)
+		if precision <= maxInt32Digits {
+			return parquet.Int32Value(int32(x)), err == nil
+		}
 		return parquet.Int64Value(x), err == nil
 	}
 	x, ok := new(big.Int).SetString(digits, 10)
