@@ -27,6 +27,8 @@ var (
 	ErrTooLarge = errors.New("object is too large")
 	// ErrUnavailable is wrapped by the error of a call that has used up its retries.
 	ErrUnavailable = errors.New("the bucket is unavailable")
+	// ErrRefused is wrapped by an error of a bucket that a retry would repeat, such as a wrong region or an expired token.
+	ErrRefused = errors.New("the bucket refused the request")
 )
 
 // Store is an object store backed by a bucket or a directory. Its methods are safe for concurrent use, even across

@@ -16,6 +16,7 @@ import (
 
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore"
 	"github.com/Azure/azure-sdk-for-go/sdk/azcore/policy"
+	"github.com/Azure/azure-sdk-for-go/sdk/azcore/runtime"
 	"github.com/Azure/azure-sdk-for-go/sdk/azidentity"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/bloberror"
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
@@ -111,7 +112,9 @@ func azureOptions() azcore.ClientOptions {
 // azureTransport sends requests without an http.Client, whose errors quote the URL and thus a SAS token.
 type azureTransport struct{}
 
-func (azureTransport) Do(r *http.Request) (*http.Response, error) { return transport.RoundTrip(r) }
+func (azureTransport) Do(r *http.Request) (*http.Response, error) {
+	return azureConnections.RoundTrip(r)
+}
 
 // azureResponse returns the status and the reason of the response of Azure that caused err, or 0.
 func azureResponse(err error) (status int, reason string) {
@@ -126,5 +129,12 @@ func azureResponse(err error) (status int, reason string) {
 	if bloberror.HasCode(err, bloberror.InvalidBlockList) { // A concurrent write of the key has discarded the uploaded blocks.
 		return http.StatusConflict, response.ErrorCode
 	}
-	return response.StatusCode, cmp.Or(response.ErrorCode, http.StatusText(response.StatusCode))
+	reason = cmp.Or(response.ErrorCode, http.StatusText(response.StatusCode))
+	if response.RawResponse != nil {
+		body, _ := runtime.Payload(response.RawResponse) // Without the body, the code must suffice.
+		if detail := xmlReason(body); detail != "" {
+			reason += ": " + detail
+		}
+	}
+	return response.StatusCode, reason
 }

@@ -216,7 +216,7 @@ func (b *bucket) Touch(ctx context.Context, key string) (exists bool, err error)
 		return false, err
 	}
 	err = retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
-		existing, err := b.objects.Attributes(ctx, key)
+		existing, err := attributesOf(ctx, b.objects, key)
 		if err != nil || time.Since(existing.ModTime) < touchMinAge {
 			return err
 		}

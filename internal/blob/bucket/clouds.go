@@ -4,13 +4,17 @@ package bucket
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/xml"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
+	"time"
 
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 	"gocloud.dev/blob"
@@ -31,12 +35,20 @@ func openOtherCloud(ctx context.Context, u *url.URL) (*blob.Bucket, error) {
 	return openAzure(ctx, u)
 }
 
-// transport carries the requests to both clouds. It returns an object as it is stored, whatever its Content-Encoding.
-var transport = func() *http.Transport {
+// Requests share an HTTP/2 connection, so without health pings every retry would use one that has silently died. The
+// intervals are those of the SDKs' own transports.
+var (
+	googleConnections = newTransport(&http.HTTP2Config{SendPingTimeout: 31 * time.Second, PingTimeout: 15 * time.Second})
+	azureConnections  = newTransport(&http.HTTP2Config{SendPingTimeout: 10 * time.Second, PingTimeout: 5 * time.Second})
+)
+
+// newTransport returns a transport that delivers an object as it is stored, whatever its Content-Encoding.
+func newTransport(pings *http.HTTP2Config) *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.DisableCompression, t.MaxIdleConnsPerHost = true, 32
+	t.HTTP2 = pings
 	return t
-}()
+}
 
 // writeAll stores content in one request where it can. The Writer of Azure's driver panics if a request fails after a
 // call of Write, which Upload avoids unless it has a checksum.
@@ -82,4 +94,19 @@ func tokenStatus(response *http.Response) int {
 		return code
 	}
 	return http.StatusUnauthorized
+}
+
+// xmlReason returns the most specific explanation in the XML body of an error response, or "". Only that distinguishes
+// an expired token or a wrong clock from a wrong key.
+func xmlReason(body []byte) string {
+	var response struct{ Message, Details, AuthenticationErrorDetail string }
+	if xml.Unmarshal(body, &response) != nil {
+		return ""
+	}
+	reason := cmp.Or(response.AuthenticationErrorDetail, response.Details, response.Message)
+	if strings.Contains(strings.ToLower(reason), "string to sign") { // Azure quotes the request and its signature.
+		return "the signature does not match"
+	}
+	reason, _, _ = strings.Cut(reason, "\n") // The ID of the request follows.
+	return fmt.Sprintf("%.300s", reason)
 }

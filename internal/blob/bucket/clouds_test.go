@@ -78,11 +78,12 @@ func TestErrorClassesOfOtherClouds(t *testing.T) {
 
 func TestOtherCloudsKeepSecretsAndLookupFailures(t *testing.T) {
 	serveClouds(t, "AZURE_STORAGE_SAS_TOKEN=sig=secret", http.NotFound)
-	dial := transport.DialContext
-	defer func() { transport.DialContext = dial }()
-	transport.DialContext = func(context.Context, string, string) (net.Conn, error) {
+	dial := azureConnections.DialContext
+	defer func() { googleConnections.DialContext, azureConnections.DialContext = dial, dial }()
+	azureConnections.DialContext = func(context.Context, string, string) (net.Conn, error) {
 		return nil, &net.DNSError{Err: "no such host", Name: "account", IsNotFound: true}
 	}
+	googleConnections.DialContext = azureConnections.DialContext
 	for _, base := range []string{"gs://data", "azblob://data"} {
 		store, err := Open(t.Context(), base)
 		if err != nil {
@@ -92,7 +93,7 @@ func TestOtherCloudsKeepSecretsAndLookupFailures(t *testing.T) {
 			t.Errorf("%s without DNS: %v", base, err)
 		}
 	}
-	transport.DialContext = func(context.Context, string, string) (net.Conn, error) { return nil, io.ErrClosedPipe }
+	azureConnections.DialContext = func(context.Context, string, string) (net.Conn, error) { return nil, io.ErrClosedPipe }
 	if _, err := (*Policy)(nil).OpenObject(t.Context(), "azblob://data/a"); err == nil || strings.Contains(err.Error(), "secret") {
 		t.Errorf("without a connection: %v", err)
 	}
@@ -240,5 +241,30 @@ func TestAzureRepeatsADiscardedUpload(t *testing.T) {
 	}
 	if err != nil || commits.Load() != 2 {
 		t.Errorf("%v after %d commits, want success after 2", err, commits.Load())
+	}
+}
+
+func TestOtherCloudsSendHealthPings(t *testing.T) {
+	for name, transport := range map[string]*http.Transport{"Google": googleConnections, "Azure": azureConnections} {
+		if transport.HTTP2 == nil || transport.HTTP2.SendPingTimeout == 0 {
+			t.Errorf("%s: idle connections are not checked", name)
+		}
+	}
+}
+
+func TestOtherCloudsNameTheCause(t *testing.T) {
+	for _, c := range []struct{ url, element, text, want string }{
+		{"azblob://data", "AuthenticationErrorDetail", "Signature not valid in the specified time frame", "time frame"},
+		{"azblob://data", "AuthenticationErrorDetail", "Request date header too old: 'Fri, 20 Nov 2026'", "date header too old"},
+		{"azblob://data", "AuthenticationErrorDetail", "Signature did not match. String to sign used was r", "the signature does not match"},
+		{"gs://data", "Message", "The provided token has expired.", "token has expired"},
+	} {
+		serveClouds(t, "AZURE_STORAGE_KEY=bWFkZS11cA==", func(w http.ResponseWriter, _ *http.Request) {
+			w.WriteHeader(http.StatusForbidden)
+			fmt.Fprintf(w, "\ufeff<?xml version='1.0' encoding='utf-8'?><Error><Code>AuthenticationFailed</Code><%s>%s</%[1]s></Error>", c.element, c.text)
+		})
+		if _, err := (*Policy)(nil).OpenObject(t.Context(), c.url+"/a"); !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%s: got %v, want %q", c.url, err, c.want)
+		}
 	}
 }

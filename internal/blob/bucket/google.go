@@ -40,14 +40,14 @@ var googleTokens shared[oauth2.TokenSource]
 
 // openGoogle returns a new client of a bucket in Google Cloud Storage.
 func openGoogle(ctx context.Context, u *url.URL, options ...option.ClientOption) (*blob.Bucket, error) {
-	httpClient := &http.Client{Transport: transport}
+	httpClient := &http.Client{Transport: googleConnections}
 	anonymous, _ := strconv.ParseBool(u.Query().Get("anonymous")) // An invalid value counts as false.
 	if !anonymous && os.Getenv(googleEmulatorVariable) == "" {
 		tokens, err := googleTokens.get("", func() (oauth2.TokenSource, error) { return findGoogleTokens(context.WithoutCancel(ctx)) })
 		if err != nil {
 			return nil, err
 		}
-		httpClient.Transport = &oauth2.Transport{Source: tokens, Base: transport}
+		httpClient.Transport = &oauth2.Transport{Source: tokens, Base: googleConnections}
 	}
 	// Even with an HTTP client, the SDK would query the metadata service for credentials and for the labels of its metrics.
 	options = append(options, option.WithHTTPClient(httpClient), option.WithoutAuthentication(), storage.WithDisabledClientMetrics())
@@ -78,7 +78,7 @@ func findGoogleTokens(ctx context.Context) (oauth2.TokenSource, error) {
 		}
 	}
 	// A request for a token ignores the context of the request that needs it.
-	ctx = context.WithValue(ctx, oauth2.HTTPClient, &http.Client{Transport: transport, Timeout: attemptTimeout})
+	ctx = context.WithValue(ctx, oauth2.HTTPClient, &http.Client{Transport: googleConnections, Timeout: attemptTimeout})
 	var header struct{ Type google.CredentialsType }
 	_ = json.Unmarshal(key, &header) // The next call reports invalid JSON.
 	credentials, err := google.CredentialsFromJSONWithType(ctx, key, header.Type, scope)
@@ -94,7 +94,7 @@ func googleResponse(err error) (status int, reason string) {
 		return tokenStatus(token.Response), fmt.Sprintf("get a token: %.300s", strings.Join(strings.Fields(string(token.Body)), " "))
 	}
 	if response, ok := errors.AsType[*googleapi.Error](err); ok {
-		return response.Code, cmp.Or(response.Message, http.StatusText(response.Code))
+		return response.Code, cmp.Or(response.Message, xmlReason([]byte(response.Body)), http.StatusText(response.Code))
 	}
 	return 0, ""
 }

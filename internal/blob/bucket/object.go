@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http"
 	"net/url"
 	"path"
 	"strings"
@@ -13,6 +14,8 @@ import (
 
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
+
+	weirblob "github.com/weir-ml/weir/internal/blob"
 )
 
 // Object reads an object in any bucket by range requests, as large datasets require. The object need not belong to
@@ -65,7 +68,8 @@ func (p *Policy) open(ctx context.Context, rawURL string, wantsHead bool) (o *Ob
 	if wantsHead {
 		head, err = o.readHead()
 	}
-	if !wantsHead || isPermanent(err) { // An empty object has no first page.
+	mayBeEmpty := isPermanent(err) && !errors.Is(err, weirblob.ErrRefused) && !IsAccessError(err) // An empty object has no first page.
+	if !wantsHead || mayBeEmpty {
 		head, err = nil, o.stat()
 	}
 	if isNotFound(err) && isBucketMissing(ctx, objects) {
@@ -98,7 +102,7 @@ func (o *Object) readHead() (head []byte, err error) {
 // stat sets the object's size and modification time.
 func (o *Object) stat() error {
 	return retry(o.ctx, func(ctx context.Context, _ func(size int64)) error {
-		attributes, err := o.objects.Attributes(ctx, o.key)
+		attributes, err := attributesOf(ctx, o.objects, o.key)
 		if err == nil {
 			o.size, o.modified = attributes.Size, attributes.ModTime
 		}
@@ -286,14 +290,22 @@ func (o *Object) Read(p []byte) (int, error) {
 func (o *Object) Close() error { return nil }
 
 func (o *Object) pathError(op string, err error) error {
-	switch gcerrors.Code(err) {
-	case gcerrors.NotFound:
+	code := s3Code(err)
+	switch {
+	case isNotFound(err):
 		err = fs.ErrNotExist
-	case gcerrors.PermissionDenied:
-		err = &friendlyError{"access denied with the credentials in the environment", fs.ErrPermission}
-		if o.usesTeamKey {
-			err = &friendlyError{"access denied; check the team's secrets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", fs.ErrPermission}
+	case errors.Is(err, weirblob.ErrRefused), errors.Is(err, fs.ErrPermission): // The error names its cause.
+	case gcerrors.Code(err) == gcerrors.PermissionDenied || httpStatus(err) == http.StatusForbidden:
+		var cause string
+		if code != "" && code != "AccessDenied" && code != "Forbidden" { // such as InvalidAccessKeyId
+			cause = " (" + code + ")"
 		}
+		err = &friendlyError{"access denied with the credentials in the environment" + cause, fs.ErrPermission}
+		if o.usesTeamKey {
+			err = &friendlyError{"access denied" + cause + "; check the team's secrets AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", fs.ErrPermission}
+		}
+	case isPermanent(err):
+		err = fmt.Errorf("%w: %w", weirblob.ErrRefused, err)
 	}
 	return &fs.PathError{Op: op, Path: o.name, Err: err}
 }

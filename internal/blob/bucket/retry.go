@@ -57,7 +57,7 @@ func retry(ctx context.Context, f func(ctx context.Context, extendDeadline func(
 			return ErrNoCredentials
 		}
 		if err == nil || ctx.Err() != nil || isPermanent(err) {
-			return err
+			return diagnose(err)
 		}
 		if attempt >= maxAttempts && (!waitsOutOutages.Load() || time.Since(start) > outageTime) {
 			return fmt.Errorf("%w: %w", weirblob.ErrUnavailable, err)
@@ -80,10 +80,15 @@ func isPermanent(err error) bool {
 	case gcerrors.NotFound, gcerrors.PermissionDenied, gcerrors.InvalidArgument:
 		return true
 	}
-	if errors.Is(err, weirblob.ErrTooLarge) {
+	if errors.Is(err, weirblob.ErrTooLarge) || errors.Is(err, weirblob.ErrRefused) {
 		return true
 	}
+	if s3Code(err) == "RequestTimeout" { // S3 reports a stalled connection with the status 400.
+		return false
+	}
 	switch code := httpStatus(err); code {
+	case http.StatusMovedPermanently, http.StatusNotImplemented:
+		return true
 	case http.StatusRequestTimeout, http.StatusTooManyRequests,
 		http.StatusConflict,           // a concurrent write of the key is in progress
 		http.StatusPreconditionFailed: // Create found no object after the conflict, so it was just deleted

@@ -8,12 +8,12 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/feature/s3/transfermanager"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
-	"github.com/aws/smithy-go"
 	"gocloud.dev/blob"
 	"gocloud.dev/gcerrors"
 
@@ -37,14 +37,24 @@ const (
 // ErrChanged means that an object does not have the version that a write was to replace.
 var ErrChanged = errors.New("another writer has changed the object, or the credentials may not read it")
 
+// errTagRejected means that an S3 server refused to replace an object although it has the required ETag.
+const errTagRejected refusedError = "the server rejects If-Match with the object's current ETag, both with and without quotes; " +
+	"delete the object, or write to a new key"
+
 // Publish copies stored content to a URL, and replaces any object there. It enforces the policy, unless p is nil.
 //
 // confirm must return nil only if the caller holds its lease. It is called after the object's version was read, and the
 // write is conditional on that version. So however long a caller pauses, it cannot overwrite what was written after it
 // lost the lease (I8).
 func (p *Policy) Publish(ctx context.Context, rawURL string, store cas.Store, digest string, confirm func(context.Context) error) error {
+	wasAbsent := false
 	for conflicts := 0; ; conflicts++ {
 		version, err := p.VersionToReplace(ctx, rawURL)
+		if err == nil && version == "" && wasAbsent { // The last attempt conflicted with an object that is still not visible.
+			const problem = "the object exists, but the credentials may not read it; allow them to read it, or write to a new key"
+			return &fs.PathError{Op: "write", Path: rawURL, Err: &friendlyError{problem, fs.ErrPermission}}
+		}
+		wasAbsent = version == ""
 		if err == nil {
 			err = confirm(ctx)
 		}
@@ -85,6 +95,10 @@ func (p *Policy) Replace(ctx context.Context, rawURL, version string, store cas.
 	changed := false
 	err = retry(ctx, func(ctx context.Context, extendDeadline func(size int64)) error {
 		err := t.upload(ctx, version, content.Clone(ctx), content.Size(), extendDeadline)
+		if errors.Is(err, errTagRejected) && !t.togglesQuotes {
+			t.togglesQuotes = true
+			err = t.upload(ctx, version, content.Clone(ctx), content.Size(), extendDeadline)
+		}
 		if changed = errors.Is(err, ErrChanged); changed {
 			return nil
 		}
@@ -116,7 +130,7 @@ func Create(ctx context.Context, rawURL string, content io.Reader, size int64) e
 		timer := time.AfterFunc(attemptTimeout, cancel)
 		defer timer.Stop()
 		err = t.upload(uploadCtx, "", content, size, func(n int64) { timer.Reset(attemptTimeout + time.Duration(n/minBytesPerSecond)*time.Second) })
-		if err = normalizeError(err); err != nil && uploadCtx.Err() != nil && ctx.Err() == nil {
+		if err = diagnose(normalizeError(err)); err != nil && uploadCtx.Err() != nil && ctx.Err() == nil {
 			err = errTimeout
 		}
 	}
@@ -132,6 +146,20 @@ type target struct {
 	name    string
 	objects *blob.Bucket
 	writer  string // marks the object, so that a write whose response was lost is recognized
+	// togglesQuotes sends an ETag in the form in which the server did not report it. Ceph and DigitalOcean Spaces report
+	// it with quotes, but some versions match it only without.
+	togglesQuotes bool
+}
+
+// condition returns a version in the form in which it is sent.
+func (t *target) condition(version string) string {
+	switch {
+	case !t.togglesQuotes:
+		return version
+	case strings.HasPrefix(version, `"`):
+		return strings.Trim(version, `"`)
+	}
+	return `"` + version + `"`
 }
 
 func (p *Policy) target(ctx context.Context, rawURL string) (*target, error) {
@@ -147,7 +175,7 @@ func (p *Policy) target(ctx context.Context, rawURL string) (*target, error) {
 // list the bucket. A write is then still conditional on its absence.
 func (t *target) version(ctx context.Context) (version string, err error) {
 	err = retry(ctx, func(ctx context.Context, _ func(size int64)) error {
-		attributes, err := t.objects.Attributes(ctx, t.key)
+		attributes, err := attributesOf(ctx, t.objects, t.key)
 		if err == nil {
 			version = versionOf(attributes)
 		}
@@ -167,7 +195,7 @@ func (t *target) upload(ctx context.Context, version string, content io.Reader, 
 		BufferSize: int(partBytes), MaxConcurrency: concurrentParts,
 	}
 	if version != "" {
-		options.BeforeWrite = func(as func(any) bool) error { return requireVersion(as, version) }
+		options.BeforeWrite = func(as func(any) bool) error { return requireVersion(as, t.condition(version)) }
 	}
 	uploadCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -214,16 +242,18 @@ type multipartError interface {
 	UploadID() string
 }
 
-// explain returns nil if a failed upload has taken effect, ErrChanged if another writer came first, and otherwise err.
+// explain returns nil if a failed upload has taken effect, ErrChanged if another writer came first, errTagRejected
+// if the condition failed without one, and otherwise err.
 func (t *target) explain(ctx context.Context, version string, err error) error {
 	existing, statErr := t.objects.Attributes(ctx, t.key)
-	response, isResponse := errors.AsType[smithy.APIError](err)
+	failedCondition := gcerrors.Code(err) == gcerrors.FailedPrecondition || httpStatus(err) == http.StatusPreconditionFailed
 	switch {
 	case statErr == nil && existing.Metadata[writerKey] == t.writer:
 		return nil
+	case failedCondition && statErr == nil && version != "" && versionOf(existing) == version && t.objects.As(new(*s3.Client)):
+		return errTagRejected
 	case statErr == nil && versionOf(existing) != version, isNotFound(normalizeError(statErr)) && version != "",
-		gcerrors.Code(err) == gcerrors.FailedPrecondition, httpStatus(err) == http.StatusPreconditionFailed,
-		isResponse && response.ErrorCode() == "NoSuchUpload": // see abortEarlierUploads
+		failedCondition, s3Code(err) == "NoSuchUpload": // see abortEarlierUploads
 		return ErrChanged
 	}
 	return err

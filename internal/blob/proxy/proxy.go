@@ -36,7 +36,8 @@ type objectInfo struct {
 
 // sentinels are the errors that callers branch on.
 var sentinels = []error{
-	blob.ErrNotFound, blob.ErrTooLarge, bucket.ErrNoCredentials, bucket.ErrChanged, fs.ErrNotExist, fs.ErrPermission, syscall.ENOSPC, syscall.EDQUOT,
+	blob.ErrNotFound, blob.ErrTooLarge, blob.ErrRefused, bucket.ErrNoCredentials, bucket.ErrChanged,
+	fs.ErrNotExist, fs.ErrPermission, syscall.ENOSPC, syscall.EDQUOT,
 }
 
 // remoteError is an error of the server, with what errors.Is and errors.As can find in it.
