@@ -42,6 +42,25 @@ func DeltaFiles(ctx context.Context, open Opener, log map[string]string) ([]File
 	return files, nil
 }
 
+// hideOutsideSchema implements FileOptions.OnlySchema, and clears it. Spark stores columns of its own in data files, such
+// as _change_type for the change data feed. A name that differs only in case is left for addLaterColumns to report.
+func (s *fileSample) hideOutsideSchema() {
+	if !s.options.OnlySchema {
+		return
+	}
+	s.options.OnlySchema = false
+	inSchema := make(map[string]bool, len(s.options.Schema))
+	for _, f := range s.options.Schema {
+		inSchema[strings.ToLower(f.Name)] = true
+	}
+	for _, name := range s.header {
+		if !inSchema[strings.ToLower(name)] {
+			s.options.Hidden = append(s.options.Hidden, name)
+		}
+	}
+	s.header = slices.DeleteFunc(s.header, func(name string) bool { return !inSchema[strings.ToLower(name)] })
+}
+
 // deltaField returns the Field of a Parquet column with the same type as c.
 func deltaField(c delta.Column) Field {
 	f := Field{Name: c.Name, Storage: StoreText}

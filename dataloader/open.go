@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/dataloader/internal/xlsx"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/humanize"
 )
 
 // payload is the table in a file: the file itself, or the one file of a ZIP archive.
@@ -31,8 +32,8 @@ type payload struct {
 }
 
 // unzip opens the table in a ZIP archive.
-func unzip(p payload) (payload, error) {
-	member, err := archive.Open(p.file, p.file.Size(), func(name string) int {
+func (in *input) unzip(p payload) (payload, error) {
+	member, skipped, err := archive.Open(p.file, p.file.Size(), func(name string) int {
 		if format, _ := FormatOf(name); format == formatZip || format == formatIDX {
 			return 0
 		}
@@ -41,9 +42,13 @@ func unzip(p payload) (payload, error) {
 	if err != nil {
 		return p, fmt.Errorf("%s: %w", p.name, err)
 	}
+	if in.sample != nil && len(skipped) > 0 {
+		in.sample.log.add("%s: only %q is read, not %s such as %q; to read more, unpack the archive",
+			p.name, member.Name, humanize.Amount(len(skipped), "other file"), skipped[0])
+	}
 	format, err := FormatOf(member.Name)
-	if err != nil {
-		return p, err
+	if err != nil { // It was recognized by its content.
+		format = formatParquet
 	}
 	inner := payload{name: p.name + "/" + path.Base(member.Name), format: formatNamed(format), file: p.file}
 	if inner.format.has(randomAccess) {
@@ -93,8 +98,12 @@ func (*input) openNPZ(p payload) (tabular.Reader, error) {
 	return inBlocks(npy.NewArchiveReader(p.name, p.file))
 }
 
-func (*input) openParquet(p payload) (tabular.Reader, error) {
-	return parquet.NewReader(p.name, p.file)
+func (in *input) openParquet(p payload) (tabular.Reader, error) {
+	file, err := parquet.Hide(p.file, in.options.Hidden)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", p.name, err)
+	}
+	return parquet.NewReader(p.name, file)
 }
 
 // openSheet returns a reader for a sheet of an Excel workbook.
@@ -105,6 +114,9 @@ func (in *input) openSheet(p payload) (tabular.Reader, error) {
 	}
 	if in.sample != nil && sheet.Others != nil {
 		in.sample.log.add("%s: only the sheet %q is read, not %q; to read another sheet, set read: {sheet: NAME}", p.name, sheet.Name, sheet.Others)
+	}
+	if in.sample != nil && sheet.Hidden != nil {
+		in.sample.log.add("%s: the hidden sheets %q are not read; to read one, set read: {sheet: NAME}", p.name, sheet.Hidden)
 	}
 	return in.openDelimited(p.name, sheet, true)
 }

@@ -47,6 +47,7 @@ func (p Preparation) Prepare(ctx context.Context, open Opener, files []File) (_ 
 		if err := samples[i].read(ctx, open, f, len(files) > 1); err != nil {
 			return nil, nil, err
 		}
+		samples[i].hideOutsideSchema()
 		evidence.Add(samples[i].columns)
 	}
 	if err := addLaterColumns(samples); err != nil {
@@ -96,7 +97,7 @@ func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings 
 	needsHeader := format == formatParquet && (hasSiblings || s.options.Schema != nil)
 	if format == formatCSV || format == formatXLSX || format == formatZip || needsHeader {
 		s.options.Sheet = s.Sheet
-		rawFile := File{Path: f.Path, Options: &FileOptions{Format: s.options.Format, Sheet: s.Sheet}}
+		rawFile := File{Path: f.Path, Options: &FileOptions{Format: s.options.Format, Sheet: s.Sheet, Hidden: s.options.Hidden}}
 		in, err := openInput(ctx, open, rawFile, tabular.Rules{Edition: edition.Newest, GivenHeader: s.Header})
 		if err != nil {
 			return err

@@ -120,7 +120,7 @@ func (in *input) open() (tabular.Reader, error) {
 		return nil, &tabular.EmptyFileError{Text: p.name + " is empty"}
 	}
 	if format == formatZip {
-		if p, err = unzip(p); err != nil {
+		if p, err = in.unzip(p); err != nil {
 			return nil, err
 		}
 		in.innerFormat = p.format.name

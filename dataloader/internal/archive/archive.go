@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"io"
 	"path"
+	"slices"
 	"strings"
+
+	"github.com/weir-ml/weir/dataloader/internal/directory"
 )
 
 // Limits of an archive. Sizes are checked before unpacking, and archive/zip fails if a file exceeds its declared size.
@@ -19,23 +22,60 @@ const (
 	MaxLoadedBytes = 256 << 20
 )
 
-// Open returns the archive's only file of the highest positive rank. Directories and hidden files are ignored.
-func Open(in io.ReaderAt, size int64, rank func(name string) int) (*zip.File, error) {
+// Open returns the archive's only file of the highest positive rank or, if no name has one, its only Parquet file.
+// skipped names the other files that may hold records. Directories and hidden files are ignored.
+func Open(in io.ReaderAt, size int64, rank func(name string) int) (table *zip.File, skipped []string, err error) {
 	r, err := Read(in, size)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
+	files := slices.DeleteFunc(slices.Clone(r.File), func(f *zip.File) bool {
+		isAuxiliary := rank(path.Base(f.Name)) == 0 && directory.IsAuxiliary(f.Name)
+		return isAuxiliary || strings.HasSuffix(f.Name, "/") || strings.HasPrefix(f.Name, "__MACOSX/")
+	})
+	table, err = choose(files, rank)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, f := range files {
+		if f != table {
+			skipped = append(skipped, f.Name)
+		}
+	}
+	return table, skipped, nil
+}
+
+// isParquet reports whether a file can be unpacked, and begins like Parquet.
+func isParquet(f *zip.File) bool {
+	const magic = "PAR1"
+	content, err := f.Open()
+	if err != nil {
+		return false
+	}
+	defer content.Close() // read only
+	head := make([]byte, len(magic))
+	_, err = io.ReadFull(content, head)
+	return err == nil && string(head) == magic
+}
+
+// choose returns the table among the files of an archive, if it can be read.
+func choose(files []*zip.File, rank func(name string) int) (*zip.File, error) {
 	var best []*zip.File
 	bestRank := 1
-	for _, f := range r.File {
-		if strings.HasSuffix(f.Name, "/") || strings.HasPrefix(f.Name, "__MACOSX/") {
-			continue
-		}
+	for _, f := range files {
 		switch r := rank(path.Base(f.Name)); {
 		case r > bestRank:
 			best, bestRank = []*zip.File{f}, r
 		case r == bestRank:
 			best = append(best, f)
+		}
+	}
+	if len(best) == 0 {
+		for _, f := range files {
+			// The caller has no reader for an archive within the archive, whatever it contains.
+			if directory.MayBeParquet(f.Name) && !strings.EqualFold(path.Ext(f.Name), ".zip") && isParquet(f) {
+				best = append(best, f)
+			}
 		}
 	}
 	switch {

@@ -44,6 +44,10 @@ type FileOptions struct {
 	DecimalPoint []int `json:"decimal_point,omitempty"`
 	// Constants are appended to every record, unless the file has a column of the same name.
 	Constants []Constant `json:"constants,omitempty"`
+	// Hidden names the columns of a Parquet file that are not part of its table.
+	Hidden []string `json:"hidden,omitempty"`
+	// OnlySchema makes Prepare hide the columns that Schema lacks.
+	OnlySchema bool `json:"-"`
 	// Schema lists the columns of the Delta Lake table to which the file belongs. Only Prepare uses it.
 	Schema []Field `json:"-"`
 }

@@ -32,6 +32,8 @@ type Sheet struct {
 	// Name is the sheet's name. Others are the other visible sheets that have content.
 	Name   string
 	Others []string
+	// Hidden are the sheets that Excel does not show. Like Others, it is nil if the sheet was selected by name.
+	Hidden []string
 
 	rows                   *rowReader
 	firstColumn, endColumn int // range of columns
@@ -53,6 +55,11 @@ func Open(in io.ReaderAt, size int64, name string, e edition.Edition) (*Sheet, e
 		return nil, err
 	}
 	s := new(Sheet)
+	for _, sheet := range book.Sheets {
+		if name == "" && !sheet.isVisible() {
+			s.Hidden = append(s.Hidden, sheet.Name)
+		}
+	}
 	for _, candidate := range candidates {
 		first, end, err := s.columnRange(book, candidate)
 		if err == nil && end > 0 && s.rows == nil {

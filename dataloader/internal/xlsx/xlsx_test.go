@@ -164,7 +164,8 @@ func TestSheetSelection(t *testing.T) {
 	must(t, book.SetSheetVisible("Hidden", false))
 	must(t, book.AddChartSheet("Chart", &excelize.Chart{Type: excelize.Col, Series: []excelize.ChartSeries{{Values: "First!$A$1:$A$1"}}}))
 	file := save(t, book)
-	if sheet, err := open(file, ""); err != nil || sheet.Name != "First" || !slices.Equal(sheet.Others, []string{"Second"}) {
+	if sheet, err := open(file, ""); err != nil || sheet.Name != "First" || !slices.Equal(sheet.Others, []string{"Second"}) ||
+		!slices.Equal(sheet.Hidden, []string{"Hidden"}) {
 		t.Errorf("got %+v, %v", sheet, err)
 	}
 	for name, want := range map[string]string{

@@ -1,0 +1,32 @@
+package directory
+
+import (
+	"path"
+	"slices"
+	"strings"
+)
+
+// This file classifies the files whose names indicate no supported format. python/weir/directories.py has the same lists.
+
+var (
+	auxiliaryPrefixes = []string{".", "_", "~$", "readme", "license", "licence"}
+	auxiliarySuffixes = []string{"$folder$", "thumbs.db", "desktop.ini", ".crc", ".md", ".py", ".ipynb", ".sh", ".sql", ".toml", ".yaml", ".yml"}
+	leftoverSuffixes  = []string{".tmp", ".temp", ".part", ".partial", ".inprogress", "._copying_", ".crdownload", ".bak", ".old", ".orig", "~"}
+)
+
+// IsAuxiliary reports whether a file is a marker, documentation or code, so that skipping it needs no warning.
+func IsAuxiliary(file string) bool {
+	name := strings.ToLower(path.Base(file))
+	hasPrefix := slices.ContainsFunc(auxiliaryPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+	return hasPrefix || hasSuffix(name, auxiliarySuffixes)
+}
+
+// MayBeParquet reports whether a file's content decides if it is read. An incomplete file or a backup is never read,
+// because it would repeat the records of another.
+func MayBeParquet(file string) bool {
+	return !IsAuxiliary(file) && !hasSuffix(strings.ToLower(file), leftoverSuffixes)
+}
+
+func hasSuffix(name string, suffixes []string) bool {
+	return slices.ContainsFunc(suffixes, func(suffix string) bool { return strings.HasSuffix(name, suffix) })
+}
