@@ -53,6 +53,8 @@ def create_view(db: Connection, table: dict[str, Any]) -> None:
     source = f"read_parquet({paths}, union_by_name = true, hive_partitioning = false)"
     relation = db.sql(f"FROM {source}")
     types = dict(zip(relation.columns, map(str, relation.types), strict=True))
+    for name in table.get("hidden", []):
+        types.pop(name, None)
     instants = {name for (name,) in db.sql(f"SELECT name FROM parquet_schema({paths}) WHERE type = 'INT96'").fetchall()}
     columns = {name: quote_name(name) for name in types}
     for name, kind in types.items():

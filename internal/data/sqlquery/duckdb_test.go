@@ -15,6 +15,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/parquet-go/parquet-go"
+
+	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/test/python"
 )
@@ -247,4 +250,20 @@ func FuzzTokens(f *testing.F) {
 		_ = CheckDuckDB(Query{Text: query, Parameters: parameters}) // It must only not panic.
 		(&database{query: Query{Text: query}, tokens: tokenize(query), host: Host{Warnf: func(string, ...any) {}}}).warnOfDifferences()
 	})
+}
+
+func TestPythonDuckDBOmitsHiddenColumns(t *testing.T) {
+	t.Setenv("WEIR_PYTHON", python.With(t, "duckdb"))
+	type row struct{ X, Internal int64 }
+	path := filepath.Join(t.TempDir(), "changed.parquet")
+	if err := parquet.WriteFile(path, []row{{1, 2}}); err != nil {
+		t.Fatal(err)
+	}
+	table := tableAt(t, path)
+	table.Columns = []string{"X"}
+	table.Source.Files[0].Options = &dataloader.FileOptions{Hidden: []string{"Internal"}}
+	got, _, err := runOn(t.Context(), t, testEngine, Query{Text: "SELECT * FROM changed", Tables: []Table{table}})
+	if err != nil || fmt.Sprint(got.records) != "[[1]]" {
+		t.Errorf("got %v, error %v", got.records, err)
+	}
 }

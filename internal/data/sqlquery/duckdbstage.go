@@ -21,6 +21,8 @@ type stagedTable struct {
 	Files []stagedFile `json:"files"`
 	// Columns has all columns of a converted table in order, with an expression for each that its file does not store.
 	Columns [][2]string `json:"columns,omitempty"`
+	// Hidden names the columns of the files that are not part of the table.
+	Hidden []string `json:"hidden,omitempty"`
 }
 
 type stagedFile struct {
@@ -78,6 +80,7 @@ func (d *database) stage(ctx context.Context, t *table, dir string) (stagedTable
 			var constants []dataloader.Constant
 			if f.Options != nil {
 				constants = f.Options.Constants
+				staged.Hidden = append(staged.Hidden, f.Options.Hidden...)
 			}
 			if err := add(constants, func(w io.Writer) error { return f.Copy(ctx, d.host.Open, w) }); err != nil {
 				return staged, err
