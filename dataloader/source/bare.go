@@ -2,7 +2,9 @@ package source
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"path"
 	"strings"
 
@@ -10,24 +12,33 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/directory"
 )
 
-// maxOtherFiles is the number of files without an extension after which a directory is taken to have no such Parquet
-// files, if none has been seen. A directory of documents would otherwise be read once more.
-const maxOtherFiles = 16
+// Files with an extension under which no Parquet has been seen are no longer opened after maxOtherFiles with that
+// extension, or maxOtherExtensions different ones. A directory of documents would otherwise be read once more.
+const (
+	maxOtherFiles      = 16
+	maxOtherExtensions = 256
+)
 
-// sniffer ranks the files below a directory. Athena, Trino and Hive write Parquet files without an extension, so it
-// ranks such a file by its first bytes (edition.BareParquet).
+// sniffer ranks the files below a directory. Athena, Trino and Hive write Parquet files without an extension, and other
+// writers use .c000, .parq or .pq, so it ranks a file of no known format by its first bytes.
 type sniffer struct {
 	ctx    context.Context // A directory.Walk takes none.
 	open   dataloader.Opener
 	pathOf func(name string) string
+	which  selection
 
-	ranks           map[string]directory.Rank // of the files that were opened
-	parquet, others int
-	err             error // the first error of reading
+	ranks        map[string]directory.Rank // of the files whose names do not decide
+	hasParquet   map[string]bool           // by extension
+	numOthers    map[string]int            // by extension
+	unrecognized []string                  // files that are not read, but may hold records
+	err          error                     // the first error of reading
 }
 
-func newSniffer(ctx context.Context, open dataloader.Opener, pathOf func(name string) string) *sniffer {
-	return &sniffer{ctx: ctx, open: open, pathOf: pathOf, ranks: make(map[string]directory.Rank)}
+func newSniffer(ctx context.Context, open dataloader.Opener, pathOf func(name string) string, which selection) *sniffer {
+	return &sniffer{
+		ctx: ctx, open: open, pathOf: pathOf, which: which,
+		ranks: make(map[string]directory.Rank), hasParquet: make(map[string]bool), numOthers: make(map[string]int),
+	}
 }
 
 // isBare reports whether a file is visible and has no extension.
@@ -40,17 +51,48 @@ func (s *sniffer) rank(name string) directory.Rank {
 	if known, ok := s.ranks[name]; ok {
 		return known
 	}
-	if s.open == nil || !isBare(name) || rank(name) != directory.Never || s.err != nil || s.parquet == 0 && s.others >= maxOtherFiles {
-		return rank(name)
+	if byName := rank(name); byName != directory.Never {
+		return byName
 	}
-	isParquet, err := dataloader.IsParquet(s.ctx, s.open, s.pathOf(name))
-	if s.ranks[name], s.err = directory.Never, err; isParquet {
+	s.ranks[name] = directory.Never
+	switch {
+	case s.isCandidate(name) && s.isParquet(name):
 		s.ranks[name] = directory.Always
-		s.parquet++
-	} else {
-		s.others++
+	case !directory.IsAuxiliary(name):
+		s.unrecognized = append(s.unrecognized, name)
 	}
 	return s.ranks[name]
+}
+
+// isCandidate reports whether the selection judges a file by its content.
+func (s *sniffer) isCandidate(name string) bool {
+	switch s.which {
+	case namedFiles:
+		return false
+	case bareFiles:
+		return isBare(name)
+	default:
+		return isBare(name) || (directory.MayBeParquet(name) && !dataloader.IsImage(name))
+	}
+}
+
+func (s *sniffer) isParquet(name string) bool {
+	extension := path.Ext(name)
+	hasGivenUp := s.numOthers[extension] >= maxOtherFiles || len(s.numOthers) >= maxOtherExtensions
+	if s.err != nil || (hasGivenUp && !s.hasParquet[extension]) {
+		return false
+	}
+	isParquet, err := dataloader.IsParquet(s.ctx, s.open, s.pathOf(name))
+	isInaccessible := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)
+	if !isInaccessible || isBare(name) || s.hasParquet[extension] { // A stray lock file or broken link is only reported.
+		s.err = err
+	}
+	if isParquet {
+		s.hasParquet[extension] = true
+	} else {
+		s.numOthers[extension]++
+	}
+	return isParquet
 }
 
 // walk is directory.Walk. hasTable reports whether one of the files is certainly a table.

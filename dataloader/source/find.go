@@ -115,6 +115,7 @@ func (t *localTree) List(dir string) (files, dirs []string, err error) {
 			}
 			switch {
 			case t.access.Private.Contains(child):
+			case entry.Type()&(os.ModeNamedPipe|os.ModeSocket) != 0 && rank(child) == directory.Never: // Sniffing it would block or fail.
 			case isDir:
 				dirs = append(dirs, entry.Name())
 			default:

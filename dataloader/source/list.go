@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/internal/delta"
 	"github.com/weir-ml/weir/dataloader/internal/directory"
+	"github.com/weir-ml/weir/internal/blob/bucket"
 )
 
 // Listing is the result of resolving a name.
@@ -32,6 +33,18 @@ type lister struct {
 	open  dataloader.Opener
 	tree  func(root string) (directory.Tree, error)
 	which selection
+	// listed has the files of each directory, if they come from a flat list.
+	listed map[string]pathMap
+}
+
+// pathsBelow returns a function that turns a path relative to root into the full path.
+func (l *lister) pathsBelow(root string) func(name string) string {
+	return func(name string) string {
+		if listed, ok := l.listed[root][name]; ok && bucket.IsURL(root) { // Its key may have repeated slashes.
+			return listed
+		}
+		return join(root, name)
+	}
 }
 
 func rank(name string) directory.Rank { return directory.Rank(dataloader.RankOf(name)) }
@@ -43,6 +56,7 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 		return err
 	}
 	var names []string
+	pathOf := l.pathsBelow(root)
 	switch {
 	case l.which == topFiles:
 		names, _, err = tree.List(".")
@@ -53,7 +67,7 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 	case format == nil && l.which == streamFiles:
 		names, err = directory.Every(tree, streamRank, ".")
 	case format == nil:
-		names, err = l.walk(ctx, root, tree, func(name string) string { return join(root, name) })
+		names, err = l.walk(ctx, root, tree, pathOf)
 	case *format == directory.Delta:
 		names, err = l.deltaFiles(ctx, root, tree)
 	default:
@@ -64,7 +78,7 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 		names, err = directory.All(tree, ".")
 	}
 	for _, name := range names {
-		l.Paths = append(l.Paths, join(root, name))
+		l.Paths = append(l.Paths, pathOf(name))
 	}
 	return err
 }
@@ -83,10 +97,7 @@ func unappliedLog(root string, format *directory.Format) string {
 }
 
 func (l *lister) walk(ctx context.Context, root string, tree directory.Tree, pathOf func(name string) string) ([]string, error) {
-	s := newSniffer(ctx, l.open, pathOf)
-	if l.which == namedFiles {
-		s.open = nil
-	}
+	s := newSniffer(ctx, l.open, pathOf, l.which)
 	found, hasTable, err := s.walk(root, tree)
 	if err != nil {
 		return nil, err
@@ -97,16 +108,16 @@ func (l *lister) walk(ctx context.Context, root string, tree directory.Tree, pat
 	if len(found.Files) == 0 {
 		l.image = findImage(tree, ".")
 	}
-	if warning := hiddenImages(root, tree, found); warning != "" {
-		l.hiddenImages, l.Warnings = warning, append(l.Warnings, warning)
-	} else if len(found.Skipped) > 0 {
-		l.Warnings = append(l.Warnings, fmt.Sprintf("%s: skipped %s; to read those files, specify them with a glob pattern", root, abbreviate(found.Skipped)))
-	}
+	l.reportSkipped(root, tree, found)
+	l.reportUnrecognized(root, found.Files, s.unrecognized)
 	if len(found.Merged) > 1 {
 		l.Warnings = append(l.Warnings, fmt.Sprintf("%s: the subdirectories %s are read as one table; to read only one, specify its path",
 			root, abbreviate(found.Merged)))
 	}
-	return found.Files, nil
+	if l.which == namedFiles || l.which == bareFiles {
+		return found.Files, nil
+	}
+	return l.committed(ctx, root, tree, pathOf, found.Files)
 }
 
 // abbreviate joins the first few names and counts the rest.
@@ -120,7 +131,7 @@ func abbreviate(names []string) string {
 
 // deltaFiles returns the log segment and the live data files of a Delta Lake table.
 func (l *lister) deltaFiles(ctx context.Context, root string, tree directory.Tree) (names []string, err error) {
-	files, segment, err := readDelta(ctx, l.open, root, tree, func(name string) string { return join(root, name) })
+	files, segment, err := readDelta(ctx, l.open, root, tree, l.pathsBelow(root))
 	if _, ok := errors.AsType[*delta.UnsupportedError](err); ok {
 		l.Unsupported = err
 		return nil, nil
@@ -154,14 +165,15 @@ func readDelta(ctx context.Context, open dataloader.Opener, root string, tree di
 }
 
 // checkEnclosing detects whether the listed files belong to a table with a transaction log whose root is dir or an
-// ancestor. Files that the user named explicitly, and partitions of a Delta Lake table, are read with a warning. Other
-// directories are marked as unsupported.
+// ancestor. Files that the user named explicitly, and partitions of a Delta Lake table or a Spark sink, are read with a
+// warning. Other directories are marked as unsupported.
 func (l *lister) checkEnclosing(dir string, isExplicit bool) {
-	if len(l.Paths) == 0 || l.Unsupported != nil || !strings.HasSuffix(strings.ToLower(lastSegment(l.Paths[0])), ".parquet") {
+	if len(l.Paths) == 0 || l.Unsupported != nil {
 		return
 	}
+	formats := l.possibleFormats(isExplicit)
 	for ok := true; ok; {
-		for _, format := range directory.Formats {
+		for _, format := range formats {
 			tree, err := l.tree(join(dir, format.Dir))
 			if err != nil { // The user may have no access outside the name.
 				continue
@@ -170,7 +182,7 @@ func (l *lister) checkEnclosing(dir string, isExplicit bool) {
 				continue
 			}
 			switch {
-			case isExplicit || l.which == topFiles || format == directory.Delta:
+			case isExplicit || l.which == topFiles || format == directory.Delta || format == directory.SparkSink:
 				l.Warnings = append(l.Warnings, unappliedLog(dir, &format))
 			default:
 				l.Unsupported = unsupportedError(dir, &format)
@@ -182,6 +194,24 @@ func (l *lister) checkEnclosing(dir string, isExplicit bool) {
 		}
 		dir, ok = parent(dir)
 	}
+}
+
+// possibleFormats returns the formats whose data files are named like the listed ones. Looking for each costs a request.
+func (l *lister) possibleFormats(isExplicit bool) (formats []directory.Format) {
+	name := strings.ToLower(lastSegment(l.Paths[0]))
+	if strings.HasSuffix(name, ".parquet") {
+		formats = append(formats, directory.Formats...)
+	}
+	if l.which == streamFiles { // A stream lists often, and has no use for warnings.
+		return formats
+	}
+	if strings.HasPrefix(name, "part-") {
+		formats = append(formats, directory.SparkSink)
+	}
+	if isExplicit && strings.Contains(name, "-tid-") { // A directory has its own markers, which are applied.
+		formats = append(formats, directory.Databricks)
+	}
+	return formats
 }
 
 // isInsideTable reports whether a directory has a name that table formats use below their root.
@@ -229,6 +259,8 @@ func noDataError(name string) error {
 // addPaths is addMatches for a flat list of the files that a name matches or contains.
 func (l *lister) addPaths(ctx context.Context, name string, paths []string) error {
 	files, dirs, dirContents := groupByDirectory(name, paths)
+	l.listed = dirContents
+	l.reportAmbiguous(name, paths)
 	return l.addMatches(ctx, name, files, dirs, func(dir string) (directory.Tree, error) { return dirContents[dir].tree(), nil })
 }
 

@@ -3,7 +3,6 @@ package source
 import (
 	"maps"
 	"net/url"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -44,10 +43,28 @@ func lastSegment(name string) string {
 // join appends a slash-separated relative path.
 func join(dir, name string) string {
 	if u := parseURL(dir); u != nil {
-		u.Path, u.RawPath = path.Join("/", u.Path, name), ""
+		u.Path, u.RawPath = joinKey(u.Path, name), ""
 		return u.String()
 	}
 	return filepath.Join(dir, filepath.FromSlash(name))
+}
+
+// joinKey is path.Join for the path of a URL. It keeps the empty segments of dir, because a//b and a/b are different keys.
+func joinKey(dir, name string) string {
+	parts := strings.Split(strings.TrimSuffix(dir, "/"), "/") // The first is empty.
+	for part := range strings.SplitSeq(name, "/") {
+		switch part {
+		case "", ".":
+		case "..":
+			parts = parts[:max(len(parts)-1, 1)]
+		default:
+			parts = append(parts, part)
+		}
+	}
+	if parts[len(parts)-1] == "" { // Only a trailing slash shows that the last segment exists.
+		parts = append(parts, "")
+	}
+	return strings.Join(parts, "/")
 }
 
 func parent(name string) (string, bool) {
@@ -84,20 +101,33 @@ func (c pathMap) pathOf(name string) string { return c[name] }
 
 func (c pathMap) tree() directory.Tree { return directory.NewPaths(slices.Collect(maps.Keys(c))) }
 
-// groupByDirectory separates the paths that name matches from those below a directory that it matches.
+// splitAt returns the directory of the first depth segments of a path, and the rest without repeated slashes. Both are
+// empty if the path has no more segments.
+func splitAt(file string, depth int) (dir, relative string) {
+	all := segments(file)
+	if len(all) <= depth {
+		return "", ""
+	}
+	dir = join(file, strings.Repeat("../", len(all)-depth))
+	return dir, strings.Join(slices.DeleteFunc(all[depth:], func(part string) bool { return part == "" }), "/")
+}
+
+// groupByDirectory separates the paths that name matches from those below a directory that it matches. Of keys that
+// differ only in repeated slashes, a directory gets the shortest.
 func groupByDirectory(name string, paths []string) (files, dirs []string, byDir map[string]pathMap) {
 	depth, byDir := len(segments(name)), make(map[string]pathMap)
 	for _, file := range paths {
-		all := segments(file)
-		if len(all) <= depth {
+		dir, relative := splitAt(file, depth)
+		if relative == "" {
 			files = append(files, file)
 			continue
 		}
-		dir := join(file, strings.Repeat("../", len(all)-depth))
 		if byDir[dir] == nil {
 			dirs, byDir[dir] = append(dirs, dir), make(pathMap)
 		}
-		byDir[dir][strings.Join(all[depth:], "/")] = file
+		if other, exists := byDir[dir][relative]; !exists || len(file) < len(other) {
+			byDir[dir][relative] = file
+		}
 	}
 	return files, dirs, byDir
 }

@@ -49,6 +49,11 @@ func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Prepa
 	if !e.Has(edition.SniffedFiles) {
 		return t, t.checkOldEdition(root)
 	}
+	for _, file := range t.Files {
+		if file.Options != nil && file.Options.Schema != nil {
+			file.Options.OnlySchema = e.Has(edition.DeltaSchemaColumns)
+		}
+	}
 	addPartitions(root, t.Files)
 	f.expect(t.Files)
 	var notes []string
@@ -74,8 +79,10 @@ func (t *Table) checkOldEdition(root string) error {
 
 func selectionOf(e edition.Edition) selection {
 	switch {
-	case e.Has(edition.BareParquet):
+	case e.Has(edition.ParquetByContent) && e.Has(edition.CommittedFiles):
 		return tableFiles
+	case e.Has(edition.BareParquet):
+		return bareFiles
 	case e.Has(edition.TableDirectories):
 		return namedFiles
 	}
@@ -134,7 +141,7 @@ func (f *Files) addDirectory(ctx context.Context, t *Table, dir string, paths pa
 		if !isListed { // A client may have recorded more files than are read.
 			t.Notes = append(t.Notes, l.Warnings...)
 		}
-		return err
+		return cmp.Or(err, l.Unsupported)
 	case *format != directory.Delta:
 		return unsupportedError(dir, format)
 	}

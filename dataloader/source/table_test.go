@@ -436,6 +436,13 @@ func TestBucketPrefixes(t *testing.T) {
 		"hive/k=a b/1.csv": "x\n1\n", "hive/k=c%2Fd/1.csv": "x\n2\n", "hive/k=e/": "", "flat/1.csv": "x\n1\n", "flat/old/1.csv": "x\n2\n",
 		"ice/metadata/v1.metadata.json": "{}", "ice/data/1.parquet": "x",
 		"photos/a b/1.jpg": "x", "photos/c/": "", "photos/c/1.jpg": "y", "photos/.DS_Store": "z",
+		"a//b/1.csv": "x\n1\n", "/lead/1.csv": "x\n1\n", "mixed//1.csv": "x\n1\n", "mixed/2.csv": "x\n2\n", "parts//k=a//1.csv": "x\n1\n",
+		"twice/1.csv": "x\n1\n", "twice//1.csv": "x\n2\n",
+	}
+	for i, c := range writerCases(t) {
+		for name, content := range c.files {
+			objects[fmt.Sprintf("writer//%d/%s", i, name)] = content
+		}
 	}
 	for name, content := range deltaTable(t, "") {
 		objects["delta/"+name] = content
@@ -479,13 +486,21 @@ func TestBucketPrefixes(t *testing.T) {
 		t.Errorf("photos: got %q, error %v, want %q", records, err, want)
 	}
 	const hive = "x|k\n1|a b\n2|c/d"
-	for name, want := range map[string]string{"hive/": hive, "hive/*/": hive, "hive/*/*.csv": hive, "flat/": "x\n1", "delta/": deltaRecords} {
+	for name, want := range map[string]string{
+		"hive/": hive, "hive/*/": hive, "hive/*/*.csv": hive, "flat/": "x\n1", "delta/": deltaRecords,
+		"a//b/1.csv": "x\n1", "a//b/*.csv": "x\n1", "a//b/": "x\n1", "a//": "x\n1", "a/": "x\n1", "/lead/": "x\n1",
+		"mixed/": "x\n1\n2", "parts/": "x|k\n1|a",
+	} {
 		if got, err := read(t, submit(t, url(name)), url(name), dataloader.ReadOptions{}); err != nil || got.String() != want {
 			t.Errorf("%s: got %q, error %v", name, got, err)
 		}
 	}
 	if listing, err := source.List(t.Context(), url("flat/")); err != nil || !strings.Contains(strings.Join(listing.Warnings, ""), "skipped old/") {
 		t.Errorf("got %+v, error %v", listing, err)
+	}
+	tableCase{want: "x\n1", note: "differs only in repeated slashes"}.checkAt(t, source.New(nil, nil), url("twice/"), "")
+	for i, c := range writerCases(t) {
+		c.checkAt(t, source.New(nil, nil), url(fmt.Sprintf("writer//%d/%s", i, c.name)), "")
 	}
 	_, err = read(t, source.New(nil, nil), url("ice/data/"), dataloader.ReadOptions{})
 	wantError(t, err, "Apache Iceberg")

@@ -18,6 +18,10 @@ for name in ["hive", "hive.parquet"]:
     frame.to_parquet(root / name, partition_cols=["k"])
 
 refused = dict.fromkeys(["delta", "delta.parquet", "outer.parquet", "delta/k=b.parquet"], "Delta Lake") | {"hive": "not a directory"}
+(root / "sink.parquet/_spark_metadata").mkdir(parents=True)
+(root / "sink.parquet/_spark_metadata/0").write_text("v1")
+frame.to_parquet(root / "sink.parquet/part-0.parquet")
+refused["sink.parquet"] = "uncommitted file part-0.parquet"
 for name, reason in refused.items():
     message = ""
     try:

@@ -8,6 +8,7 @@ import warnings
 from itertools import chain, takewhile
 from pathlib import Path
 
+from weir import commitlogs
 from weir.errors import NoTable
 
 # Table formats with a transaction log, keyed by a glob relative to the table's root. The Go package "directory" has the
@@ -21,16 +22,29 @@ FORMATS = {
 DATA = re.compile(r"(\.(csv|tsv|jsonl|ndjson|libsvm|svm|tfrecords?|np[yz]|parquet)(-\d{5}-of-\d{5})?|-ubyte)(\.gz|\.zst)?$", re.IGNORECASE)
 FALLBACK = re.compile(r"\.(txt|json|xlsx|zip)(\.gz|\.zst)?$", re.IGNORECASE)
 IMAGE = re.compile(r"\.(jpe?g|png|bmp|gif|webp|tiff?|p[pg]m)$", re.IGNORECASE)
+# Among files of no known format: markers, documentation and code; and incomplete files and backups. Neither kind is read.
+AUXILIARY = re.compile(
+    r"^([._]|~\$|readme|licen[sc]e)|(\$folder\$|thumbs\.db|desktop\.ini|\.(crc|md|py|ipynb|sh|sql|toml|ya?ml))$", re.IGNORECASE
+)
+LEFTOVER = re.compile(r"(\.(te?mp|part|partial|inprogress|_copying_|crdownload|bak|old|orig)|~)$", re.IGNORECASE)
+MAX_LISTED = 3
 
 
 def is_data(file: Path) -> bool:
-    """Report whether a file is certainly a table: by its extension or, if it has none, by Parquet's first bytes."""
+    """Report whether a file is certainly a table: by its extension or, if that is unknown, by Parquet's first bytes."""
     if DATA.search(file.name):
         return True
-    if re.search(r"[.$]|^_", file.name):
-        return False
+    is_bare = not re.search(r"[.$]|^_", file.name)
+    if not is_bare:
+        is_other = any(pattern.search(file.name) for pattern in (IMAGE, FALLBACK, AUXILIARY, LEFTOVER))
+        if is_other or not os.access(file, os.R_OK):
+            return False
     with file.open("rb") as content:
         return content.read(4) == b"PAR1"
+
+
+def _may_be_data(file: Path) -> bool:
+    return is_data(file) or (bool(FALLBACK.search(file.name)) and not AUXILIARY.search(file.name))
 
 
 def table_format(directory: Path) -> str:
@@ -69,16 +83,61 @@ def _visible(directory: Path, ancestors: tuple[Path, ...]) -> list[Path]:
     return files
 
 
-def files_of(directory: Path, ancestors: tuple[Path, ...] = ()) -> list[Path]:
-    """Return a directory's files. If none is a data file, include the data files of its subdirectories."""
+def files_of(directory: Path) -> list[Path]:
+    """Return a directory's files, without uncommitted ones. If none is a data file, include those of its subdirectories."""
+    unrecognized: list[Path] = []
+    files = _walk(directory, (), unrecognized)
+    if table_format(directory):
+        return files
+    if unrecognized and any(is_data(file) for file in files):
+        names = _abbreviate([file.relative_to(directory).as_posix() for file in unrecognized])
+        advice = "if such files hold records, rename or convert them to a supported format"
+        warnings.warn(f"{directory}: skipped {names} (not recognized as data); {advice}", stacklevel=2)
+    return _committed(directory, files)
+
+
+def _committed(directory: Path, files: list[Path]) -> list[Path]:
+    """Apply the commit logs. If they yield no table, return them with all files, so that a step that needs one reports why."""
+    data = [file for file in files if _may_be_data(file)]
+    try:
+        excluded, missing = commitlogs.apply(directory, data)
+    except commitlogs.DamagedLogError:
+        return _visible(directory, ())
+    if excluded:
+        names = _abbreviate([file.relative_to(directory).as_posix() for file in sorted(excluded)])
+        if len(excluded) == len(data):
+            warnings.warn(f"{directory}: no data file is committed (found {names}); wait for the writer to commit", stacklevel=3)
+            return _visible(directory, ())
+        warnings.warn(f"{directory}: skipped {names}, which the writer has not committed or has removed", stacklevel=3)
+    if missing:
+        warnings.warn(
+            f"{directory}: {commitlogs.SINK_LOG} lists files that are missing or skipped: {_abbreviate(missing)}; "
+            "restore them unless they were deleted on purpose",
+            stacklevel=3,
+        )
+    return [file for file in files if file not in excluded]
+
+
+def _abbreviate(names: list[str]) -> str:
+    listed = ", ".join(names[:MAX_LISTED])
+    return listed if len(names) <= MAX_LISTED else f"{listed} and {len(names) - MAX_LISTED} more"
+
+
+def _walk(directory: Path, ancestors: tuple[Path, ...], unrecognized: list[Path]) -> list[Path]:
+    """Select files by name and content. Append to unrecognized those that are left out although they may hold records."""
     if table_format(directory):
         return sorted(path for path in directory.rglob("*") if path.is_file())
     entries = sorted(path for path in directory.iterdir() if not is_hidden(path))
-    files = [path for path in entries if path.is_file() and (not ancestors or is_data(path) or FALLBACK.search(path.name))]
+    files = []
+    for path in filter(Path.is_file, entries):
+        if not ancestors or is_data(path) or FALLBACK.search(path.name):
+            files.append(path)
+        elif not AUXILIARY.search(path.name):
+            unrecognized.append(path)
     ancestors = (*ancestors, directory.resolve())
     subdirectories = [path for path in entries if path.is_dir() and path.resolve() not in ancestors]
     if not any(is_data(path) for path in files):
-        return files + [path for subdirectory in subdirectories for path in files_of(subdirectory, ancestors)]
+        return files + [path for subdirectory in subdirectories for path in _walk(subdirectory, ancestors, unrecognized)]
     if image := next((path for subdirectory in subdirectories for path in subdirectory.glob("*") if IMAGE.search(path.name)), None):
         table = next(path.name for path in files if is_data(path))
         warnings.warn(
@@ -93,7 +152,24 @@ def files_of(directory: Path, ancestors: tuple[Path, ...] = ()) -> list[Path]:
 
 def is_hidden(path: Path) -> bool:
     """Report whether a file or directory holds a writer's metadata or temporary files."""
-    return path.name.startswith(".") or path.name.startswith("_") and "=" not in path.name
+    if path.name.startswith("_"):
+        return "=" not in path.name and not (DATA.search(path.name) and path.is_file())
+    return path.name.startswith(".")
+
+
+def check_unapplied_commits(path: Path, files: list[Path]) -> None:
+    """Warn if path selects files of Spark or Databricks, but not the directory that has their commit log."""
+    first = files[0].absolute()
+    if not first.name.startswith("part-"):
+        return
+    for directory in first.parents:
+        is_above = len(directory.parts) < len(path.absolute().parts)
+        has_markers = directory == first.parent and "-tid-" in first.name and any(directory.glob("_*ted_[0-9]*"))
+        if is_above and (has_markers or (directory / commitlogs.SINK_LOG).is_dir()):
+            warnings.warn(f"{directory}: the table is read without its log, so uncommitted records may be included", stacklevel=2)
+            return
+        if "=" not in directory.name:
+            return
 
 
 def check_enclosing(files: list[Path]) -> None:
@@ -127,3 +203,9 @@ def check_readable(path: Path) -> None:
             raise NoTable(f"{directory}: pandas ignores the transaction log of this {name} table, and would read deleted records; {fix}")
     if path.suffix != ".parquet":
         raise NoTable(f"{path}: a weir.Table must be a file, not a directory; {advice}")
+    try:
+        excluded, _ = commitlogs.apply(path, [file for file in _visible(path, ()) if is_data(file)])
+    except commitlogs.DamagedLogError as error:
+        raise NoTable(f"{error}; restore it, or declare the parameter as weir.Folder") from error
+    if excluded:
+        raise NoTable(f"{path}: pandas ignores the commit log, and would read the uncommitted file {min(excluded).name}; {advice}")

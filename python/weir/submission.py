@@ -242,6 +242,7 @@ def _find_required(path: Path) -> list[Path]:
         raise FileNotFoundError(f"{path}: no such file")
     _check_list_size(path, found)
     directories.check_enclosing(found)
+    directories.check_unapplied_commits(path, found)
     return found
 
 
