@@ -99,11 +99,7 @@ func (*input) openNPZ(p payload) (tabular.Reader, error) {
 }
 
 func (in *input) openParquet(p payload) (tabular.Reader, error) {
-	file, err := parquet.Hide(p.file, in.options.Hidden)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", p.name, err)
-	}
-	return parquet.NewReader(p.name, file)
+	return parquet.NewReader(p.name, p.file, in.options.Hidden...)
 }
 
 // openSheet returns a reader for a sheet of an Excel workbook.

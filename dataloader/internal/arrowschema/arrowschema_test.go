@@ -41,7 +41,7 @@ func FuzzRefine(f *testing.F) {
 	f.Fuzz(func(t *testing.T, content []byte) {
 		column, _ := example()
 		err := Refine(map[string]*datatype.Type{"x": column}, base64.StdEncoding.EncodeToString(content))
-		if element := column.Children[0]; column.Size < 0 || element.Decimals > 9 || !element.IsScalar() {
+		if element := column.Children[0]; column.Size < 0 || element.Decimals > 9 || (element.Kind != datatype.Duration && element.Bits != 64) {
 			t.Errorf("got %s, error %v", column, err)
 		}
 	})

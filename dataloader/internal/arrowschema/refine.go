@@ -56,8 +56,6 @@ func refine(t *datatype.Type, field table) {
 		if zone != "UTC" {
 			t.Zone = zone
 		}
-	case id == typeNull && t.Kind == datatype.Integer: // Polars does not annotate it.
-		*t = datatype.Type{Kind: datatype.Null, Name: t.Name}
 	case id == typeFixedSizeList && t.Kind == datatype.List:
 		t.Size = max(int(field.child(fieldType).GetInt32Slot(offsetOf(fixedSize), 0)), 0)
 	case field.find(fieldDictionary) != 0 && t.Kind == datatype.String:

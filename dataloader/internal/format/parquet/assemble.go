@@ -81,7 +81,7 @@ func (a *assembler) appendValue(s *shape, repetition int) error {
 		return err
 	case len(a.text) > maxValueBytes:
 		return errLargeValue
-	case entry.DefinitionLevel() < s.definition:
+	case entry.DefinitionLevel() < s.definition, s.Kind == datatype.Null:
 		a.text = append(a.text, "null"...)
 	case len(s.children) == 0:
 		a.appendScalar(s.Type, &first.columnReader, entry)

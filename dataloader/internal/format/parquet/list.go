@@ -229,14 +229,14 @@ func (c *columnReader) endList() {
 
 // vectorLength returns the length of a column's first non-empty list if the column is a vector, or else 0.
 func (r *Reader) vectorLength(column int) (int, error) {
-	if column >= len(r.file.Root().Columns()) {
+	if column >= len(r.columns) {
 		return 0, nil
 	}
-	repeated, elements, err := listShape(r.file.Root().Columns()[column])
+	repeated, elements, err := listShape(r.columns[column])
 	if err != nil || repeated == nil || !r.hasFractions(elements) {
 		return 0, nil // Reading the column reports any error.
 	}
-	probe := &Reader{in: r.in, file: r.file, storedMetadata: r.storedMetadata, maxBytes: r.maxBytes, group: -1}
+	probe := &Reader{in: r.in, file: r.file, columns: r.columns, storedMetadata: r.storedMetadata, maxBytes: r.maxBytes, group: -1}
 	probe.Layout = tabular.Layout{Rules: r.Rules, Name: r.Name, Header: r.Header, Label: -1, Projection: []int{column}, Categories: new(model.Keys)}
 	for {
 		values, err := probe.ReadStrings()

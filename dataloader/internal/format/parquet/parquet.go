@@ -27,6 +27,7 @@ type Reader struct {
 	tabular.Layout
 	in             tabular.Input
 	file           *parquet.File
+	columns        []*parquet.Column    // the stored columns of the header
 	storedMetadata *format.FileMetaData // see openFooter
 	schema         *fileSchema          // built when it is first needed
 	maxBytes       int64                // memory limit for a row group
@@ -50,8 +51,9 @@ type featureSource struct {
 	word int
 }
 
-// NewReader reads the footer of a file. name is used in messages. The caller binds the layout next.
-func NewReader(name string, in tabular.Input) (*Reader, error) {
+// NewReader reads the footer of a file. name is used in messages, and the hidden columns are treated as absent. The caller
+// binds the layout next.
+func NewReader(name string, in tabular.Input, hidden ...string) (*Reader, error) {
 	file, storedMetadata, err := openFooter(in)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
@@ -59,11 +61,13 @@ func NewReader(name string, in tabular.Input) (*Reader, error) {
 	if len(file.Root().Columns()) == 0 && file.NumRows() > 0 {
 		return nil, fmt.Errorf("%s: the file has %d records, but no columns; write it again with at least one", name, file.NumRows())
 	}
+	r := &Reader{in: in, file: file, storedMetadata: storedMetadata, maxBytes: maxGroupBytes(), group: -1}
 	var names []string
 	for _, column := range file.Root().Columns() {
-		names = append(names, column.Name())
+		if !slices.Contains(hidden, column.Name()) {
+			r.columns, names = append(r.columns, column), append(names, column.Name())
+		}
 	}
-	r := &Reader{in: in, file: file, storedMetadata: storedMetadata, maxBytes: maxGroupBytes(), group: -1}
 	r.Layout, err = tabular.NewLayout(name, names)
 	r.Layout.VectorLength = r.vectorLength
 	return r, err
@@ -328,7 +332,7 @@ func (r *Reader) resolveColumn(c *columnReader) error {
 		c.layout, c.edition = &r.Layout, r.Edition
 		return nil
 	}
-	column := r.file.Root().Columns()[c.index]
+	column := r.columns[c.index]
 	repeated, elements, err := listShape(column)
 	switch {
 	case err != nil:
@@ -358,7 +362,7 @@ func (r *Reader) activeColumns() []*columnReader {
 
 // constantAt returns the constant at a column index, or nil if the file stores that column.
 func (r *Reader) constantAt(index int) *tabular.Constant {
-	if i := index - len(r.file.Root().Columns()); i >= 0 && i < len(r.Constants) {
+	if i := index - len(r.columns); i >= 0 && i < len(r.Constants) {
 		return &r.Constants[i]
 	}
 	return nil
@@ -374,7 +378,7 @@ func (r *Reader) Metadata(key string) string {
 func (r *Reader) DescribeField(column int, f *tabular.Field) {
 	if constant := r.constantAt(column); constant != nil {
 		*f = constant.Field
-	} else if leaves := r.file.Root().Columns(); column < len(leaves) && leaves[column].Leaf() && !leaves[column].Repeated() {
+	} else if leaves := r.columns; column < len(leaves) && leaves[column].Leaf() && !leaves[column].Repeated() {
 		var c columnReader
 		c.setLeaf(r, leaves[column])
 		c.describe(f)

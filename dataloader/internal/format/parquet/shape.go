@@ -52,7 +52,7 @@ type fileSchema struct {
 // shapeOf returns the shape of a column that the file stores.
 func (r *Reader) shapeOf(column int) (*shape, error) {
 	if r.schema == nil {
-		schema, err := newFileSchema(r.file)
+		schema, err := newFileSchema(r.file, r.columns)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", r.Name, err)
 		}
@@ -66,7 +66,7 @@ func (r *Reader) shapeOf(column int) (*shape, error) {
 
 // Type returns the type of a column's JSON form, or nil if the file does not store the column.
 func (r *Reader) Type(column int) (*datatype.Type, error) {
-	if column >= len(r.file.Root().Columns()) {
+	if column >= len(r.columns) {
 		return nil, nil
 	}
 	s, err := r.shapeOf(column)
@@ -82,8 +82,7 @@ func (r *Reader) Type(column int) (*datatype.Type, error) {
 // IsInt96 reports whether a column has the legacy timestamps of Spark, Hive and Impala. They have the precision of
 // nanoseconds and the range of milliseconds, so no other type can hold all of them.
 func (r *Reader) IsInt96(column int) bool {
-	columns := r.file.Root().Columns()
-	return column < len(columns) && hasInt96(columns[column])
+	return column < len(r.columns) && hasInt96(r.columns[column])
 }
 
 func hasInt96(column *parquet.Column) bool {
@@ -93,11 +92,11 @@ func hasInt96(column *parquet.Column) bool {
 	return slices.ContainsFunc(column.Columns(), hasInt96)
 }
 
-func newFileSchema(file *parquet.File) (*fileSchema, error) {
+func newFileSchema(file *parquet.File, columns []*parquet.Column) (*fileSchema, error) {
 	s := &fileSchema{elements: make(map[*parquet.Column]*format.SchemaElement)}
 	s.index(file.Root(), file.Metadata().Schema)
 	types := make(map[string]*datatype.Type)
-	for _, column := range file.Root().Columns() {
+	for _, column := range columns {
 		shape, err := s.field(column)
 		s.columns, s.problems = append(s.columns, shape), append(s.problems, err)
 		if err == nil {

@@ -27,7 +27,7 @@ func (r *Reader) selectStrings() error {
 		}
 		t.vectors[part.Column] = tabular.SetElementColumn(t.vectors[part.Column], part.Index, index)
 	}
-	for index, column := range r.file.Root().Columns() {
+	for index, column := range r.columns {
 		repeated, _, err := listShape(column)
 		isNested := err != nil
 		if isNested {
@@ -53,7 +53,7 @@ func (r *Reader) selectStrings() error {
 		}
 	}
 	for i, constant := range r.Constants {
-		index := len(r.file.Root().Columns()) + i
+		index := len(r.columns) + i
 		t.json[index] = tabular.ConstantJSON(constant)
 		if r.Projection == nil || slices.Contains(r.Projection, index) {
 			r.Features = append(r.Features, index)
