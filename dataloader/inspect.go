@@ -39,7 +39,8 @@ type Profile struct {
 	MissingValues []string `json:"missing_values,omitempty"`
 	Columns       []Column `json:"columns"`
 
-	firstFile string // name of the first file with a header
+	firstFile      string                   // name of the first file with a header
+	markerProfiles map[string]markerProfile // by column name
 }
 
 // Column summarizes the values of a column.
@@ -206,7 +207,9 @@ func (l Look) InspectFiles(ctx context.Context, open Opener, files []File, notes
 	if len(p.Empty) == len(files) && !formatNamed(p.Format).has(headerless) {
 		return nil, errAllEmpty(files[0].Path)
 	}
+	p.markerProfiles = make(map[string]markerProfile)
 	for i := range p.columns {
+		p.markerProfiles[p.columns[i].name] = p.columns[i].describeMarkers(p.Records)
 		column := p.columns[i].describe(p.Records)
 		column.Without, column.Foreign = p.columns[i].missingFrom, p.columns[i].foreign
 		column.Appended = slices.ContainsFunc(files[0].options().Constants, func(c Constant) bool { return c.Name == column.Name })
@@ -356,6 +359,7 @@ func (p *profiler) columnIndex(name string, l *tabular.Layout) int {
 	p.columns = append(p.columns, newColumnProfiler(name, len(l.Header), &p.markers))
 	c := &p.columns[len(p.columns)-1]
 	c.decimalAdvice = l.DecimalAdvice()
+	c.shortWords = wordCounter{counts: make(map[string]*int), limit: c.values.limit}
 	if l.Sparse { // Earlier records have an implicit 0 in this column.
 		for range p.Records {
 			c.add(l.AbsentText(), error.Error)

@@ -24,6 +24,7 @@ type columnProfiler struct {
 	// markerCounts counts the missing-value markers. placeholderCounts counts the strings that denote a missing value
 	// only among numbers and times, and are ordinary values in a string column.
 	markerCounts, placeholderCounts map[string]int
+	shortWords                      wordCounter
 	isText                          bool
 	values                          valueCounter
 	numPresent                      int // records with a value
@@ -92,6 +93,7 @@ func (c *columnProfiler) add(text string, locate func(error) string) {
 		c.firstNonTime = locate(err)
 	}
 	if !isTime && !isNumber {
+		c.shortWords.add(text)
 		c.words += strings.Count(text, " ") + 1
 		if strings.Contains(text, tabular.ListSeparator) {
 			c.numLists++

@@ -47,7 +47,7 @@ func (p *Proposal) WorkflowFor(o Overrides) (string, error) {
 		p.ClassNames = nil
 	}
 	if o.Settings["split.missing_values"] != "" {
-		p.MissingValues = nil
+		p.MissingValues, p.AllMarkers = nil, nil
 	}
 	if o.Settings["split.stratify"] == "true" || o.Settings["split.folds"] != "" {
 		p.Order = "" // They sample at random.
@@ -109,7 +109,7 @@ func (p *Proposal) ColumnWarnings(settings map[string]string) (warnings []string
 	}
 	for _, name := range p.markedCodes {
 		if settings["split.missing_values"] == "" {
-			warnings = append(warnings, workflow.CodeWarning(oneLine(name), p.MissingValues))
+			warnings = append(warnings, workflow.CodeWarning(oneLine(name), slices.Concat(p.markers, p.MissingValues)))
 		}
 	}
 	return warnings

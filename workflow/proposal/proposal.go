@@ -36,6 +36,9 @@ type Proposal struct {
 	// Header has the column names if the files have no header row. MissingValues are the default missing-value
 	// markers that occur in them.
 	Header, MissingValues []string
+	// AllMarkers is the value of the split's missing_values, or nil for its default. It starts with markers, the other
+	// strings that recur in numeric features.
+	AllMarkers, markers []string
 	// BadRecords is an upper bound on the unreadable records among those that were profiled: a record with two invalid
 	// values counts twice. Bad has examples of the errors.
 	BadRecords int
@@ -173,6 +176,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	if o.Edition.Has(edition.RobustScaling) {
 		p.Normalize = "robust"
 	}
+	p.proposeMarkers(o, profile, labelIndex)
 	p.allowBadRecords(profile.Unreadable, profile.Errors...)
 	emptyLabelError := "column " + target.Name + ": the label is empty"
 	if p.MissingValues != nil {
@@ -311,6 +315,9 @@ func (p *Proposal) Settings() map[string]any {
 	}
 	if p.Features > 0 {
 		settings["missing"] = "mean"
+	}
+	if p.AllMarkers != nil {
+		settings["missing_values"] = p.AllMarkers
 	}
 	if p.Gaps > 0 {
 		settings["missing_indicator"] = true

@@ -63,7 +63,10 @@ steps:
         - {{name .What}}{{if .Why}} # {{line .Why}}{{end}}
 {{- end}}
 {{- end}}
-{{- if .MissingValues}}
+{{- if .AllMarkers}}
+      # Missing in every column: the strings that recur among numbers, then the defaults, except any that is a category or class.
+      missing_values: {{names .AllMarkers}}
+{{- else if .MissingValues}}
       # missing_values: {{names .MissingValues}} # These strings occur, and are missing by default. Set it to replace all the defaults.
 {{- end}}
 {{- if .Features}}
