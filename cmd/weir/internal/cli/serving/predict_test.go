@@ -263,3 +263,29 @@ func TestPredictFileTrimsStringsOnlyForANativeModel(t *testing.T) {
 		}
 	}
 }
+
+func TestInvalidRecordLeavesTheBatchUnchanged(t *testing.T) {
+	p := newAdder(t)
+	slices.Reverse(p.inputs) // A whole input and a part of another precede the invalid field.
+	got, want := p.newBatch(), p.newBatch()
+	for _, b := range []*batch{got, want} {
+		if _, err := b.add([]string{"x", "1", "2"}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if field, err := got.add([]string{"y", "3", "T"}); field != 2 || err == nil {
+		t.Errorf("got field %d and %v, want an error in field 2", field, err)
+	}
+	if !slices.EqualFunc(got.data, want.data, bytes.Equal) || got.bytes != want.bytes || got.records != 1 {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestInvalidNumberHasOneErrorWithARemedy(t *testing.T) {
+	for value, want := range map[string]string{"T": "'missing_values'", "1,5": "use a decimal point"} {
+		_, err := predictFile(t, "a.jsonl", `{"a": 1, "b": 2, "c": "x"}`+"\n"+`{"a": 1, "b": "`+value+`", "c": "x"}`)
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
+			t.Errorf("%s: got %v, want one line with %q", value, err, want)
+		}
+	}
+}

@@ -201,36 +201,57 @@ func (p *predictor) isFull(b *batch) bool {
 	return b.records >= min(maxBatchRecords, max(maxBatchOutputs/p.classes, 1)) || b.bytes >= maxBatchBytes
 }
 
-// add appends a record. If a field is invalid, it returns the field's index and the error.
+// add appends a record. If a field is invalid, it returns the field's index and the error, and leaves the batch
+// unchanged.
 func (b *batch) add(fields []string) (field int, err error) {
-	next := 0
+	data, files, size := slices.Clone(b.data), b.files, 0
 	for i := range b.inputs {
-		input, oldLen := &b.inputs[i], len(b.data[i])
-		for _, text := range fields[next : next+input.width()] {
+		input := &b.inputs[i]
+		for range input.width() {
 			if input.Parameters.Kind == model.KindFile {
-				b.files = append(b.files[:b.records], text)
-				if text, err = readRecordFile(text); err != nil {
-					return next, err
-				}
+				files = append(files[:b.records], fields[field])
 			}
-			if !input.isNumeric() {
-				b.data[i] = append(binary.LittleEndian.AppendUint32(b.data[i], uint32(len(text))), text...)
-				next++
-				continue
+			if data[i], err = input.appendValue(data[i], fields[field]); err != nil {
+				return field, err
 			}
-			value := float32(math.NaN()) // NaN marks a missing value; the model decides whether it is allowed.
-			if text = strings.TrimSpace(text); text != "" && !slices.Contains(input.Parameters.MissingValues, text) {
-				if value, err = dataloader.Number(text); err != nil {
-					return next, err
-				}
-			}
-			b.data[i] = binary.LittleEndian.AppendUint32(b.data[i], math.Float32bits(value))
-			next++
+			field++
 		}
-		b.bytes += len(b.data[i]) - oldLen
+		size += len(data[i])
 	}
+	b.data, b.files, b.bytes = data, files, size
 	b.records++
 	return 0, nil
+}
+
+// appendValue appends a field to the binary data of the input.
+func (t *modelTensor) appendValue(data []byte, text string) (_ []byte, err error) {
+	if t.Parameters.Kind == model.KindFile {
+		if text, err = readRecordFile(text); err != nil {
+			return nil, err
+		}
+	}
+	if !t.isNumeric() {
+		return append(binary.LittleEndian.AppendUint32(data, uint32(len(text))), text...), nil
+	}
+	text = strings.TrimSpace(text)
+	value := float32(math.NaN()) // NaN marks a missing value; the model decides whether it is allowed.
+	if text != "" && !slices.Contains(t.Parameters.MissingValues, text) {
+		if value, err = dataloader.Number(text); err != nil {
+			return nil, fmt.Errorf("%w; %s", err, t.numberRemedy(text))
+		}
+	}
+	return binary.LittleEndian.AppendUint32(data, math.Float32bits(value)), nil
+}
+
+// numberRemedy returns the fix for a field that is not a valid number.
+func (t *modelTensor) numberRemedy(text string) string {
+	if advice := model.NumberAdvice(text); advice != "" {
+		return advice
+	}
+	if len(t.Parameters.Columns) == 0 { // The model may be imported, and then has no split step.
+		return "correct the value"
+	}
+	return "correct the value, or, if it denotes a missing value, list it under 'missing_values' in the split step and train again"
 }
 
 // maxFileBytes leaves space for the other records of a batch in a request.
