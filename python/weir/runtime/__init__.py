@@ -104,7 +104,8 @@ def read(memory: mmap.mmap, tensor: dict[str, Any], *, decode: bool = True) -> A
     """Return a copy of a tensor, since models may keep their inputs."""
     data = memory[tensor["offset"] : tensor["offset"] + tensor["bytes"]]
     if tensor["datatype"] != "BYTES":
-        return np.frombuffer(data, DATATYPES[tensor["datatype"]]).reshape(tensor["shape"])
+        numbers: Array = np.frombuffer(data, DATATYPES[tensor["datatype"]]).reshape(tensor["shape"])
+        return numbers
     strings, offset = [], 0
     while offset < len(data):
         (length,) = struct.unpack_from("<I", data, offset)
@@ -114,7 +115,8 @@ def read(memory: mmap.mmap, tensor: dict[str, Any], *, decode: bool = True) -> A
         except UnicodeDecodeError:
             raise Refusal(f"value {len(strings) + 1} of a text input is not valid UTF-8") from None
         offset += 4 + length
-    return np.array(strings, object).reshape(tensor["shape"])
+    values: Array = np.array(strings, object).reshape(tensor["shape"])
+    return values
 
 
 def write(outputs: list[Array]) -> list[dict[str, Any]]:
