@@ -108,7 +108,7 @@ $(PYTHON_TOOLS)/mypy:
 
 lint-python: ## check formatting, lints and types of the Python code
 	@$(MAKE) -s $(PYTHON_TOOLS)/mypy || $(call missing,Python 3.10 and its package index); \
-	$(PYTHON_TOOLS)/ruff format --check . && $(PYTHON_TOOLS)/ruff check . && $(PYTHON_TOOLS)/mypy --strict --ignore-missing-imports tools/site && \
+	$(PYTHON_TOOLS)/ruff format --check . && $(PYTHON_TOOLS)/ruff check . && $(PYTHON_TOOLS)/mypy --python-version 3.10 --strict --ignore-missing-imports tools/site && \
 	cd python && ../$(PYTHON_TOOLS)/mypy weir
 
 $(PYTHON_TOOLS)/pyproject-build: $(PYTHON_TOOLS)/mypy
