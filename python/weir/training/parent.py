@@ -47,7 +47,7 @@ def main() -> None:
     # that file, and a later process with the same PID can abort on it.
     os.environ.setdefault("KMP_INIT_AT_FORK", "FALSE")
     with contextlib.suppress(ImportError):  # The child reports missing packages.
-        import torch.onnx._internal.torchscript_exporter.utils  # noqa: F401
+        import torch.onnx.utils  # noqa: F401
 
         import weir.probe
         import weir.training.module  # noqa: F401
