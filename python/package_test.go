@@ -78,3 +78,11 @@ for module in pkgutil.walk_packages(weir.__path__, "weir."):
 		t.Errorf("%v\n%s", err, out)
 	}
 }
+
+// The export uses private parts of PyTorch, which differ between its releases.
+func TestPythonLinearModuleGetsAGraph(t *testing.T) {
+	command := exec.CommandContext(t.Context(), python.With(t, "torch", "onnxruntime"), "-B", "-m", "testdata.linear_graph")
+	if out, err := command.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import inspect
 import io
 import re
 import sys
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from importlib.util import find_spec
 from unittest import mock
 
 import torch
@@ -72,6 +74,8 @@ def _unflatten(tensor: torch.Tensor, dim: int, sizes: Sequence[int]) -> torch.Te
 def _export(function: _Function, names: Sequence[str], inputs: Sequence[torch.Tensor]) -> bytes:
     """Call the TorchScript exporter, which takes 0.1 s and needs no other package. The newer exporter takes 10 s."""
     file = io.BytesIO()
+    # Early releases of PyTorch have no such argument, and always use the TorchScript exporter.
+    exporter = {"dynamo": False} if "dynamo" in inspect.signature(torch.onnx.export).parameters else {}
     # On failure, the exporter prints the whole graph.
     no_graph_dump = mock.patch.object(torch._C, "_jit_is_onnx_log_enabled", None, create=True)
     dynamic_unflatten = mock.patch.object(torch.Tensor, "unflatten", _unflatten)
@@ -81,7 +85,6 @@ def _export(function: _Function, names: Sequence[str], inputs: Sequence[torch.Te
             function,
             tuple(inputs),
             file,
-            dynamo=False,
             opset_version=_OPSET,
             input_names=list(names),
             output_names=["outputs"],
@@ -91,6 +94,7 @@ def _export(function: _Function, names: Sequence[str], inputs: Sequence[torch.Te
             keep_initializers_as_inputs=True,
             do_constant_folding=False,
             training=torch.onnx.TrainingMode.PRESERVE,
+            **exporter,
         )
     return file.getvalue()
 
@@ -101,5 +105,8 @@ def _without_onnx_package() -> Iterator[None]:
     if "onnxscript" in sys.modules:
         yield
         return
-    with mock.patch("torch.onnx._internal.torchscript_exporter.onnx_proto_utils._add_onnxscript_fn", lambda graph, _: graph):
+    package = "torch.onnx._internal.torchscript_exporter"
+    if find_spec(package) is None:  # PyTorch 2.8 or older
+        package = "torch.onnx._internal"
+    with mock.patch(f"{package}.onnx_proto_utils._add_onnxscript_fn", lambda graph, _: graph):
         yield

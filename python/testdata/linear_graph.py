@@ -1,0 +1,19 @@
+"""Exports a module of one Linear, and compares the graph with the module in ONNX Runtime."""
+
+import sys
+
+import onnxruntime
+import torch
+from weir.training import export
+from weir.training.sample import Sample
+
+sys.modules["onnx"] = None  # The package does not depend on it.
+module = torch.nn.Linear(2, 3)
+values = module.state_dict(keep_vars=True)
+sample = Sample({"features": 2, "classes": 3, "sample": {"records": 1, "features": [1, 2], "labels": [0]}})
+session = onnxruntime.InferenceSession(export.network(module, values, sample, 3))
+
+module.reset_parameters()  # The graph must work for other parameters and another batch size.
+features = torch.randn(5, 2)
+inputs = {name: tensor.detach().numpy() for name, tensor in {"features": features, **values}.items()}
+torch.testing.assert_close(torch.from_numpy(session.run(None, inputs)[0]), module(features))
