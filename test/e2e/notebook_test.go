@@ -15,7 +15,10 @@ import (
 func TestPythonGuideRunsInANotebook(t *testing.T) {
 	t.Parallel()
 	interpreter := python.With(t, "torch", "pandas", "nbclient", "ipykernel", "onnx")
-	c := newPythonCluster(t, interpreter)
+	followPythonGuide(t, interpreter, newPythonCluster(t, interpreter))
+}
+
+func followPythonGuide(t *testing.T, interpreter string, c *cluster) {
 	root := absPath(t, "..", "..")
 	program := exec.CommandContext(t.Context(), interpreter, filepath.Join(root, "test", "e2e", "testdata", "notebook.py"), filepath.Join(root, "docs", "guides", "python.md"))
 	program.Dir = t.TempDir()

@@ -38,6 +38,8 @@ type job struct {
 	tests map[string]string
 	// setupTest is one of the tests. It fills a cache for the others, and so runs during the setup too.
 	setupTest string
+	// pythonVersions, if set, is the argument of test/python/install-versions, whose Python replaces the usual one.
+	pythonVersions string
 	// tags are the build tags of the tests. bin/weir is built without them.
 	tags string
 	// race holds the patterns, separated by spaces, of packages whose short tests run under the race detector.
@@ -54,6 +56,15 @@ func (j job) testNames() (names []string) {
 	}
 	slices.Sort(names)
 	return names
+}
+
+// python returns the directory of the job's Python environment, and the shell command that installs it.
+func (j job) python() (dir, install string) {
+	if j.pythonVersions == "" {
+		return pythonDir, `test/python/install "$PWD/` + pythonDir + `"`
+	}
+	dir = ".tools/python-versions/" + j.pythonVersions
+	return dir, `test/python/install-versions "$PWD/` + dir + `" ` + j.pythonVersions
 }
 
 // scripts returns the shell commands that prepare the job, and those that run it.
@@ -76,8 +87,9 @@ func (j job) scripts() (setup, run string) {
 	}
 	setup, environment := "make build && "+compile+packages, soak.Variable+`=1 WEIR_TEST_BINARY="$PWD/bin/weir" `
 	if slices.ContainsFunc(j.testNames(), func(name string) bool { return strings.HasPrefix(name, "TestPython") }) {
-		setup += ` && test/python/install "$PWD/` + pythonDir + `"`
-		environment += `WEIR_TEST_PYTHON=1 WEIR_PYTHON="$PWD/` + pythonDir + `/bin/python" `
+		dir, install := j.python()
+		setup += " && " + install
+		environment += `WEIR_TEST_PYTHON=1 WEIR_PYTHON="$PWD/` + dir + `/bin/python" `
 	}
 	if j.tests["test/kubernetes"] != "" {
 		setup += ` && test/kubernetes/install "$PWD/` + kubernetesDir + `"`

@@ -145,6 +145,18 @@ var jobs = []job{
 	{name: "python-tools", minutes: 4, contents: "MLflow, environments, the wheel and fitted models", tests: e2e(`TestPythonMLflowFullAPI
 		TestPythonMLflowAgreesWithItsSQLStore TestPythonModelsKeepTheirEnvironments
 		TestPythonWheelTrainsAndPredicts TestPythonFittedModelsAgreeWithTheirLibraries TestPythonWeightedTrainingMatchesPyTorch`)},
+	{
+		name: "python-oldest", minutes: 2, contents: "the tutorials on the oldest Python, PyTorch, NumPy and pandas",
+		pythonVersions: "oldest", tests: e2e("TestPythonTutorialsOnOtherVersions"),
+	},
+	{
+		name: "python-torch-2.8", minutes: 2, contents: "the tutorials on the last PyTorch with the earlier layout of its ONNX exporter",
+		pythonVersions: "torch-2.8", tests: e2e("TestPythonTutorialsOnOtherVersions"),
+	},
+	{
+		name: "python-newest", minutes: 2, contents: "the tutorials on the newest Python, PyTorch, NumPy and pandas",
+		pythonVersions: "newest", tests: e2e("TestPythonTutorialsOnOtherVersions"),
+	},
 	{name: "recipes", minutes: 2, contents: "the examples for PostgreSQL, Iceberg and an encrypted bucket", tests: e2e(`TestPythonPostgresRecipe
 		TestPythonIcebergRecipe TestEncryptedBucketRecipe`)},
 	{name: "differential", minutes: 3, contents: "tables, formulas, imported models and searches against other libraries", tests: map[string]string{
