@@ -159,6 +159,9 @@ var jobs = []job{
 	},
 	{name: "recipes", minutes: 2, contents: "the examples for PostgreSQL, Iceberg and an encrypted bucket", tests: e2e(`TestPythonPostgresRecipe
 		TestPythonIcebergRecipe TestEncryptedBucketRecipe`)},
+	{name: "parquet-writers", minutes: 5, contents: "2,000 generated Parquet files of PyArrow, DuckDB and Polars", tests: map[string]string{
+		"dataloader": "TestPythonParquetWriters",
+	}},
 	{name: "differential", minutes: 3, contents: "tables, formulas, imported models and searches against other libraries", tests: map[string]string{
 		"dataloader/source":         "TestPythonToolsReadTheSameTables",
 		"internal/runtime/imported": "TestPythonExportsMatchONNXRuntime TestPythonTreesMatchTheirLibraries",
