@@ -15,12 +15,13 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/python"
 )
 
 var (
 	firstWriterSeed = flag.Int("writer-seed", 0, "seed of the first file of TestPythonParquetWriters")
-	numWriterFiles  = flag.Int("writer-files", 60, "number of files of TestPythonParquetWriters; the soak has 2,000")
+	numWriterFiles  = flag.Int("writer-files", soak.Size(60, 2000), "number of files of TestPythonParquetWriters")
 )
 
 // PyArrow, DuckDB and Polars write random tables. Weir must decode every value as they do, in each of its three ways, and
@@ -35,9 +36,6 @@ func TestPythonParquetWriters(t *testing.T) {
 		}
 	}
 	first, count := *firstWriterSeed, *numWriterFiles
-	if os.Getenv("WEIR_SOAK") != "" {
-		count = 2000
-	}
 	run("testdata/writers/generate.py", directory, strconv.Itoa(first), strconv.Itoa(count))
 	for seed := first; seed < first+count; seed++ {
 		if err := decodeAndCopy(t.Context(), filepath.Join(directory, strconv.Itoa(seed))); err != nil {

@@ -149,6 +149,13 @@ def read_polars(path):
     return str(frame.schema), frame.hash_rows().to_list()
 
 
+def polars_misreads(path):
+    """Polars has no wider decimals than 128 bits, and takes a column of nulls for integers unless there is an Arrow schema."""
+    file = pq.ParquetFile(path)
+    has_arrow_schema = b"ARROW:schema" in (file.metadata.metadata or {})
+    return any(leaf.precision > 38 or (str(leaf.logical_type) == "Null" and not has_arrow_schema) for leaf in file.schema)
+
+
 def compare_copy(tool, read, reference, copy):
     try:
         want = read(reference)
@@ -168,7 +175,10 @@ def main(directory):
         try:
             compare_with_pyarrow(reference, copy, json.loads(copy.with_suffix(".json").read_bytes()))
             compare_copy("DuckDB", read_duckdb, reference, copy)
-            compare_copy("Polars", read_polars, reference, copy)
+            if polars_misreads(reference):
+                counts["originals that Polars cannot read"] += 1
+            else:
+                compare_copy("Polars", read_polars, reference, copy)
         except (Exception, polars.exceptions.PanicException) as error:
             counts["failures"] += 1
             print(f"seed {copy.stem}: {error!r}")

@@ -107,7 +107,8 @@ var jobs = []job{
 		name: "clouds", minutes: 5, contents: "the package weir-clouds on emulators of the three clouds", tags: "clouds",
 		setupTest: "TestCloudsBuildIsPackaged", tests: map[string]string{
 			"internal/blob/bucket": `TestErrorClassesOfOtherClouds TestOtherCloudsKeepSecretsAndLookupFailures TestOtherMetadataIsOptIn
-				TestGoogleKeyIsExchangedOnce TestURLsCannotSelectAServer TestEncodedObjectsAreReadAsStored TestAzureRepeatsADiscardedUpload`,
+				TestGoogleKeyIsExchangedOnce TestURLsCannotSelectAServer TestEncodedObjectsAreReadAsStored TestAzureRepeatsADiscardedUpload
+				TestOtherCloudsNameTheCause TestOtherCloudsSendHealthPings`,
 			"test/e2e": "TestCloudsBuildIsPackaged TestEveryCloudConforms TestEveryCloudLosesNothing",
 		},
 	},
