@@ -57,7 +57,7 @@ type Description struct {
 	Zone string
 	// Categories are the categorical features; see model.ParseCategory. Their columns are not numeric features.
 	Categories []string
-	// Text lists the columns that are kept as raw text.
+	// Text lists the columns that are kept as raw text, or as JSON if they have lists or objects.
 	Text []string
 	// Missing specifies, by column, how to impute missing numbers: "mean" for the mean of the training set, a
 	// number, or "keep" for none. With "fail", the default, a record with a missing number is invalid. The key AllColumns applies to the
@@ -278,6 +278,9 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 	maps.DeleteFunc(s.classes.byName, func(_ string, index int32) bool { return !s.seen[index] })
 	if s.hasPlaceholderClass() {
 		return Parts{}, errNumericLabels
+	}
+	if err := s.findNested(ctx, open, all, format); err != nil {
+		return Parts{}, err
 	}
 	s.reportSpellings()
 	s.reportAmbiguousNA()

@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/model"
 )
 
 // Fingerprints passes a hash of each record to visit, in the order of Open. It covers the inputs and the label as the
@@ -48,7 +49,10 @@ func (d Dataset) Fingerprints(ctx context.Context, open Opener, ignored []string
 	}
 	return b.eachRaw(ctx, open, d.Records, func(fields []string) error {
 		encoded := binary.LittleEndian.AppendUint64(nil, decoded[0])
-		for _, field := range fields {
+		for i, field := range fields {
+			if d.Schema.Raw[i].Kind == model.KindJSON {
+				field = canonicalJSON(field)
+			}
 			encoded = binary.LittleEndian.AppendUint64(encoded, xxhash.Sum64String(field))
 		}
 		decoded = decoded[1:]

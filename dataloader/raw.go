@@ -187,7 +187,8 @@ func (b *builder) eachRaw(ctx context.Context, open Opener, limit int, visit fun
 	return nil
 }
 
-var errNestedText = errors.New("the value is an object or a nested list, but 'text' needs a string; store it as a JSON string, and parse that in prepare")
+var errNestedText = errors.New("the value is an object or a nested list, but the model reads this column as strings; " +
+	"pass a string, or train a new model on such values once all nodes are upgraded")
 
 // readRawFile calls visit with the raw columns of each valid record of a file, and verifies the file's digest.
 func (d *Dataset) readRawFile(ctx context.Context, open Opener, f File, visit func(fields []string) error) error {
@@ -196,7 +197,8 @@ func (d *Dataset) readRawFile(ctx context.Context, open Opener, f File, visit fu
 		return err
 	}
 	rules := d.rules()
-	rules.Exact = true
+	rules.Exact, rules.JSON = true, d.Schema.JSONNames()
+	rules.NestedAsJSON = true // The reader's own error would advise 'text'.
 	in, err := openInput(ctx, open, f, rules)
 	if err != nil {
 		return err
@@ -206,7 +208,7 @@ func (d *Dataset) readRawFile(ctx context.Context, open Opener, f File, visit fu
 	if r != nil {
 		failure = visitStrings(ctx, r, invalid, d.Schema.RawNames(), func(fields []string, _ int64, at *fieldLocator) error {
 			for i, column := range at.columns {
-				if r.Columns().Shapes[column] == tabular.Nested { // Its string is empty.
+				if r.Columns().Shapes[column] == tabular.Nested && d.Schema.Raw[i].Kind != model.KindJSON {
 					return at.wrapError(i, errNestedText)
 				}
 			}

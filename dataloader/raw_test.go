@@ -182,14 +182,67 @@ func TestTooManyLabeledFilesAreRefused(t *testing.T) {
 	}
 }
 
-func TestNestedTextIsRefused(t *testing.T) {
+func TestNestedTextIsRefusedInEarlierEditions(t *testing.T) {
 	dir := writeTree(t, map[string]string{"a.jsonl": `{"note": "plain", "y": "a"}` + "\n" + `{"note": [{"role": "user"}], "y": "b"}` + "\n"})
-	d := dataloader.Description{Edition: edition.Newest, Files: []dataloader.File{{Path: filepath.Join(dir, "a.jsonl")}}, Label: "y", Text: []string{"note"}}
+	d := dataloader.Description{Edition: 5, Files: []dataloader.File{{Path: filepath.Join(dir, "a.jsonl")}}, Label: "y", Text: []string{"note"}}
 	train, _, err := dataloader.Describe(t.Context(), source.Open, d)
 	if err == nil {
 		_, err = dataloader.Open(t.Context(), source.Open, train)
 	}
-	if err == nil || !strings.Contains(err.Error(), "a.jsonl:2") || !strings.Contains(err.Error(), "not a scalar") {
+	if err == nil || !strings.Contains(err.Error(), "a.jsonl:2") || !strings.Contains(err.Error(), "reads this column as strings") {
 		t.Errorf("got %v, want an error about the second record", err)
+	}
+}
+
+// splitNotes returns the training set of files with the text column note, one file for each of the JSON values.
+func splitNotes(t *testing.T, e edition.Edition, values ...string) dataloader.Dataset {
+	t.Helper()
+	d := dataloader.Description{Edition: e, Label: "y", Classes: []string{"a", "b"}, Text: []string{"note"}, BadRecords: len(values)}
+	for i, value := range values {
+		dir := writeTree(t, map[string]string{"a.jsonl": `{"y": invalid}` + "\n" + `{"note": ` + value + `, "y": "` + d.Classes[i%2] + `"}`})
+		d.Files = append(d.Files, dataloader.File{Path: filepath.Join(dir, "a.jsonl")})
+	}
+	train, _, err := dataloader.Describe(t.Context(), source.Open, d)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return train
+}
+
+func TestTextColumnWithAnyNestedValueIsJSON(t *testing.T) {
+	for name, c := range map[string]struct{ values, want []string }{
+		"strings":           {[]string{`"[1]"`, `null`}, []string{`a=[1]`, `b=`}},
+		"only in last file": {[]string{`"x"`, `null`, `[{"k":1}]`}, []string{`a="x"`, `b=`, `a=[{"k":1}]`}},
+		"flat lists":        {[]string{`["a|b","c"]`, `[]`}, []string{`a=["a|b","c"]`, `b=[]`}},
+		"vectors":           {[]string{`[0.5,1.5]`, `[2.5,3.5]`}, []string{`a=[0.5,1.5]`, `b=[2.5,3.5]`}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := splitNotes(t, edition.Newest, c.values...)
+			if got := rawRecords(t, d); !slices.Equal(got, c.want) || len(d.Schema.Features) > 0 {
+				t.Errorf("got %q and the features %v, want only %q", got, d.Schema.Features, c.want)
+			}
+		})
+	}
+}
+
+func TestWarmStartKeepsJoinedLists(t *testing.T) {
+	earlier, now := splitNotes(t, 5, `["x","y"]`, `["z"]`), splitNotes(t, edition.Newest, `["x","y"]`, `["z"]`)
+	schema, notes, err := now.Schema.ContinueProgram(earlier.Schema)
+	if err != nil || len(notes) != 1 {
+		t.Fatalf("got the notes %q and the error %v, want one note", notes, err)
+	}
+	for _, d := range []dataloader.Dataset{earlier, now.WithSchema(schema)} {
+		if got := rawRecords(t, d); !slices.Equal(got, []string{"a=x|y", "b=z"}) {
+			t.Errorf("edition %d: got %q", d.Schema.Edition, got)
+		}
+	}
+}
+
+func TestFingerprintsIgnoreTheSpellingOfJSON(t *testing.T) {
+	d := splitNotes(t, edition.Newest, `{"a":"é","b":1}`, `[1]`, `{"b": 1, "a": "\u00e9"}`, `[2]`)
+	var got []uint64
+	err := d.Fingerprints(t.Context(), source.Open, nil, func(f uint64) { got = append(got, f) })
+	if err != nil || got[0] != got[2] || got[1] == got[3] {
+		t.Errorf("got %v, %v; want only the first and the third to be equal", got, err)
 	}
 }

@@ -39,7 +39,8 @@ const (
 
 // Bundle format versions. Versions 2 and 4 exist so that old readers reject bundles that they would misinterpret,
 // because they ignore the edition, programs, the base, Processing or the lock. Version 7 does the same for trees
-// and for a Decision, and version 11 for the stages of a module. Versions 3, 5, 6, 9 and 10 are those of imported models.
+// and for a Decision, version 11 for the stages of a module, and version 12 for columns of KindJSON.
+// Versions 3, 5, 6, 9 and 10 are those of imported models.
 // Versions up to 11 are released and final: anything that their readers would misinterpret needs a later one.
 const (
 	formatFirst    = 1
@@ -48,10 +49,14 @@ const (
 	formatTrees    = 7
 	formatRanking  = 8
 	formatStages   = 11
+	formatNested   = 12
 )
 
 // format returns the lowest format version that is safe for this bundle.
 func (b *Bundle) format() int {
+	if len(b.Schema.JSONNames()) > 0 {
+		return formatNested
+	}
 	if b.Spec.Program.IsPipeline() {
 		return formatStages
 	}
@@ -209,8 +214,8 @@ func UnmarshalDescription(description []byte) (*Bundle, *Model, error) {
 	if err := json.Unmarshal(description, b); err != nil {
 		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
 	}
-	if !slices.Contains([]int{formatFirst, formatEditions, formatBase, formatTrees, formatRanking, formatStages}, b.Format) {
-		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatStages)
+	if !slices.Contains([]int{formatFirst, formatEditions, formatBase, formatTrees, formatRanking, formatStages, formatNested}, b.Format) {
+		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatNested)
 	}
 	if err := b.checkDecision(); err != nil {
 		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)

@@ -10,7 +10,7 @@ import (
 // RawColumn is a column whose values reach a program unparsed.
 type RawColumn struct {
 	Name string `json:"name"`
-	// Kind is KindRawText or KindFile.
+	// Kind is KindRawText, KindJSON or KindFile.
 	Kind Kind `json:"kind"`
 }
 
@@ -22,6 +22,22 @@ func (s Schema) RawNames() (names []string) {
 	return names
 }
 
+// JSONNames returns the names of the raw columns of KindJSON.
+func (s Schema) JSONNames() (names []string) {
+	for _, c := range s.Raw {
+		if c.Kind == KindJSON {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// isReadableAs reports whether data with the column c can also be read as other. Whether a column of a table is text or
+// JSON depends on the values that a split has found.
+func (c RawColumn) isReadableAs(other RawColumn) bool {
+	return c.Name == other.Name && (c.Kind == KindFile) == (other.Kind == KindFile)
+}
+
 // checkRaw returns an error if the schema has raw columns that the model cannot read.
 func (s Schema) checkRaw(p *Program) error {
 	if len(s.Raw) == 0 || p != nil && p.Class != "" {
@@ -31,6 +47,9 @@ func (s Schema) checkRaw(p *Program) error {
 	c := s.Raw[0]
 	if c.Kind == KindFile {
 		return fmt.Errorf("model: the records are files, which only a PyTorch module can decode; %s", module)
+	}
+	if c.Kind == KindJSON {
+		return fmt.Errorf("model: column %q is under 'text' and has lists or objects, which only a PyTorch module can read; %s", c.Name, module)
 	}
 	return fmt.Errorf("model: column %q is raw text, which only a PyTorch module can read; "+
 		"%s, or replace 'text' by 'categories: [words(%s)]' in the split step",

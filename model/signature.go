@@ -56,6 +56,9 @@ const (
 	// KindRawText and KindFile are passed to a program unparsed. A file is binary, so JSON requests encode it as base64.
 	KindRawText Kind = "raw_text"
 	KindFile    Kind = "file"
+	// KindJSON is a value of any shape, which a module receives as lists and dictionaries. It is stored and sent as JSON
+	// text, and the empty string is null.
+	KindJSON Kind = "json"
 )
 
 // Datatypes of the inputs and outputs of models trained by Weir.
@@ -86,7 +89,7 @@ func (s Schema) Signature() (*Signature, error) {
 		signature.Inputs = append(signature.Inputs, Port{Name: column, Datatype: DatatypeText, Kind: kindOf(column, categories), Optional: true})
 	}
 	for _, c := range s.Raw {
-		signature.Inputs = append(signature.Inputs, Port{Name: c.Name, Datatype: DatatypeText, Kind: c.Kind})
+		signature.Inputs = append(signature.Inputs, Port{Name: c.Name, Datatype: DatatypeText, Kind: c.Kind, Optional: c.Kind == KindJSON})
 	}
 	if signature.Labels = s.Tasks.Names(); s.Tasks != nil {
 		for _, name := range signature.Labels {

@@ -62,6 +62,12 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 		note("from: the earlier model uses edition %d and the new one uses edition %d; parameters and normalization carry "+
 			"over, and files are now read by the new rules", earlier.Edition, s.Edition)
 	}
+	next.Raw = earlier.Raw // The module keeps receiving what it was trained on.
+	for i, c := range s.Raw {
+		if c.Kind == KindJSON && earlier.Raw[i].Kind == KindRawText {
+			note("column %s: the earlier model was trained on strings, so lists are joined with |; to receive lists, train a new model", c.Name)
+		}
+	}
 	known, newFeatures, removed := joinFeatures(earlier.Features, s.Features)
 	if isProgram {
 		if len(removed) > 0 {
@@ -229,7 +235,7 @@ func (s Schema) checkCompatible(earlier Schema) error {
 			earlier.describeLabels(), s.describeLabels())
 	case s.Label != earlier.Label:
 		return fmt.Errorf("the earlier model predicts %q, but the data's label is %q", earlier.Label, s.Label)
-	case !slices.Equal(s.Raw, earlier.Raw):
+	case !slices.EqualFunc(s.Raw, earlier.Raw, RawColumn.isReadableAs):
 		return fmt.Errorf("the earlier model reads the raw columns %q, but the data has %q; use data with the same columns", earlier.RawNames(), s.RawNames())
 	case s.IsNumber() != earlier.IsNumber():
 		return errors.New("one model is a regression model and the other is a classifier; set 'predict' in the split step to match the earlier model")

@@ -25,6 +25,7 @@ func Native(p *model.Predictor) Model {
 		info.Inputs = append(info.Inputs, Input{c.Name, Verbatim})
 		info.TakesFiles = info.TakesFiles || c.Kind == model.KindFile
 	}
+	info.JSON = p.Bundle.Schema.JSONNames()
 	return &native{p, info}
 }
 

@@ -93,6 +93,7 @@ func (s *sample) add(p Predictions, width int) {
 
 // scoreSample scores a random sample of a source that has about numRecords records. label is a column, or empty.
 func scoreSample(ctx context.Context, m Model, source dataloader.Source, open dataloader.Opener, numRecords int, label string) (*sample, error) {
+	source.JSON = m.Info().JSON
 	columns := m.Info().Columns()
 	if label != "" {
 		columns = slices.Insert(columns, 0, label)

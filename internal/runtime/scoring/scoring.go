@@ -33,6 +33,8 @@ type Info struct {
 	UnlistedClasses bool
 	// TakesFiles reports whether an input is the content of a file.
 	TakesFiles bool
+	// JSON names the Verbatim inputs that must be read as JSON text; see dataloader.Source.JSON.
+	JSON []string
 	// Decision, if not nil, determines the predicted class. Its class is an index into Classes.
 	Decision *model.Decision
 	// Digest is the digest that the model has, or will have, in the registry.

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import copy
 import dataclasses
 import inspect
+import json
 import re
 import struct
 import weakref
@@ -71,16 +73,17 @@ class Records:
     """A batch for `prepare`. It supports the operations that training applies to a tensor of features."""
 
     features: torch.Tensor
-    raw: Mapping[str, Sequence[str | bytes]]
+    raw: Mapping[str, Sequence[object]]
     positions: Sequence[int]  # of the records in the worker's request
 
     @staticmethod
     def of(features: torch.Tensor, columns: Sequence[Mapping[str, str]], values: Sequence[bytes]) -> Records:
         """Return the records with the given raw values, which are in row-major order."""
-        raw: dict[str, Sequence[str | bytes]] = {}
+        raw: dict[str, Sequence[object]] = {}
         for index, column in enumerate(columns):
             own = values[index :: len(columns)]
-            raw[column["name"]] = own if column["kind"] == "file" else [_text(value, column["name"], i) for i, value in enumerate(own)]
+            decode = _json if column["kind"] == "json" else _text
+            raw[column["name"]] = own if column["kind"] == "file" else [decode(value, column["name"], i) for i, value in enumerate(own)]
         return Records(features, raw, range(len(features)))
 
     def __len__(self) -> int:
@@ -109,7 +112,8 @@ class Records:
             raise
 
     def _prepare(self, module: Any) -> Any:
-        records: dict[str, Any] = {name: list(values) for name, values in self.raw.items()}
+        # prepare may modify a list or a dictionary, and may get the same record again, even in one batch.
+        records: dict[str, Any] = {name: [copy.deepcopy(value) for value in values] for name, values in self.raw.items()}
         if self.features.shape[1]:
             records[FEATURES] = self.features.clone()  # The worker's memory must not be modified.
         try:
@@ -162,6 +166,14 @@ def is_equal(a: Any, b: Any) -> bool:
     if isinstance(a, (list, tuple)):
         return len(a) == len(b) and all(map(is_equal, a, b))
     return not isinstance(a, torch.Tensor) or a.shape == b.shape and bool(((a == b) | (a != a)).all())
+
+
+def _json(value: bytes, column: str, record: int) -> object:
+    try:
+        return json.loads(value.decode()) if value else None
+    except (ValueError, RecursionError) as error:
+        fix = "in a CSV file, an argument or a tensor, write it as JSON text, with strings in double quotes"
+        raise RecordError(f"the value of {column} is not valid JSON ({error}); {fix}", record) from None
 
 
 def _text(value: bytes, column: str, record: int) -> str:

@@ -86,6 +86,7 @@ func (s *Scorer) readExamples(
 		return scoring.Batch{}, nil, nil
 	}
 	source, info := data.Source(), s.Predictor.Info()
+	source.JSON = info.JSON
 	positions := make(map[int]int, len(worst)) // in worst, by record
 	for i, e := range worst {
 		positions[e.Record] = i

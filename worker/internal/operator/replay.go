@@ -131,6 +131,7 @@ func describeLabel(ctx context.Context, step Step, info scoring.Info, table data
 // predictAll returns the predictions of s.Predictor for a dataset, as numbers or logits.
 func (s *Scorer) predictAll(ctx context.Context, step Step, data dataloader.Dataset) ([]float32, error) {
 	source, info := data.Source(), s.Predictor.Info()
+	source.JSON = info.JSON
 	if err := checkInputs(ctx, step, s.open, source, info); err != nil {
 		return nil, DataError(err)
 	}
