@@ -58,21 +58,21 @@ func TestClientEncodesRequestsAndRetries(t *testing.T) {
 		}
 		requests = append(requests, fmt.Sprintf("%s %s%s", r.URL.Path, r.Header.Get("Weir-Key"), body))
 		switch len(requests) {
-		case 1:
-			panic(http.ErrAbortHandler) // simulates a gateway crash
 		case 2:
+			panic(http.ErrAbortHandler) // simulates a gateway crash
+		case 3:
 			w.WriteHeader(http.StatusTooManyRequests)
 			_, _ = io.WriteString(w, `{"error": "later"}`)
-		case 3:
+		case 4:
 			w.Header().Set("Weir-Prediction", "EXq")
 			_, _ = io.WriteString(w, `{"model_name": "flats", "model_version": "2", "parameters": {"digest": "d2", "unknown_categories": "city"}, "outputs": [{"name": "probabilities", "shape": [2, 2], "data": [0.5, 0.5, 0.25, 0.75]}]}`)
-		case 4:
-			_, _ = io.WriteString(w, `{"outputs": [{"name": "label"}, {"name": "probabilities", "parameters": {"classes": ["no", "yes"]}}]}`)
 		case 5:
+			_, _ = io.WriteString(w, `{"outputs": [{"name": "label"}, {"name": "probabilities", "parameters": {"classes": ["no", "yes"]}}]}`)
+		case 6:
 			_, _ = io.WriteString(w, `{}`)
-		case 7:
+		case 1, 7:
 			_, _ = io.WriteString(w, `{"inputs": [{"name": "city", "parameters": {"kind": "category"}}, {"name": "tags", "parameters": {"kind": "list"}}]}`)
-		case 6, 8, 9:
+		case 8, 9, 10:
 			_, _ = io.WriteString(w, `{"model_name": "flats", "model_version": "1", "outputs": [{"name": "label", "shape": [2], "data": ["no", "yes"]}]}`)
 		default:
 			w.WriteHeader(http.StatusBadRequest)
@@ -88,9 +88,10 @@ func TestClientEncodesRequestsAndRetries(t *testing.T) {
 	}
 	const first = `/v2/models/flats/versions/2/infer user-1{"inputs": [{"name": "rooms", "shape": [2], "datatype": "FP64", "data": [3, null]}, {"name": "city", "shape": [2], "datatype": "BYTES", "data": ["Rome", null]}]}`
 	want := []string{
+		"/v2/models/flats/versions/2 ",
 		first, first, first, "/v2/models/flats/versions/sha256-d2 ", `/v2/models/flats/feedback [{"prediction": "EXq", "values": {"sold": true}}]`,
-		`/v2/models/flats/infer {"inputs": [{"name": "rooms", "shape": [2], "datatype": "FP64", "data": [3, 4]}, {"name": "at", "shape": [2, 2], "datatype": "FP64", "data": [[0.5, 1], [1, 2]]}]}`,
 		"/v2/models/flats ",
+		`/v2/models/flats/infer {"inputs": [{"name": "rooms", "shape": [2], "datatype": "FP64", "data": [3, 4]}, {"name": "at", "shape": [2, 2], "datatype": "FP64", "data": [[0.5, 1], [1, 2]]}]}`,
 		`/v2/models/flats/infer {"inputs": [{"name": "city", "shape": [1], "datatype": "BYTES", "data": ["Rome"]}, {"name": "rooms", "shape": [1], "datatype": "FP64", "data": [true]}, {"name": "tags", "shape": [1], "datatype": "BYTES", "data": ["old|quiet"]}]}`,
 		`/v2/models/flats/infer {"inputs": [{"name": "city", "shape": [2], "datatype": "BYTES", "data": ["Rome", "Oslo"]}, {"name": "rooms", "shape": [1], "datatype": "FP64", "data": [3]}]}`,
 		`/v2/models/flats/infer {"inputs": [{"name": "rooms", "shape": [0], "datatype": "FP64", "data": []}]}`,

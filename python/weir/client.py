@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from weir import context, display, frames, tls
+from weir import context, display, frames, nested, tls
 from weir.errors import NoOutput
 from weir.transport import ServerPool
 
@@ -163,7 +163,8 @@ class Client:
             records: A data frame, a list of dictionaries, a dictionary of columns, or a single record. A model with
                 only numeric inputs also accepts a NumPy array with the training columns in order, without the label.
                 A model with a single text or file input also accepts strings, `bytes` or `Path`s, alone or in a list.
-                In a dictionary of columns, a single value is broadcast to all records.
+                In a dictionary of columns, a single value is broadcast to all records. If an input takes lists or
+                dictionaries, such as a conversation, pass a list of records or a data frame.
             key: The subject of the request, such as a user ID, by which a rollout assigns it to a version.
             request_id: A unique ID of the request, such as an order number, to which feedback can refer.
             explain: Whether to add the outputs `contributions` and `bias` (SHAP values). Requires a model of trees.
@@ -189,9 +190,10 @@ class Client:
         names = [exclude] if isinstance(exclude, str) else [_to_json(item) for item in exclude]
         if top is None and (names or by or score):
             raise ValueError(f"{model}: exclude, by and score apply only with top; pass a number of items such as top=10")
-        records = self._with_broadcast(model, records)
+        records = self._with_broadcast(model, self._disambiguated(model, records))
         shared = {column: [value] for column, value in (context or {}).items()}
         columns = {column: self._with_seconds(model, column, values) for column, values in (shared | _columns(records)).items()}
+        columns = {column: self._with_json(model, column, values) for column, values in columns.items()}
         inputs = [_tensor(column, self._with_contents(model, column, values)) for column, values in columns.items()]
         body: dict[str, Any] = {"inputs": inputs}
         if request_id != "":
@@ -258,6 +260,28 @@ class Client:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+    def _disambiguated(self, model: str, records: Any) -> Any:
+        """Put a single record into a list, if its nested values would be mistaken for columns."""
+        if not hasattr(records, "keys") or hasattr(records, "columns"):
+            return records
+        entries = dict(records)
+        if all(map(_is_scalar, entries.values())):
+            return records
+        names = self._json_inputs(model)
+        return nested.disambiguate(model, entries, names) if names else records
+
+    def _with_json(self, model: str, name: str, values: list[Any]) -> list[Any]:
+        """Encode the values as JSON text, if the model expects that."""
+        if all(value is None or isinstance(value, (int, float)) for value in values):  # The server converts these.
+            return values
+        names = self._json_inputs(model)
+        if name in names or (name == ANY_INPUT and names and len(self._inputs_of(model)) == 1):
+            return [nested.encode(value) for value in values]
+        return values
+
+    def _json_inputs(self, model: str) -> list[str]:
+        return [spec["name"] for spec in self._inputs_of(model) or () if spec.get("parameters", {}).get("kind") == "json"]
 
     def _with_broadcast(self, model: str, records: Any) -> Any:
         """Convert a dictionary of single values and lists to columns, if it has a list where the model takes one value."""

@@ -3,18 +3,26 @@
 from __future__ import annotations
 
 import warnings
+from collections.abc import Collection
 from typing import Any
 
-from weir import frames
+from weir import frames, nested
 
 
-def for_training(frame: Any) -> tuple[Any, list[str]]:
+def for_training(frame: Any, text: Collection[str] = ()) -> tuple[Any, list[str]]:
     """Return the frame converted for training, and the names of its categorical columns.
 
     Durations become seconds, and lists of strings become strings such as `comedy|drama`. `Client.predict` applies the
-    same conversions.
+    same conversions. `text` names the columns that a module receives.
     """
     frame = frames.normalize(frame)
+    for name in text:
+        if name in frame.columns and any(isinstance(value, dict) or nested.is_list(value) for value in frame[name]):
+            warnings.warn(
+                f"column {name}: a data frame is uploaded as CSV, so prepare will not receive its lists or dictionaries; "
+                "save it as Parquet or JSON Lines, and pass the path",
+                stacklevel=5,
+            )
     return _convert_polars(frame) if frames.is_polars(frame) else _convert_pandas(frame)
 
 

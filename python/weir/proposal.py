@@ -68,7 +68,7 @@ def plan(
         "settings": submission.settings(overrides),
     }
     if frames.is_frame(data):
-        data, request["categorical"] = dtypes.for_training(data)
+        data, request["categorical"] = dtypes.for_training(data, settings.get("split.text") or ())
     text, inputs = _propose(cluster, data, request)
     return Spec("workflow.yaml", text, code.directory if code else Path(), code.files if code else {}), inputs
 
@@ -82,7 +82,7 @@ def write(
         raise FileExistsError(f"{target}: already exists; delete it or choose another directory")
     categorical: list[str] = []
     if frames.is_frame(data):
-        data, categorical = dtypes.for_training(data)
+        data, categorical = dtypes.for_training(data, settings.get("split.text") or ())
         directory.mkdir(parents=True, exist_ok=True)
         table = directory / "table.csv"
         frames.write_csv(data, table)

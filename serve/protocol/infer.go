@@ -3,6 +3,7 @@ package protocol
 import (
 	"bytes"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -328,6 +329,9 @@ func (q *Query) readValue(t *inputTensor, i int) error {
 	v, err := q.reader.value()
 	if err != nil {
 		return err
+	}
+	if v.kind == kindNested && t.takesJSON() {
+		return t.valueError(i, errors.New("a tensor cannot hold lists or objects; send each record's value as a string of JSON"))
 	}
 	if t.columns[0].Kind == model.KindFile && t.coding == "" && v.kind == kindString { // JSON cannot hold binary data.
 		content, err := base64.StdEncoding.AppendDecode(nil, v.text)

@@ -9,12 +9,13 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-func TestFilesAreBase64InJSONAndTextIsNot(t *testing.T) {
+func rawModel(t *testing.T, columns ...model.RawColumn) *Model {
+	t.Helper()
 	b := &model.Bundle{
 		Spec: model.Spec{Program: &model.Program{Class: "net:Net", Layout: &model.Layout{Tensors: []model.TensorShape{{Name: "w"}}}}},
 		Schema: model.Schema{
 			Edition: edition.Newest, Label: "y", Classes: []string{"a", "b"},
-			Raw: []model.RawColumn{{Name: "note", Kind: model.KindRawText}, {Name: "image", Kind: model.KindFile}},
+			Raw: columns,
 		},
 	}
 	network, err := model.New(b.Spec, b.Schema)
@@ -23,7 +24,41 @@ func TestFilesAreBase64InJSONAndTextIsNot(t *testing.T) {
 	}
 	predictor, _ := model.NewPredictor(b, network) // It fails only for invalid categories.
 	signature, _ := b.Schema.Signature()
-	m := New(signature, predictor)
+	return New(signature, predictor)
+}
+
+func TestNestedValuesAreJSONText(t *testing.T) {
+	m := rawModel(t, model.RawColumn{Name: "chat", Kind: model.KindJSON})
+	v1 := func(body string) *Request {
+		r := inferRequest(body)
+		r.Path = PathPredictV1
+		return r
+	}
+	v2 := func(data string) *Request {
+		return inferRequest(`{"inputs": [{"name": "chat", "shape": [3], "datatype": "BYTES", "data": ` + data + `}]}`)
+	}
+	const values = `[[{"a": NaN}], null, "12"]`
+	for _, r := range []*Request{
+		v1(`{"instances": [{"chat": [{"a": NaN}] }, {"chat": null}, {"chat": "12"}]}`),
+		v1(`{"instances": ` + values + `}`),
+		v1(`{"inputs": {"chat": ` + values + `}}`),
+		v2(`["[{\"a\": NaN}]", null, "\"12\""]`),
+	} {
+		var q Query
+		if err := m.Decode(r, 1<<20, &q); err != nil || !slices.Equal(q.Records.Columns[0], []string{`[{"a": NaN}]`, "", `"12"`}) {
+			t.Errorf("%s: got %q, error %v", r.Body, q.Records.Columns, err)
+		}
+	}
+	if err := m.Decode(v2(values), 1<<20, new(Query)); err == nil || !strings.Contains(err.Error(), "as a string of JSON") {
+		t.Errorf("a list in a tensor: %v", err)
+	}
+	if err := m.Decode(v1(`{"instances": [{"chat": [1,]}]}`), 1<<20, new(Query)); err == nil {
+		t.Error("invalid JSON was accepted")
+	}
+}
+
+func TestFilesAreBase64InJSONAndTextIsNot(t *testing.T) {
+	m := rawModel(t, model.RawColumn{Name: "note", Kind: model.KindRawText}, model.RawColumn{Name: "image", Kind: model.KindFile})
 	v2 := func(image string) *Request {
 		return inferRequest(`{"inputs": [{"name": "note", "shape": [1], "datatype": "BYTES", "data": [" AP8="]},
 			{"name": "image", "shape": [1], "datatype": "BYTES", ` + image + `}]}`)

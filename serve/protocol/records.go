@@ -26,8 +26,8 @@ var byteOrderMark = []byte("\ufeff")
 // maxIgnoredFields bounds the unknown fields of a record that are searched for a misspelling.
 const maxIgnoredFields = 100
 
-// isEnvelope reports whether the next value is an object whose member "records" is a list of objects. No column has such
-// a value, so a record cannot be mistaken for an envelope. An empty list counts if mayBeEmpty is set. It consumes nothing.
+// isEnvelope reports whether the next value is an object whose member "records" is a list of objects. A record with such
+// a column must therefore be sent in a list. An empty list counts if mayBeEmpty is set. It consumes nothing.
 func (r *reader) isEnvelope(mayBeEmpty bool) (found bool) {
 	if !bytes.Contains(r.text, []byte(`"`+memberRecords+`"`)) {
 		return false

@@ -20,16 +20,20 @@ const (
 	JSONString
 	JSONInteger
 	JSONNumber
-	JSONArray // of ListItemTypes
+	JSONArray // of ListItemTypes, except in JSONAny
+	JSONObject
 	JSONNull
 )
+
+// JSONAny admits every value.
+const JSONAny = JSONBoolean | JSONString | JSONNumber | JSONArray | JSONObject | JSONNull
 
 // ListItemTypes are the types of the elements of a list column.
 const ListItemTypes = JSONString | JSONNumber
 
 // Names returns the names of the types in JSON Schema.
 func (t JSONTypes) Names() (names []string) {
-	for i, name := range [...]string{"boolean", "string", "integer", "number", "array", "null"} {
+	for i, name := range [...]string{"boolean", "string", "integer", "number", "array", "object", "null"} {
 		if t&(1<<i) != 0 {
 			names = append(names, name)
 		}
@@ -61,6 +65,8 @@ func RecordTypes(s *model.Signature, schema *model.Schema) []JSONTypes {
 		case types != JSONString:
 		case p.Kind == model.KindNumber: // The model divides it into buckets.
 			types = JSONNumber
+		case p.Kind == model.KindJSON && schema != nil:
+			types = JSONAny
 		case p.Kind == model.KindList:
 			types |= JSONArray
 		case p.Kind == model.KindTime && slices.ContainsFunc(terms[p.Name], func(t model.Term) bool { return t.Order == datetime.Unix }):

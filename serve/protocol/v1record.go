@@ -11,6 +11,9 @@ import (
 func (q *Query) readRecord(t *inputTensor) error {
 	r, oldLen := &q.reader, t.count*t.width
 	t.count++
+	if t.takesJSON() {
+		return q.readJSON(t)
+	}
 	if q.checksTypes() {
 		if err := q.checkNesting(t); err != nil {
 			return err
@@ -34,6 +37,23 @@ func (q *Query) readRecord(t *inputTensor) error {
 		err = valueErrorf(fmt.Sprintf("got %d values, but the model expects %d", n, t.width), "input %q, record %d", t.name, t.count)
 	}
 	return err
+}
+
+// takesJSON reports whether the model receives the input as JSON text.
+func (g *group) takesJSON() bool { return !g.isImported && g.columns[0].Kind == model.KindJSON }
+
+// readJSON copies the text of the next value, whatever its shape. null is empty, as in a dataset.
+func (q *Query) readJSON(t *inputTensor) error {
+	r, start := &q.reader, len(q.stringData)
+	if !r.skipNull() {
+		first := r.pos
+		if err := r.skip(); err != nil {
+			return err
+		}
+		q.stringData = append(q.stringData, r.text[first:r.pos]...)
+	}
+	t.spans = append(t.spans, span{start, len(q.stringData)})
+	return nil
 }
 
 // readJoined reads a list of strings and joins them with "|", as in a data file.

@@ -68,6 +68,10 @@ func exampleOf(port model.Port, in *weirv1.ModelInput, field string, ok bool) st
 		return `"BASE64"`
 	case ok && trimmed == "":
 		return "null"
+	case port.Kind == model.KindJSON && json.Valid([]byte(trimmed)):
+		return trimmed
+	case port.Kind == model.KindJSON:
+		return "[]"
 	case ok && port.Kind == model.KindNumber && number.MatchString(trimmed):
 		return trimmed
 	case ok:
@@ -127,6 +131,9 @@ func AddCommands(d *weirv1.DescribeModelResponse, name, base, path string, needs
 		if fields[i] = in.Example; json.Unmarshal([]byte(in.Example), &fields[i]) != nil {
 			fields[i] = in.Example // The example is not a string.
 		}
+		if in.Kind == string(model.KindJSON) {
+			fields[i] = in.Example // A string keeps its quotes.
+		}
 		if in.Example == "null" {
 			fields[i] = ""
 		}
@@ -134,7 +141,8 @@ func AddCommands(d *weirv1.DescribeModelResponse, name, base, path string, needs
 			fields[i] = "FILE"
 		}
 	}
-	if len(fields) == 1 && d.Takes[0].Kind == string(model.KindRawText) { // The argument is the text, not a line of CSV.
+	if len(fields) == 1 && (d.Takes[0].Kind == string(model.KindRawText) || d.Takes[0].Kind == string(model.KindJSON)) {
+		// The argument is the value, not a line of CSV.
 		d.Command = "weir predict " + name + " -- " + quote(fields[0])
 	} else if flat {
 		d.Command = "weir predict " + name + " " + Argument(fields)
@@ -170,12 +178,15 @@ func requestBody(d *weirv1.DescribeModelResponse) string {
 		for _, n := range in.Shape {
 			shape = append(shape, strconv.FormatInt(max(n, 1), 10))
 		}
-		datatype := in.Datatype
-		if in.Example[0] == '"' {
+		datatype, example := in.Datatype, in.Example
+		if in.Kind == string(model.KindJSON) {
+			example = QuoteJSON(example)
+		}
+		if example[0] == '"' {
 			datatype = model.DatatypeText
 		}
 		tensors = append(tensors, fmt.Sprintf(`{"name": %s, "shape": [%s], "datatype": %q, "data": [%s]}`,
-			QuoteJSON(in.Name), strings.Join(shape, ", "), datatype, coerce(datatype, json.RawMessage(in.Example))))
+			QuoteJSON(in.Name), strings.Join(shape, ", "), datatype, coerce(datatype, json.RawMessage(example))))
 	}
 	return `{"inputs": [` + strings.Join(tensors, ",\n    ") + "]}"
 }

@@ -58,6 +58,9 @@ func Request(s *model.Signature, records []string, parameters Parameters) ([]byt
 			if !ok {
 				value = json.RawMessage("null")
 			}
+			if port.Kind == model.KindJSON {
+				value = json.RawMessage(QuoteJSON(string(value)))
+			}
 			if value[0] == '"' {
 				t.Datatype = model.DatatypeText
 			}

@@ -49,6 +49,7 @@ var kindDescriptions = map[model.Kind]string{
 	model.KindList:     "A list of categories, or one string with vertical bars between them.",
 	model.KindText:     "Free text.",
 	model.KindRawText:  "Free text.",
+	model.KindJSON:     "A JSON value with the same structure as in the training data.",
 	model.KindFile:     "The content of a file, encoded as base64.",
 }
 
@@ -60,7 +61,7 @@ func (e *Endpoint) inputs() []field {
 	for i, p := range e.Signature.Inputs {
 		f := field{Name: p.Name, Description: kindDescriptions[p.Kind], Types: types[i], Shape: p.Shape, Example: examples[i].GetExample()}
 		switch {
-		case f.Types&protocol.JSONBoolean != 0 && len(f.Shape) == 0:
+		case f.Types&protocol.JSONBoolean != 0 && f.Types != protocol.JSONAny && len(f.Shape) == 0:
 			f.Description, f.Example = "", "false"
 		case p.Kind == model.KindTime:
 			f.Example = timeExample(terms[p.Name])

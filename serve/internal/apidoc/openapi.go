@@ -170,7 +170,9 @@ func typed(types protocol.JSONTypes) object {
 	if len(names) == 1 {
 		schema["type"] = names[0]
 	}
-	if types&protocol.JSONArray != 0 {
+	if types == protocol.JSONAny {
+		schema["items"] = object{}
+	} else if types&protocol.JSONArray != 0 {
 		schema["items"] = typed(protocol.ListItemTypes)
 	}
 	return schema
