@@ -55,7 +55,7 @@ func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount
 	case c.Without != "":
 		reason = "Missing from " + c.Without + "."
 	case c.Type == dataloader.TypeStructure:
-		reason = "Nested values are not supported."
+		reason = "Nested values. For a PyTorch module with a 'prepare' method, move the column to 'text'."
 	case numPresent == 0:
 		reason = "All values are missing."
 	case isNumber && !isCategorical && c.Missing > 0 && numPresent < minPresent:

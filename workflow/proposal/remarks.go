@@ -34,7 +34,7 @@ func Remarks(c dataloader.Column, records int) (remarks []string) {
 	}
 	switch numPresent := records - c.Missing; {
 	case c.Type == dataloader.TypeStructure:
-		add("nested values cannot be used for training")
+		add("only a PyTorch module can read nested values; list the column under 'text' in the split step")
 	case numPresent == 0:
 		add("all values are missing")
 	case c.Distinct == 1 && numPresent > 1:
