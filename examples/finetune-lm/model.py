@@ -1,4 +1,4 @@
-"""A causal language model that learns to continue a prompt with its answer."""
+"""Causal language models that learn answers: to a prompt, or in a conversation."""
 
 from typing import Any
 
@@ -20,12 +20,17 @@ class LanguageModel(torch.nn.Module):
             self.network = get_peft_model(self.network, LoraConfig(r=rank, lora_alpha=2 * rank, target_modules="all-linear"))
 
     def prepare(self, records: dict[str, Any], training: bool) -> dict[str, torch.Tensor]:
-        inputs, labels = [], []
+        rows = []
         for prompt, answer in zip(records["prompt"], records["answer"], strict=True):
             given = self.tokenizer.encode(prompt)
             wanted = [*self.tokenizer.encode(" " + answer, add_special_tokens=False), self.tokenizer.eos_token_id]
-            inputs.append(torch.tensor(given + wanted)[: self.max_length])
-            labels.append(torch.tensor([IGNORED] * len(given) + wanted)[: self.max_length])
+            rows.append((given + wanted, [IGNORED] * len(given) + wanted))
+        return self.collate(rows)
+
+    def collate(self, rows: list[tuple[list[int], list[int]]]) -> dict[str, torch.Tensor]:
+        """Truncate and pad the tokens and labels of each record."""
+        inputs = [torch.tensor(ids[: self.max_length]) for ids, _ in rows]
+        labels = [torch.tensor(wanted[: self.max_length]) for _, wanted in rows]
         return {
             "input_ids": pad_sequence(inputs, batch_first=True),
             "attention_mask": pad_sequence([torch.ones_like(row) for row in inputs], batch_first=True),
@@ -35,3 +40,24 @@ class LanguageModel(torch.nn.Module):
     def forward(self, **batch: torch.Tensor) -> tuple[torch.Tensor, torch.Tensor]:
         tokens = (batch["labels"][:, 1:] != IGNORED).sum()  # Nothing predicts the first token.
         return self.network(**batch, use_cache=False).loss, tokens
+
+
+class ChatModel(LanguageModel):
+    def prepare(self, records: dict[str, Any], training: bool) -> dict[str, torch.Tensor]:
+        return self.collate([self.encode(messages) for messages in records["messages"]])
+
+    def encode(self, messages: list[dict[str, str]]) -> tuple[list[int], list[int]]:
+        """Return the tokens of a conversation, and labels that ignore all but the assistant's answers."""
+
+        def tokenize(turns: list[dict[str, str]], prompt: bool = False) -> list[int]:
+            return self.tokenizer.apply_chat_template(turns, add_generation_prompt=prompt, return_dict=False)
+
+        ids = tokenize(messages)
+        labels = [IGNORED] * len(ids)
+        for index, message in enumerate(messages):
+            if message["role"] == "assistant":
+                before, after = tokenize(messages[:index], prompt=True), tokenize(messages[: index + 1])
+                if ids[: len(before)] != before or ids[: len(after)] != after:
+                    raise ValueError("the chat template rewrites earlier turns, so the answers cannot be located")
+                labels[len(before) : len(after)] = after[len(before) :]
+        return ids, labels

@@ -8,7 +8,7 @@ from peft import PeftModel
 from model import LanguageModel
 
 pulled, target = sys.argv[1:]
-trained = weir.load(LanguageModel, pulled)
+trained = weir.load(LanguageModel, pulled)  # A ChatModel has the same weights.
 network = trained.network
 if isinstance(network, PeftModel):
     network = network.merge_and_unload()  # The result does not need PEFT.

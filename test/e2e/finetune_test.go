@@ -19,17 +19,7 @@ func TestPythonExamplesFineTune(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
 	interpreter := python.With(t, "torch", "transformers", "peft", "PIL")
-	home, err := os.UserHomeDir()
-	if err != nil {
-		t.Fatal(err)
-	}
-	environment := []string{"WEIR_PYTHON=" + interpreter, "PYTHONDONTWRITEBYTECODE=1", "HF_HOME=" + filepath.Join(home, ".cache", "huggingface")}
-	for _, variable := range os.Environ() {
-		if strings.HasPrefix(variable, "HF_") || strings.HasPrefix(variable, "SSL_CERT_") {
-			environment = append(environment, variable)
-		}
-	}
-	environment = append(environment, "PATH="+filepath.Dir(interpreter)+":"+os.Getenv("PATH"))
+	environment := hubEnvironment(t, interpreter)
 	for name, example := range map[string]struct{ deployment, column string }{"text": {"tickets", "message"}, "images": {"shapes", "image"}} {
 		t.Run(name, func(t *testing.T) {
 			c := newCluster(t, environment...)
@@ -95,4 +85,20 @@ func withNodePackages(t *testing.T, example string) string {
 		t.Fatal(err)
 	}
 	return path
+}
+
+// hubEnvironment returns the environment of a cluster that downloads models from the Hugging Face Hub.
+func hubEnvironment(t *testing.T, interpreter string) []string {
+	t.Helper()
+	home, err := os.UserHomeDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+	environment := []string{"WEIR_PYTHON=" + interpreter, "PYTHONDONTWRITEBYTECODE=1", "HF_HOME=" + filepath.Join(home, ".cache", "huggingface")}
+	for _, variable := range os.Environ() {
+		if strings.HasPrefix(variable, "HF_") || strings.HasPrefix(variable, "SSL_CERT_") {
+			environment = append(environment, variable)
+		}
+	}
+	return append(environment, "PATH="+filepath.Dir(interpreter)+":"+os.Getenv("PATH"))
 }

@@ -139,8 +139,8 @@ var jobs = []job{
 	{name: "portable", minutes: 4, contents: "the tutorials with the code for macOS, and without /proc", tests: e2e("TestPythonTutorialsOnPortablePaths")},
 	{name: "torch-gangs", minutes: 5, contents: "Accelerate, FSDP, Lightning and Transformers with kills", tests: e2e(`
 		TestPythonFrameworksEndWithTheSameWeightsAfterKills`)},
-	{name: "fine-tuning", minutes: 4, contents: "pretrained models, which it downloads", tests: e2e(`TestPythonExamplesFineTune
-		TestPythonLargeModelsNeedNoResources TestPythonLargeModelOutlastsPauses`)},
+	{name: "fine-tuning", minutes: 6, contents: "pretrained models, which it downloads", tests: e2e(`TestPythonExamplesFineTune
+		TestPythonLargeModelsNeedNoResources TestPythonLargeModelOutlastsPauses TestPythonChatGuideMatchesTransformers`)},
 	{name: "torch-stages", minutes: 7, contents: "a pipeline of 101 million parameters, with kills and beside PyTorch", tests: e2e("TestPythonLargeStagedModule")},
 	{name: "python-tools", minutes: 4, contents: "MLflow, environments, the wheel and fitted models", tests: e2e(`TestPythonMLflowFullAPI
 		TestPythonMLflowAgreesWithItsSQLStore TestPythonModelsKeepTheirEnvironments
