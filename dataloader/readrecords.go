@@ -15,7 +15,7 @@ import (
 
 // ReadTexts calls visit with the given columns of every record of a dataset, as strings, in the same order as Open.
 // Missing values are empty. The fields are valid until visit returns. Unlike Open, it does not verify the files'
-// digests.
+// digests. A raw column of model.KindJSON is returned as JSON text.
 func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, visit func(fields []string) error) error {
 	d, err := d.assigned(ctx, open)
 	if err != nil {
@@ -27,6 +27,8 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 		isFeature := slices.ContainsFunc(d.Schema.Features, func(f model.Feature) bool { return f.Name == name })
 		inNumbers[i] = isFeature || slices.Contains(d.Schema.Quantities, name)
 	}
+	rules := d.rules()
+	rules.JSON = d.Schema.JSONNames()
 	index := uint64(0)
 	for _, f := range d.Files {
 		invalid, err := d.invalidRecords(ctx, open, f)
@@ -34,7 +36,7 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 			return err
 		}
 		skipTo := index + uint64(f.Skip)
-		if err := readStrings(ctx, open, f, d.rules(), invalid, columns, func(fields []string, record int64, _ *fieldLocator) error {
+		if err := readStrings(ctx, open, f, rules, invalid, columns, func(fields []string, record int64, _ *fieldLocator) error {
 			index++
 			if index <= skipTo || !d.Selection.contains(index-1) {
 				return nil
@@ -70,7 +72,14 @@ func ReadRecords(
 func ReadRecordsWithNotes(ctx context.Context, open Opener, path string, columns, verbatim []string, bare bool, note func(string),
 	visit func(fields []string, wrapError func(field int, err error) error) error,
 ) error {
-	r := tabular.Rules{Edition: edition.Newest, Requested: columns, Note: note, Verbatim: verbatim}
+	return ReadRecordsWithJSON(ctx, open, path, columns, verbatim, nil, bare, note, visit)
+}
+
+// ReadRecordsWithJSON is like ReadRecordsWithNotes, and returns the columns in asJSON as JSON text; see Source.JSON.
+func ReadRecordsWithJSON(ctx context.Context, open Opener, path string, columns, verbatim, asJSON []string, bare bool, note func(string),
+	visit func(fields []string, wrapError func(field int, err error) error) error,
+) error {
+	r := tabular.Rules{Edition: edition.Newest, Requested: columns, Note: note, Verbatim: verbatim, JSON: asJSON}
 	if bare {
 		r.GivenHeader = columns
 	}

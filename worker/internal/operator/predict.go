@@ -44,6 +44,7 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	if p.source, p.open, err = predictionSource(ctx, step, config, p.info); err != nil {
 		return nil, DataError(err)
 	}
+	p.source.JSON = p.info.JSON
 	if config.Model.IsImported() {
 		if err := checkInputs(ctx, step, p.open, p.source, p.info); err != nil {
 			return nil, DataError(err)

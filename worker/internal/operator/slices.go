@@ -53,6 +53,12 @@ func (s *Scorer) scoreSlices(ctx context.Context, data dataloader.Dataset, categ
 // sliceBy groups the records of a dataset by the values of a category. It returns at most maxSliceValues slices,
 // largest first.
 func sliceBy(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, category model.Category) ([]dataSlice, error) {
+	data.Schema.Raw = slices.Clone(data.Schema.Raw)
+	for i, c := range data.Schema.Raw {
+		if c.Kind == model.KindJSON { // A category reads a list joined, even if the model does not.
+			data.Schema.Raw[i].Kind = model.KindRawText
+		}
+	}
 	var parts []dataSlice
 	indices := make(map[string]int)
 	record := 0
