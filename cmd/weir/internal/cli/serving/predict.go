@@ -204,7 +204,7 @@ func (s *recordSource) read(ctx context.Context, p *predictor, visit func(fields
 		}
 	}
 	warn := func(note string) { fmt.Fprintln(s.progress.Out, "warning:", note) }
-	return dataloader.ReadRecordsWithNotes(ctx, open, path, p.columns(), p.rawColumns(), s.file == "", warn, visit)
+	return dataloader.ReadRecordsWithJSON(ctx, open, path, p.columns(), p.rawColumns(), p.jsonColumns(), s.file == "", warn, visit)
 }
 
 // open opens the input file. It shows read progress unless the predictions already go to a terminal.

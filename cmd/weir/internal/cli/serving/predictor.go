@@ -64,7 +64,7 @@ type tensorParameters struct {
 func (t *modelTensor) isNumeric() bool { return t.Datatype == "FP32" }
 
 func (t *modelTensor) isRaw() bool {
-	return t.Parameters.Kind == model.KindRawText || t.Parameters.Kind == model.KindFile
+	return t.Parameters.Kind == model.KindRawText || t.Parameters.Kind == model.KindJSON || t.Parameters.Kind == model.KindFile
 }
 
 // width returns the number of values per record.
@@ -163,6 +163,16 @@ func (p *predictor) rawColumns() (names []string) {
 			names = append(names, columns[:input.width()]...)
 		}
 		columns = columns[input.width():]
+	}
+	return names
+}
+
+// jsonColumns returns the names of the columns whose values are sent as JSON text.
+func (p *predictor) jsonColumns() (names []string) {
+	for _, input := range p.inputs {
+		if input.Parameters.Kind == model.KindJSON {
+			names = append(names, input.Name)
+		}
 	}
 	return names
 }
