@@ -2,6 +2,7 @@ package dataloader_test
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -244,5 +245,31 @@ func TestFingerprintsIgnoreTheSpellingOfJSON(t *testing.T) {
 	err := d.Fingerprints(t.Context(), source.Open, nil, func(f uint64) { got = append(got, f) })
 	if err != nil || got[0] != got[2] || got[1] == got[3] {
 		t.Errorf("got %v, %v; want only the first and the third to be equal", got, err)
+	}
+}
+
+func TestRequestLogHoldsJSONText(t *testing.T) {
+	schema := splitNotes(t, edition.Newest, `[1]`, `[2]`).Schema
+	for column, want := range map[string]string{"weir_answer": `a=[1]`, "other": `a="[1]"`} {
+		var fields []dataloader.Field
+		for _, name := range []string{"note", "y", column} {
+			fields = append(fields, dataloader.Field{Name: name, Storage: dataloader.StoreText})
+		}
+		encoder, err := dataloader.NewEncoder("a.parquet", fields, model.Markers{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		addErr := encoder.Add([]string{"[1]", "a", ""})
+		section, sectionErr := encoder.Section()
+		content := string(section)
+		end, endErr := encoder.End()
+		path := filepath.Join(writeTree(t, map[string]string{"a.parquet": content + string(end)}), "a.parquet")
+		d, err := dataloader.DescribeLike(t.Context(), source.Open, []dataloader.File{{Path: path}}, schema)
+		if err := errors.Join(addErr, sectionErr, endErr, err); err != nil {
+			t.Fatal(err)
+		}
+		if got := rawRecords(t, d); got[0] != want {
+			t.Errorf("with the column %s: got %s, want %s", column, got[0], want)
+		}
 	}
 }

@@ -76,6 +76,19 @@ func (s *splitter) findNestedIn(ctx context.Context, open Opener, f File, format
 	return context.Cause(ctx)
 }
 
+// isRequestLog reports whether a file has the records that a deployment has logged.
+func isRequestLog(l *tabular.Layout) bool { return slices.Contains(l.Header, "weir_answer") }
+
+// loggedJSON returns the value that a request had, given the JSON form of its field in a request log. The log stores an
+// input of model.KindJSON as a string of JSON text.
+func loggedJSON(form string) string {
+	var text string
+	if json.Unmarshal([]byte(form), &text) != nil { // It is null, or a step has already parsed it.
+		return form
+	}
+	return text
+}
+
 // canonicalJSON removes the differences between writers in white space, escapes and the order of keys. It returns text
 // that is not standard JSON unchanged.
 func canonicalJSON(text string) string {

@@ -112,9 +112,10 @@ func (d Dataset) invalidRecords(ctx context.Context, open Opener, f File) ([]int
 
 // fieldLocator maps the requested fields to the columns of a reader.
 type fieldLocator struct {
-	reader  tabular.Reader
-	columns []int  // column index of each requested field
-	isJSON  []bool // fields that hold the JSON form of their value
+	reader   tabular.Reader
+	columns  []int  // column index of each requested field
+	isJSON   []bool // fields that hold the JSON form of their value
+	isLogged []bool // those of them that are a model's inputs in a request log
 }
 
 // jsonReaderOf returns the reader of JSON forms, or nil if the format has none.
@@ -132,7 +133,7 @@ func jsonReaderOf(r tabular.Reader) tabular.JSONReader {
 // the reader's rules do so for the others.
 func project(r tabular.Reader, columns []string, copied []bool) (*fieldLocator, error) {
 	l := r.Columns()
-	at := &fieldLocator{r, make([]int, len(columns)), make([]bool, len(columns))}
+	at := &fieldLocator{r, make([]int, len(columns)), make([]bool, len(columns)), make([]bool, len(columns))}
 	l.Projection = []int{}
 	for i, name := range columns {
 		index, err := l.Column(name)
@@ -144,6 +145,7 @@ func project(r tabular.Reader, columns []string, copied []bool) (*fieldLocator, 
 			asJSON = copied[i]
 		}
 		at.columns[i], at.isJSON[i] = index, asJSON && jsonReaderOf(r) != nil
+		at.isLogged[i] = at.isJSON[i] && i >= len(copied) && isRequestLog(l)
 		if at.isJSON[i] {
 			l.JSONProjection = append(l.JSONProjection, index)
 		} else {
@@ -213,6 +215,8 @@ func visitFields(ctx context.Context, at *fieldLocator, bad []int64, visit func(
 		}
 		for i, index := range at.columns {
 			switch {
+			case at.isLogged[i]:
+				fields[i] = loggedJSON(forms.JSON(index))
 			case at.isJSON[i]:
 				fields[i] = forms.JSON(index)
 			case index < len(record):

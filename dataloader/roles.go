@@ -50,7 +50,7 @@ func (s *splitter) removeRoleColumns(l *tabular.Layout) error {
 	for _, role := range []string{plainColumn(s.Weight), s.Group} {
 		s.features = slices.DeleteFunc(s.features, func(name string) bool { return role != "" && name == role })
 	}
-	if slices.Contains(l.Header, "weir_answer") {
+	if isRequestLog(l) {
 		// These columns identify the records of a request log. Workflows written before they existed do not ignore them.
 		s.features = slices.DeleteFunc(s.features, func(name string) bool { return name == "weir_id" || name == "weir_record" || name == "weir_request_id" })
 	}

@@ -67,6 +67,10 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 		if c.Kind == KindJSON && earlier.Raw[i].Kind == KindRawText {
 			note("column %s: the earlier model was trained on strings, so lists are joined with |; to receive lists, train a new model", c.Name)
 		}
+		if c.Kind == KindRawText && earlier.Raw[i].Kind == KindJSON {
+			note("column %s: the earlier model was trained on lists or objects, but the data has none; "+
+				"strings are parsed as JSON only in CSV files and request logs", c.Name)
+		}
 	}
 	known, newFeatures, removed := joinFeatures(earlier.Features, s.Features)
 	if isProgram {
