@@ -15,7 +15,7 @@ import (
 
 // ReadTexts calls visit with the given columns of every record of a dataset, as strings, in the same order as Open.
 // Missing values are empty. The fields are valid until visit returns. Unlike Open, it does not verify the files'
-// digests.
+// digests. A raw column of model.KindJSON is returned as JSON text.
 func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, visit func(fields []string) error) error {
 	d, err := d.assigned(ctx, open)
 	if err != nil {
@@ -27,6 +27,8 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 		isFeature := slices.ContainsFunc(d.Schema.Features, func(f model.Feature) bool { return f.Name == name })
 		inNumbers[i] = isFeature || slices.Contains(d.Schema.Quantities, name)
 	}
+	rules := d.rules()
+	rules.JSON = d.Schema.JSONNames()
 	index := uint64(0)
 	for _, f := range d.Files {
 		invalid, err := d.invalidRecords(ctx, open, f)
@@ -34,7 +36,7 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 			return err
 		}
 		skipTo := index + uint64(f.Skip)
-		if err := readStrings(ctx, open, f, d.rules(), invalid, columns, func(fields []string, record int64, _ *fieldLocator) error {
+		if err := readStrings(ctx, open, f, rules, invalid, columns, func(fields []string, record int64, _ *fieldLocator) error {
 			index++
 			if index <= skipTo || !d.Selection.contains(index-1) {
 				return nil
@@ -70,7 +72,14 @@ func ReadRecords(
 func ReadRecordsWithNotes(ctx context.Context, open Opener, path string, columns, verbatim []string, bare bool, note func(string),
 	visit func(fields []string, wrapError func(field int, err error) error) error,
 ) error {
-	r := tabular.Rules{Edition: edition.Newest, Requested: columns, Note: note, Verbatim: verbatim}
+	return ReadRecordsWithJSON(ctx, open, path, columns, verbatim, nil, bare, note, visit)
+}
+
+// ReadRecordsWithJSON is like ReadRecordsWithNotes, and returns the columns in asJSON as JSON text; see Source.JSON.
+func ReadRecordsWithJSON(ctx context.Context, open Opener, path string, columns, verbatim, asJSON []string, bare bool, note func(string),
+	visit func(fields []string, wrapError func(field int, err error) error) error,
+) error {
+	r := tabular.Rules{Edition: edition.Newest, Requested: columns, Note: note, Verbatim: verbatim, JSON: asJSON}
 	if bare {
 		r.GivenHeader = columns
 	}
@@ -103,9 +112,10 @@ func (d Dataset) invalidRecords(ctx context.Context, open Opener, f File) ([]int
 
 // fieldLocator maps the requested fields to the columns of a reader.
 type fieldLocator struct {
-	reader  tabular.Reader
-	columns []int  // column index of each requested field
-	isJSON  []bool // fields that hold the JSON form of their value
+	reader   tabular.Reader
+	columns  []int  // column index of each requested field
+	isJSON   []bool // fields that hold the JSON form of their value
+	isLogged []bool // those of them that are a model's inputs in a request log
 }
 
 // jsonReaderOf returns the reader of JSON forms, or nil if the format has none.
@@ -123,7 +133,7 @@ func jsonReaderOf(r tabular.Reader) tabular.JSONReader {
 // the reader's rules do so for the others.
 func project(r tabular.Reader, columns []string, copied []bool) (*fieldLocator, error) {
 	l := r.Columns()
-	at := &fieldLocator{r, make([]int, len(columns)), make([]bool, len(columns))}
+	at := &fieldLocator{r, make([]int, len(columns)), make([]bool, len(columns)), make([]bool, len(columns))}
 	l.Projection = []int{}
 	for i, name := range columns {
 		index, err := l.Column(name)
@@ -135,6 +145,7 @@ func project(r tabular.Reader, columns []string, copied []bool) (*fieldLocator, 
 			asJSON = copied[i]
 		}
 		at.columns[i], at.isJSON[i] = index, asJSON && jsonReaderOf(r) != nil
+		at.isLogged[i] = at.isJSON[i] && i >= len(copied) && isRequestLog(l)
 		if at.isJSON[i] {
 			l.JSONProjection = append(l.JSONProjection, index)
 		} else {
@@ -204,6 +215,8 @@ func visitFields(ctx context.Context, at *fieldLocator, bad []int64, visit func(
 		}
 		for i, index := range at.columns {
 			switch {
+			case at.isLogged[i]:
+				fields[i] = loggedJSON(forms.JSON(index))
 			case at.isJSON[i]:
 				fields[i] = forms.JSON(index)
 			case index < len(record):
