@@ -2,6 +2,7 @@ package dataloader
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"slices"
@@ -35,7 +36,8 @@ type copiedColumn struct {
 	note    string
 }
 
-// PlanCopy determines how columns are written to a file with the given name. It may read them to find their types.
+// PlanCopy determines how columns are written to a file with the given name. It may read them to find their types. The
+// columns in s.JSON are written to CSV as JSON text, in which form a Source reads them again.
 func (s Source) PlanCopy(ctx context.Context, open Opener, names []string, to string) (*Copy, error) {
 	target, _ := FormatOf(to) // NewEncoder reports an invalid name.
 	s.toParquet = target == formatParquet
@@ -43,16 +45,20 @@ func (s Source) PlanCopy(ctx context.Context, open Opener, names []string, to st
 	for i, name := range names {
 		c.columns[i].name = name
 	}
-	s.JSON = nil // It applies to the other columns of a Read.
+	s.JSON = nil // Types are inferred from the values as they are.
 	if err := s.planTyped(ctx, open, c.columns, target); err != nil {
 		return nil, err
 	}
 	if err := s.planStrings(ctx, open, c.columns, target); err != nil {
 		return nil, err
 	}
-	for _, column := range c.columns {
+	for i := range c.columns {
+		column := &c.columns[i]
+		if target == formatCSV && slices.Contains(c.source.JSON, column.name) {
+			column.asJSON, column.convert = true, nil
+		}
 		if column.name == "" {
-			column.field.Name = indexName(names)
+			column.field.Name = IndexName(names)
 		}
 		c.Fields = append(c.Fields, column.field)
 		c.source.copied = append(c.source.copied, column.asJSON)
@@ -98,14 +104,8 @@ func (s Source) planStrings(ctx context.Context, open Opener, columns []copiedCo
 	return err
 }
 
-// indexName returns the name that pandas gives to an unnamed first column, which is usually the index that it has written.
-func indexName(taken []string) string {
-	name := "Unnamed: 0"
-	for n := 1; slices.Contains(taken, name); n++ {
-		name = fmt.Sprintf("Unnamed: 0.%d", n)
-	}
-	return name
-}
+// IndexName returns the name under which the unnamed one of a table's columns is written. A Source accepts it too.
+func IndexName(columns []string) string { return tabular.IndexName(columns) }
 
 // IsString reports whether Read returns a copied column as Source.Read does, so that it need not be read a second time.
 func (c *Copy) IsString(column int) bool { return !c.columns[column].asJSON }
@@ -148,6 +148,18 @@ func (c *copiedColumn) keepJSON() {
 			return "", nil
 		}
 		return checkUTF8(text)
+	}
+}
+
+// bytesToJSON copies a column of bytes to JSON Lines as strings.
+func (c *copiedColumn) bytesToJSON() {
+	c.keepJSON()
+	c.convert = func(text string) (string, error) {
+		content, err := base64.StdEncoding.DecodeString(strings.Trim(text, `"`))
+		if err != nil || text == "" {
+			return "", err
+		}
+		return checkUTF8(string(jsonvalue.AppendString(nil, content)))
 	}
 }
 

@@ -117,6 +117,7 @@ func TestFilesOfATableWidenTheirTypes(t *testing.T) {
 		{millis, nanos, `"2026-05-01 00:00:00.5"`, "", `timestamp[ns] / "2026-05-01 00:00:00.5" / `},
 		{millis, nanos, `"9999-12-31 00:00:00"`, "", `timestamp[us] / "9999-12-31 00:00:00" / `},
 		{typ{Kind: datatype.Duration}, typ{Kind: datatype.Duration, Decimals: 3}, "90", "90000", "duration[ms] / 90000 / 90000"},
+		{list(typ{Kind: datatype.Duration}), list(typ{Kind: datatype.Duration, Decimals: 3}), "[1]", "[1000]", "list<duration[ms]> / [1000] / [1000]"},
 		{list(typ{Kind: datatype.Null}), list(doubles), "[]", "[null,0.5]", "list<float64> / [] / [null,0.5]"},
 		{object("a", int32s), object("b", texts), `{"a":1}`, `{"b":""}`, `struct<a: int32, b: string> / {"a":1,"b":null} / {"a":null,"b":""}`},
 
@@ -156,6 +157,33 @@ func TestDurationsHaveOneUnitInTraining(t *testing.T) {
 	}
 	if want := []float32{90000, 0, 90000}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestCopyOfAFileConvertsItsDurations(t *testing.T) {
+	source, open := preparedSource(t, "parquet",
+		typedFile(t, datatype.Type{Kind: datatype.Duration}, "90"), typedFile(t, datatype.Type{Kind: datatype.Duration, Decimals: 3}, "1"))
+	var copied bytes.Buffer
+	if err := source.Files[0].Copy(t.Context(), open, &copied); err != nil {
+		t.Fatal(err)
+	}
+	source, open = preparedSource(t, "parquet", copied.Bytes())
+	if got, want := describeCopy(t, source, open), "duration[ms] / 90000"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestPrintedFloatsOfCSVStayFloats(t *testing.T) {
+	for values, want := range map[string]string{
+		"3.0\n-1.2654214710460525": "float64 / 3.0 / -1.2654214710460525",
+		"1.10\n2.50":               "decimal(18, 2) / 1.10 / 2.50",
+		"1.1\n1.10":                `string / "1.1" / "1.10"`,
+		"0.5\n9007199254740993":    `string / "0.5" / "9007199254740993"`,
+	} {
+		source, open := preparedSource(t, "csv", []byte("x\n"+values))
+		if got := describeCopy(t, source, open); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
 	}
 }
 
@@ -202,6 +230,7 @@ func TestCopyToTextFormats(t *testing.T) {
 		{"parquet", binary, "b.csv", "1.parquet, row 1 (row group 0): column x: the value has bytes that are not UTF-8"},
 		{"parquet", binary, "b.jsonl", "1.parquet, row 1 (row group 0): column x: the value has bytes that are not UTF-8"},
 		{"parquet", typedFile(t, datatype.Type{Kind: datatype.Float, Bits: 32}, "2", "0.1", "NaN"), "b.jsonl", string(jsonColumn("2.0", "0.1", "null"))},
+		{"parquet", typedFile(t, datatype.Type{Kind: datatype.Bytes}, `"YWI="`, `""`, ""), "b.jsonl", string(jsonColumn(`"ab"`, `""`, "null"))},
 		{"csv", []byte(",a\n0,1\n"), "b.csv", "Unnamed: 0,a\n0,1\n"},
 		{"csv", []byte(",Unnamed: 0\n0,1\n"), "b.jsonl", `{"Unnamed: 0.1":0,"Unnamed: 0":1}`},
 	} {
@@ -213,6 +242,14 @@ func TestCopyToTextFormats(t *testing.T) {
 		if !strings.Contains(string(got), c.want) || bytes.Contains(got, []byte("\r")) {
 			t.Errorf("%s to %s: got %q, want %q", c.from, c.to, got, c.want)
 		}
+	}
+}
+
+func TestJSONInputsOfAModelSurviveCSV(t *testing.T) {
+	source, open := preparedSource(t, "jsonl", jsonColumn("[]", "[6]"))
+	source.JSON = []string{"x"}
+	if got, _, err := copyTable(t.Context(), open, source, "b.csv"); err != nil || string(got) != "x\n[]\n[6]\n" {
+		t.Errorf("got %q, error %v", got, err)
 	}
 }
 

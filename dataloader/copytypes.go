@@ -198,14 +198,17 @@ func (c *copiedColumn) toParquet(t columnType) error {
 
 // toText plans a Parquet column for CSV or JSON Lines. Bytes are written as strings, which is what Hive and Impala mean by them.
 func (c *copiedColumn) toText(t columnType, target string) {
-	if target == formatJSON && !t.hasBytes {
+	isVariableBytes := t.conflict == nil && reflect.DeepEqual(t.common, &datatype.Type{Kind: datatype.Bytes})
+	switch {
+	case target == formatJSON && !t.hasBytes:
 		c.keepJSON()
-	} else {
+	case target == formatJSON && isVariableBytes:
+		c.bytesToJSON()
+	default:
 		c.toStrings(t)
 	}
-	if t.common.Kind == datatype.Duration {
-		c.note = fmt.Sprintf("column %s: its durations are written as integers in the unit %s; to keep the type, write Parquet",
-			c.name, datatype.Unit(t.common.Decimals))
+	if units := t.common.DurationUnits(); units != nil {
+		c.note = fmt.Sprintf("column %s: its durations are written as integers in %s; to keep the type, write Parquet", c.name, describeUnits(units))
 	}
 }
 

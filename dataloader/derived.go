@@ -36,18 +36,23 @@ func (t *Table) Excluding(isExcluded []bool) (view *Table, excluded int) {
 // CheckWritable. A file that is one record is represented by its path. The same dataset always yields the same bytes.
 func (d Dataset) WriteTable(ctx context.Context, open Opener, name string, w io.Writer) error {
 	source := d.Source()
-	names, err := source.Names(ctx, open)
+	source.JSON = d.Schema.JSONNames()
+	return source.writeTable(ctx, open, name, w)
+}
+
+func (s Source) writeTable(ctx context.Context, open Opener, name string, w io.Writer) error {
+	names, err := s.Names(ctx, open)
 	if err != nil {
 		return err
 	}
-	if d.Files[0].IsRecord() {
+	if s.Files[0].IsRecord() {
 		names = names[1:]
 	}
-	columns, err := source.PlanCopy(ctx, open, names, name)
+	columns, err := s.PlanCopy(ctx, open, names, name)
 	if err != nil {
 		return err
 	}
-	encoder, err := NewEncoder(name, columns.Fields, source.Markers())
+	encoder, err := NewEncoder(name, columns.Fields, s.Markers())
 	if err != nil {
 		return err
 	}

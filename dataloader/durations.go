@@ -1,50 +1,69 @@
 package dataloader
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/weir-ml/weir/dataloader/internal/datatype"
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
-// durationsOf returns the unit, as decimals of a second, of each column of durations. Parquet stores them as plain integers.
-func durationsOf(reader tabular.Reader) map[string]int {
+// durationsOf returns the types of the columns that have durations, which Parquet stores as plain integers.
+func durationsOf(reader tabular.Reader) map[string]*datatype.Type {
 	r, ok := reader.(*parquet.Reader)
 	if !ok {
 		return nil
 	}
-	units := make(map[string]int)
+	types := make(map[string]*datatype.Type)
 	for column, name := range r.Header {
 		t, _ := r.Type(column) // A column without a valid type has no known unit.
-		if t != nil && t.Kind == datatype.Duration {
-			units[name] = t.Decimals
+		if t != nil && t.DurationUnits() != nil {
+			types[name] = t
 		}
 	}
-	return units
+	return types
 }
 
-// unifyDurations makes all files return a column of durations in the finest of their units.
-func unifyDurations(samples []fileSample) {
-	finest := make(map[string]int)
+// commonUnits returns the finest unit of each column with durations on whose type the files disagree.
+func commonUnits(samples []fileSample) map[string]int {
+	first, finest, differs := make(map[string]string), make(map[string]int), make(map[string]bool)
 	for _, s := range samples {
-		for name, decimals := range s.durations {
-			finest[name] = max(finest[name], decimals)
+		for name, t := range s.durations {
+			first[name] = cmp.Or(first[name], t.String())
+			differs[name] = differs[name] || first[name] != t.String()
+			finest[name] = max(finest[name], slices.Max(t.DurationUnits()))
 		}
 	}
+	maps.DeleteFunc(finest, func(name string, _ int) bool { return !differs[name] })
+	return finest
+}
+
+// unifyDurations makes all files return the durations of a column in the same unit.
+func unifyDurations(samples []fileSample) {
+	common := commonUnits(samples)
 	for i := range samples {
 		s := &samples[i]
-		scales := make(map[string]int)
+		converted := make(map[string]int)
 		for _, name := range slices.Sorted(maps.Keys(s.durations)) {
-			if decimals := s.durations[name]; decimals < finest[name] {
-				scales[name] = finest[name] - decimals
+			if units := s.durations[name].DurationUnits(); slices.Min(units) < common[name] {
+				converted[name] = common[name]
 				s.log.add("%s: the durations in column %q are converted from %s to %s, the unit of other files",
-					s.name, name, datatype.Unit(decimals), datatype.Unit(finest[name]))
+					s.name, name, describeUnits(units), datatype.Unit(common[name]))
 			}
 		}
-		if len(scales) > 0 {
-			s.options.Scales = scales
+		if len(converted) > 0 {
+			s.options.DurationUnits = converted
 		}
 	}
+}
+
+func describeUnits(units []int) string {
+	symbols := make([]string, len(units))
+	for i, decimals := range units {
+		symbols[i] = datatype.Unit(decimals)
+	}
+	return strings.Join(slices.Compact(symbols), " and ")
 }

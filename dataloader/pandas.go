@@ -37,8 +37,8 @@ func (p *Place) PandasTypes() map[string]string {
 	for _, c := range readPandas(p.reader).Columns {
 		types[c.FieldName] = c.NumPyType
 	}
-	for name, decimals := range durationsOf(p.reader) {
-		types[name] = "timedelta64[" + datatype.Unit(decimals) + "]"
+	for name, t := range durationsOf(p.reader) {
+		types[name] = "timedelta64[" + datatype.Unit(t.DurationUnits()[0]) + "]"
 	}
 	return types
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/dataloader/internal/datatype"
 	"github.com/weir-ml/weir/dataloader/internal/dialect"
 	"github.com/weir-ml/weir/dataloader/internal/format/csv"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
@@ -78,8 +79,8 @@ type fileSample struct {
 	Preparation
 	name       string
 	options    FileOptions
-	header     []string       // nil for an empty file, and for formats without a header
-	durations  map[string]int // see durationsOf
+	header     []string                  // nil for an empty file, and for formats without a header
+	durations  map[string]*datatype.Type // see durationsOf
 	separator  byte
 	columns    []dialect.Column // set for text files
 	log        *noteLog

@@ -93,11 +93,11 @@ func (in *input) newReader() (tabular.Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	if in.options.Scales != nil && !in.Edition.Has(edition.DurationUnits) {
+	if in.options.DurationUnits != nil && !in.Edition.Has(edition.DurationUnits) {
 		return nil, fmt.Errorf("%s: its durations have another unit than those of other files; write all files in one unit", in.path)
 	}
 	l := r.Columns()
-	l.Scales = in.options.Scales
+	l.DurationUnits = in.options.DurationUnits
 	if l.Rules, l.Markers = in.Rules, in.Rules.MissingMarkers(); l.OpenEnded {
 		l.Constants = in.options.Constants
 	} else {

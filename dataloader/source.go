@@ -197,16 +197,21 @@ func (s Source) readFile(ctx context.Context, open Opener, f File, invalid []int
 }
 
 // IsPlainParquet reports whether the table consists of all records of Parquet files outside archives, so that another
-// program can read them. The constants in a file's options add columns to it.
+// program can read their copies. The constants in a file's options add columns to it.
 func (s Source) IsPlainParquet() bool {
 	return s.dataset == nil && !slices.ContainsFunc(s.Files, func(f File) bool {
 		format, _ := f.format()
-		return format != formatParquet || f.Skip > 0 || f.options().Scales != nil || hasExtension(f.Path, ".zip")
+		return format != formatParquet || f.Skip > 0 || hasExtension(f.Path, ".zip")
 	})
 }
 
-// Copy writes the bytes of a file to w. It fails afterward if the file has changed since the run was submitted.
+// Copy writes the bytes of a file to w. It fails afterward if the file has changed since the run was submitted. A file whose
+// durations must be converted is encoded again.
 func (f File) Copy(ctx context.Context, open Opener, w io.Writer) error {
+	if units := f.options().DurationUnits; units != nil {
+		f.Options = &FileOptions{Format: formatParquet, DurationUnits: units}
+		return Source{Files: []File{f}}.writeTable(ctx, open, "copy.parquet", w)
+	}
 	in, err := openInput(ctx, open, f, tabular.Rules{})
 	if err != nil {
 		return err

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
+	"github.com/weir-ml/weir/dataloader/internal/jsonvalue"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -21,6 +23,9 @@ func (s Source) Fields(ctx context.Context, open Opener, columns []string) ([]Fi
 		return s.declaredFields(ctx, open, columns)
 	}
 	inferrers := make([]storageInferrer, len(columns))
+	for i := range inferrers {
+		inferrers[i].printedFloats = s.rules().Edition.Has(edition.PrintedFloats)
+	}
 	markers := s.Markers()
 	var reader tabular.Reader
 	hasStrings := make([]bool, len(columns))
@@ -55,6 +60,8 @@ func (s Source) Fields(ctx context.Context, open Opener, columns []string) ([]Fi
 
 // storageInferrer finds the narrowest storage type that preserves all values of a column exactly.
 type storageInferrer struct {
+	printedFloats bool // see edition.PrintedFloats
+
 	values     int
 	noQuantity bool // Some value is not a number. The other flags each rule out one storage type.
 	noInteger  bool
@@ -86,7 +93,17 @@ func (inf *storageInferrer) add(text string, markers *model.Markers) {
 	}
 	inf.noInteger = inf.noInteger || decimals > 0 || intDigits > 18
 	inf.noDecimal = inf.noDecimal || decimals != inf.decimals || intDigits+decimals > 18
-	inf.noNumber = inf.noNumber || decimals > 0 && text[len(text)-1] == '0' || intDigits+decimals > 15
+	endsInZero := decimals > 0 && text[len(text)-1] == '0'
+	if !inf.noNumber && (endsInZero || intDigits+decimals > 15) {
+		inf.noNumber = !inf.printedFloats || !isPrintedFloat(text)
+	}
+}
+
+// isPrintedFloat reports whether text is a float64 as pandas, Polars and DuckDB print it, such as 3.0 or 0.30000000000000004.
+func isPrintedFloat(text string) bool {
+	x, err := strconv.ParseFloat(text, 64)
+	var buffer [32]byte
+	return err == nil && string(jsonvalue.AppendFloat(buffer[:0], x, 64)) == text
 }
 
 // isQuantity reports whether text is a number to compute with, rather than a code such as 007.

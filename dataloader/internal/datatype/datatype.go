@@ -77,6 +77,17 @@ func (t *Type) Contains(match func(*Type) bool) bool {
 	return match(t) || slices.ContainsFunc(t.Children, func(child *Type) bool { return child.Contains(match) })
 }
 
+// DurationUnits returns the Decimals of each Duration in the type.
+func (t *Type) DurationUnits() (units []int) {
+	if t.Kind == Duration {
+		return []int{t.Decimals}
+	}
+	for _, child := range t.Children {
+		units = append(units, child.DurationUnits()...)
+	}
+	return units
+}
+
 // Unit returns the symbol for a unit of time with 0, 3, 6 or 9 decimals.
 func Unit(decimals int) string { return [...]string{"s", "ms", "us", "ns"}[decimals/3] }
 

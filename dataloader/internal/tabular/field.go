@@ -59,8 +59,8 @@ type FileOptions struct {
 	// DecimalComma and DecimalPoint are the indexes of the columns whose numbers are rewritten to the form 1234.5.
 	DecimalComma []int `json:"decimal_comma,omitempty"`
 	DecimalPoint []int `json:"decimal_point,omitempty"`
-	// Scales has, for columns of durations, the power of ten that converts them to the unit of the table.
-	Scales map[string]int `json:"scales,omitempty"`
+	// DurationUnits has, by column, the unit to which its durations are converted, as decimals of a second.
+	DurationUnits map[string]int `json:"duration_units,omitempty"`
 	// Constants are appended to every record, unless the file has a column of the same name.
 	Constants []Constant `json:"constants,omitempty"`
 	// Hidden names the columns of a Parquet file that are not part of its table.

@@ -39,7 +39,7 @@ type Layout struct {
 	Elements     map[int]VectorElement // the columns after the file's own, each of which is one element of a vector
 
 	JSONProjection []int          // columns that JSONReader must return
-	Scales         map[string]int // see FileOptions
+	DurationUnits  map[string]int // see FileOptions
 
 	Projection []int       // columns that ReadStrings must return; nil for all
 	Transcoder *Transcoder // nil for formats that define their text encoding
@@ -225,6 +225,9 @@ func (l *Layout) Column(name string) (int, error) {
 	if i, found := l.lookup(name); found {
 		return i, nil
 	}
+	if i, found := l.lookup(""); found && name == IndexName(l.Header) {
+		return i, nil
+	}
 	if l.OpenEnded {
 		l.Header = append(l.Header, name)
 		return len(l.Header) - 1, nil
@@ -235,6 +238,15 @@ func (l *Layout) Column(name string) (int, error) {
 		}
 	}
 	return 0, fmt.Errorf("%s has no column %q%s", l.Name, name, Suggest(name, l.Header))
+}
+
+// IndexName returns the name that pandas gives to an unnamed first column, which is usually the index that it has written.
+func IndexName(taken []string) string {
+	name := "Unnamed: 0"
+	for n := 1; slices.Contains(taken, name); n++ {
+		name = fmt.Sprintf("Unnamed: 0.%d", n)
+	}
+	return name
 }
 
 // vectorColumn adds a column for a name that refers to a vector element, such as embedding3.

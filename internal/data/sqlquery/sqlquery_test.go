@@ -232,7 +232,7 @@ func TestMistakes(t *testing.T) {
 		"SELECT CAST(at AS DATE) FROM orders":                        "column 19: CAST to DATE yields a number",
 		"SELECT id FROM orders WHERE day = 2026-03-29":               "2026-03-29 is a subtraction",
 		"SELECT tags FROM customers":                                 "column tags: SQL has no lists",
-		"SELECT more FROM customers":                                 "contains structs",
+		"SELECT more FROM customers":                                 "column more: the value is a struct",
 		"SELECT x'00' AS b":                                          "cannot hold a blob",
 		"SELECT 1 AS x UNION ALL SELECT 'a'":                         `result column x, record 2: no type holds all of its values exactly, such as 1 and "a"`,
 		"SELECT coalesce(nullif(id, 2), 0.5) AS x FROM orders":       "no type holds all of its values exactly",

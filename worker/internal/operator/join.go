@@ -48,7 +48,7 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 	}
 	j := &join{data: config.Data, name: filepath.Base(config.Data), onNoMatch: config.Otherwise, rightRows: make(map[string][]string)}
 	j.left = t.newKeyColumns("join")
-	j.right = new(keyColumns)
+	j.right = &keyColumns{keepsBinary: j.left.keepsBinary}
 	var keys []string
 	for pair := range strings.SplitSeq(config.On, ",") {
 		leftName, rightName, isPair := strings.Cut(pair, "=")

@@ -3,6 +3,8 @@ package operator
 import (
 	"fmt"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
@@ -13,9 +15,10 @@ import (
 // keyColumns are the columns by which unique, group or a join compares records. Spellings of a value, such as 1.1 and
 // 1.10, are equal unless the column is exact.
 type keyColumns struct {
-	names   []string
-	indices []int  // indices in a record
-	exact   []bool // nil if no column is exact
+	names       []string
+	indices     []int  // indices in a record
+	exact       []bool // nil if no column is exact
+	keepsBinary bool   // see edition.BinaryKeys
 
 	// setting and notes are for the warning about merged spellings. notes is nil if no warning is due, or after it.
 	setting string
@@ -25,7 +28,7 @@ type keyColumns struct {
 }
 
 func (t *transformation) newKeyColumns(setting string) *keyColumns {
-	k := &keyColumns{setting: setting, spellings: make(map[string][]string)}
+	k := &keyColumns{keepsBinary: t.edition.Has(edition.BinaryKeys), setting: setting, spellings: make(map[string][]string)}
 	if t.edition.Has(edition.ExactKeys) {
 		k.notes = t.step.Notes
 	}
@@ -60,10 +63,19 @@ func (k *keyColumns) addColumn(name string, index int, isExact bool) {
 
 // value returns the comparison form of the i-th key column.
 func (k *keyColumns) value(record []string, i int) string {
+	if text := record[k.indices[i]]; k.keepsBinary && isBinary(text) {
+		return text
+	}
 	if k.exact != nil && k.exact[i] {
 		return strings.TrimSpace(record[k.indices[i]])
 	}
 	return model.PlainValue(record[k.indices[i]])
+}
+
+// isBinary reports whether a value is not text, such as a hash or a packed integer.
+func isBinary(value string) bool {
+	isControl := func(r rune) bool { return r < ' ' && !unicode.IsSpace(r) }
+	return !utf8.ValidString(value) || strings.ContainsFunc(value, isControl)
 }
 
 // key returns a string that is equal for records with equal key values, including missing ones.

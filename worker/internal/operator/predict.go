@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -40,7 +41,7 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	} else if config.Exclude != "" {
 		return nil, Permanent(errors.New("exclude: the setting applies only with 'top'; set 'top', or remove it"))
 	}
-	p := &predictPipeline{model: m, top: config.Top, info: m.Info(), passthrough: config.Columns}
+	p := &predictPipeline{model: m, top: config.Top, info: m.Info(), passthrough: config.Columns, notes: step.Notes}
 	if p.source, p.open, err = predictionSource(ctx, step, config, p.info); err != nil {
 		return nil, DataError(err)
 	}
@@ -141,6 +142,7 @@ type predictPipeline struct {
 	info   scoring.Info
 	source dataloader.Source
 	open   dataloader.Opener
+	notes  *Notes
 	top    int // items per record, or 0
 	// passthrough lists the input columns that are copied to the output.
 	passthrough []string
@@ -324,7 +326,11 @@ func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*
 	}
 	index, size := 0, batchSize(p.info)
 	err := p.copy.Read(ctx, p.open, p.info.Columns(), func(fields []string, location *dataloader.Place) error {
-		if index++; index <= skip {
+		if index == 0 {
+			p.warnOfDurations(location.PandasTypes())
+		}
+		index++
+		if index <= skip {
 			return nil
 		}
 		if err := builder.Add(fields, location); err != nil {
@@ -342,6 +348,15 @@ func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*
 		return err
 	}
 	return flush()
+}
+
+// warnOfDurations names the unit of the inputs that are durations, because a model does not record the one that it learned.
+func (p *predictPipeline) warnOfDurations(pandasTypes map[string]string) {
+	for _, column := range p.info.Columns() {
+		if unit, ok := strings.CutPrefix(pandasTypes[column], "timedelta64"); ok {
+			p.notes.Notef("column %s: the model receives its durations as integers in %s; check that it was trained on that unit", column, strings.Trim(unit, "[]"))
+		}
+	}
 }
 
 // predictBatch runs the model on a batch.

@@ -84,7 +84,7 @@ func (t *transformation) planOutput(ctx context.Context, selected []int) error {
 				column.slot = t.carry(slot)
 			}
 		}
-		column.field.Name = cmp.Or(t.config.Rename[t.columns[index].Name], column.field.Name)
+		column.field.Name = cmp.Or(t.config.Rename[t.columns[index].Name], t.config.Rename[column.field.Name], column.field.Name)
 		t.output = append(t.output, column)
 	}
 	return nil

@@ -55,3 +55,36 @@ func TestTransformDoesNotReadUnusedColumns(t *testing.T) {
 		t.Error("the damaged column was copied")
 	}
 }
+
+func TestBinaryKeysAreNotTrimmed(t *testing.T) {
+	files := newTables(t)
+	data := files.write("a.jsonl", `{"key":"\u0000\t","n":1}`+"\n"+`{"key":"\u0000\n","n":2}`)
+	if got := files.convert(data, `{"unique": ["key"], "columns": ["n"], "to": "b.csv"}`); got != "n\n1\n2\n" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestTransformWarnsOfNumbersThatBecomeStrings(t *testing.T) {
+	files := newTables(t)
+	data := files.write("a.csv", "g,price\na,2.25\na,10\n")
+	settings := `{"group": ["g"], "new": {"m": %q}, "columns": ["m"], "to": "b.jsonl"}`
+	const advice = "(max(price)) + 0"
+	for formula, want := range map[string]bool{"max(price)": true, advice: false, "max(text(price))": false, "max(g)": false} {
+		outputs, err := files.run(edition.Newest, operator.Transform, data, fmt.Sprintf(settings, formula))
+		if err != nil || strings.Contains(fmt.Sprint(outputs), "to get numbers") != want {
+			t.Errorf("%s: got %v, error %v", formula, outputs, err)
+		}
+	}
+	if got := files.convert(data, fmt.Sprintf(settings, advice)); got != `{"m":10}`+"\n" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestUnnamedIndexCanBeRenamed(t *testing.T) {
+	files := newTables(t)
+	for _, name := range []string{"", "Unnamed: 0"} {
+		if got := files.convert(files.write("a.csv", ",a\n0,1\n"), fmt.Sprintf(`{"rename": {%q: "id"}}`, name)); got != "id,a\n0,1\n" {
+			t.Errorf("%q: got %q", name, got)
+		}
+	}
+}

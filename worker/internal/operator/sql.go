@@ -57,6 +57,9 @@ func (step Step) runSQLite(ctx context.Context, query sqlquery.Query, host sqlqu
 		return table, 0, queryError(ctx, host, err)
 	}
 	defer result.Close()
+	if i := dataloader.FieldNamed(result.Fields, ""); i >= 0 {
+		result.Fields[i].Name = dataloader.IndexName(namesOfFields(result.Fields))
+	}
 	table, err = step.storeRecords(ctx, to, result.Fields, result.Each)
 	return table, result.Records, err
 }
@@ -144,6 +147,9 @@ func (step Step) queryOf(ctx context.Context, config workflow.SQLConfig) (query 
 		table, err := step.queryTable(ctx, name, config.Tables[name], config.Read[name])
 		if err != nil {
 			return query, fmt.Errorf("table %s: %w", name, err)
+		}
+		if i := slices.Index(table.Columns, ""); i >= 0 && config.Engine == workflow.EngineDuckDB { // It has no empty identifiers.
+			table.Columns[i] = dataloader.IndexName(table.Columns)
 		}
 		table.Name, table.Indexes = name, config.IndexesOf(name)
 		query.Tables = append(query.Tables, table)

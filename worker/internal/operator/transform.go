@@ -63,6 +63,7 @@ func transform(ctx context.Context, step Step, config workflow.TransformConfig, 
 	if err != nil {
 		return nil, err
 	}
+	t.warnOfNumericStrings()
 	unmatched := false
 	for _, j := range t.joins {
 		if j.matchesNothing() {
@@ -118,6 +119,8 @@ type computedColumn struct {
 	origin *formula.Origin
 	// exceedsFloat and exceedsInteger report that some value does not fit a float64, or an int64.
 	exceedsFloat, exceedsInteger bool
+	// copiesNumbers reports that all strings so far are numbers from fields, as for max(price), and hasText that one is not.
+	copiesNumbers, hasText bool
 }
 
 // originOf returns the origin that later formulas see for a value of the column.
@@ -130,6 +133,11 @@ func (c *computedColumn) originOf(v formula.Value) *formula.Origin {
 
 // observe records which types can hold a value of the column.
 func (c *computedColumn) observe(v formula.Value) {
+	if v.Is && c.Kind() == formula.Text && !c.hasText {
+		_, err := strconv.ParseFloat(v.Text, 64)
+		c.hasText = err != nil || v.Origin() == nil || v.Origin().IsText()
+		c.copiesNumbers = !c.hasText
+	}
 	if !v.Is || c.Kind() != formula.Number {
 		return
 	}
@@ -137,6 +145,24 @@ func (c *computedColumn) observe(v formula.Value) {
 	if narrowed := float64(int32(v.Number)); narrowed != v.Number && !c.exceedsInteger {
 		_, err := strconv.ParseInt(c.Format(v), 10, 64)
 		c.exceedsInteger = err != nil
+	}
+}
+
+// newColumns returns the computed columns, including those of the groups.
+func (t *transformation) newColumns() []*computedColumn {
+	if t.groups == nil {
+		return t.computed
+	}
+	return slices.Concat(t.computed, t.groups.totals)
+}
+
+// warnOfNumericStrings reports the columns that other tools would compare as strings, although they hold numbers.
+func (t *transformation) warnOfNumericStrings() {
+	for _, c := range t.newColumns() {
+		isWritten := dataloader.FieldNamed(t.outputFields(), cmp.Or(t.config.Rename[c.name], c.name)) >= 0
+		if c.copiesNumbers && isWritten && dataloader.NeedsFields(t.config.To) {
+			t.step.Notes.Notef("new: column %s is written as strings, because its formula also accepts those; to get numbers, write (%s) + 0", c.name, c.Formula)
+		}
 	}
 }
 
@@ -203,11 +229,19 @@ func (t *transformation) columnIndex(name string) (int, error) {
 	if i := dataloader.FieldNamed(t.columns, name); i >= 0 {
 		return i, nil
 	}
-	names := make([]string, len(t.columns))
-	for i, f := range t.columns {
-		names[i] = f.Name
+	names := namesOfFields(t.columns)
+	if i := slices.Index(names, ""); i >= 0 && name == dataloader.IndexName(names) {
+		return i, nil
 	}
 	return 0, unknownColumnError(name, names)
+}
+
+func namesOfFields(fields []dataloader.Field) []string {
+	names := make([]string, len(fields))
+	for i, f := range fields {
+		names[i] = f.Name
+	}
+	return names
 }
 
 func unknownColumnError(name string, names []string) error {
@@ -417,9 +451,7 @@ func (t *transformation) run(ctx context.Context, output *tableOutput) error {
 	selected := make([]string, len(t.output))
 	var typedColumns []*computedColumn                                      // columns whose type the file declares
 	if format, _ := dataloader.FormatOf(t.config.To); format == "parquet" { // newTableOutput has checked the name.
-		if typedColumns = t.computed; t.groups != nil {
-			typedColumns = slices.Concat(t.computed, t.groups.totals)
-		}
+		typedColumns = t.newColumns()
 	}
 	write := func(record []string) error {
 		if err := t.widen(typedColumns); err != nil {

@@ -72,7 +72,9 @@ type invalidValue struct {
 func (c *columnReader) setLeaf(r *Reader, leaf *parquet.Column) {
 	c.layout, c.leaf, c.edition = &r.Layout, leaf, r.Edition
 	c.logical = logicalTypeOf(leaf)
-	c.scale = r.Scales[leaf.Path()[0]]
+	if r.schema != nil {
+		c.scale = r.schema.scales[leaf.Index()]
+	}
 }
 
 func (c *columnReader) metadata(r *Reader) *format.ColumnMetaData {

@@ -333,6 +333,11 @@ func (r *Reader) resolveColumn(c *columnReader) error {
 		return nil
 	}
 	column := r.columns[c.index]
+	if r.DurationUnits[column.Name()] > 0 { // setLeaf needs the scales of the schema.
+		if _, err := r.shapeOf(c.index); err != nil {
+			return err
+		}
+	}
 	repeated, elements, err := listShape(column)
 	switch {
 	case err != nil:

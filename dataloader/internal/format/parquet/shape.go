@@ -46,6 +46,7 @@ type fileSchema struct {
 	columns  []*shape
 	problems []error // why a column has no shape; it matters only if the column is read
 	leaves   []*parquet.Column
+	scales   []int // by leaf: the power of ten that converts a duration to the unit of its type
 	elements map[*parquet.Column]*format.SchemaElement
 }
 
@@ -55,6 +56,11 @@ func (r *Reader) shapeOf(column int) (*shape, error) {
 		schema, err := newFileSchema(r.file, r.columns)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", r.Name, err)
+		}
+		for i, column := range schema.columns {
+			if schema.problems[i] == nil {
+				schema.convertDurations(column, r.DurationUnits[r.Header[i]])
+			}
 		}
 		r.schema = schema
 	}
@@ -75,7 +81,6 @@ func (r *Reader) Type(column int) (*datatype.Type, error) {
 	}
 	t := *s.Type
 	t.Required = false
-	t.Decimals += r.Scales[r.Header[column]]
 	return &t, nil
 }
 
@@ -109,12 +114,23 @@ func newFileSchema(file *parquet.File, columns []*parquet.Column) (*fileSchema, 
 	return s, nil
 }
 
+// convertDurations gives the durations in a value at least the given decimals.
+func (s *fileSchema) convertDurations(v *shape, decimals int) {
+	if v.Kind == datatype.Duration && v.Decimals < decimals {
+		s.scales[v.firstLeaf] = decimals - v.Decimals
+		v.Decimals = decimals
+	}
+	for _, child := range v.children {
+		s.convertDurations(child, decimals)
+	}
+}
+
 // index finds the leaves below a column, and the schema element of each node. The footer lists them depth first.
 func (s *fileSchema) index(column *parquet.Column, elements []format.SchemaElement) {
 	element := &elements[len(s.elements)]
 	s.elements[column] = element
 	if column.Leaf() {
-		s.leaves = append(s.leaves, column)
+		s.leaves, s.scales = append(s.leaves, column), append(s.scales, 0)
 	}
 	for _, child := range column.Columns() {
 		s.index(child, elements)
