@@ -49,15 +49,18 @@ class ChatModel(LanguageModel):
     def encode(self, messages: list[dict[str, str]]) -> tuple[list[int], list[int]]:
         """Return the tokens of a conversation, and labels that ignore all but the assistant's answers."""
 
-        def tokenize(turns: list[dict[str, str]], prompt: bool = False) -> list[int]:
-            return self.tokenizer.apply_chat_template(turns, add_generation_prompt=prompt, return_dict=False)
+        def render(turns: list[dict[str, str]], prompt: bool = False) -> str:
+            return self.tokenizer.apply_chat_template(turns, add_generation_prompt=prompt, tokenize=False)
 
-        ids = tokenize(messages)
-        labels = [IGNORED] * len(ids)
+        text, answers = render(messages), []
         for index, message in enumerate(messages):
-            if message["role"] == "assistant":
-                before, after = tokenize(messages[:index], prompt=True), tokenize(messages[: index + 1])
-                if ids[: len(before)] != before or ids[: len(after)] != after:
+            if message["role"] == "assistant" and index > 0:  # An opening greeting is only context.
+                before, after = render(messages[:index], prompt=True), render(messages[: index + 1])
+                if not (text.startswith(before) and text.startswith(after)):
                     raise ValueError("the chat template rewrites earlier turns, so the answers cannot be located")
-                labels[len(before) : len(after)] = after[len(before) :]
+                answers.append(range(len(before), len(after)))
+        tokens = self.tokenizer(text, add_special_tokens=False, return_offsets_mapping=True)
+        ids, labels = tokens["input_ids"], []
+        for token, (_, end) in zip(ids, tokens["offset_mapping"], strict=True):
+            labels.append(token if any(end - 1 in answer for answer in answers) else IGNORED)
         return ids, labels

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from collections.abc import Collection, Iterable, Mapping
-from datetime import date, time
+from datetime import date, datetime, time, timezone
 from decimal import Decimal
 from typing import Any
+from uuid import UUID
 
 
 def encode(value: object) -> str:
     """Return one record's value as JSON text. A missing value, which pandas represents as NaN, is empty."""
-    text = json.dumps(value, default=_to_builtin)
+    text = json.dumps(_to_builtin(value))
     return "" if text in ("null", "NaN") else text
 
 
@@ -43,16 +45,34 @@ def _to_builtin(value: Any) -> object:
     """Convert the values that data frames hold, as Weir converts those of a Parquet file."""
     if type(value).__name__ in ("NAType", "NaTType"):
         return None
+    if value is None or isinstance(value, (str, int, float)):
+        return value
     if isinstance(value, Mapping):
-        return dict(value)
+        return {_to_builtin(key): _to_builtin(item) for key, item in value.items()}
+    if isinstance(value, list) and value and all(isinstance(item, tuple) and len(item) == 2 for item in value):
+        raise TypeError("records: a list of pairs could be a map, as pandas reads it from Parquet; pass a dictionary or a list of lists")
+    if is_list(value):
+        return [_to_builtin(item) for item in value]
     if isinstance(value, bytes):
         return base64.b64encode(value).decode()
     if isinstance(value, Decimal):
         return float(value)
+    if isinstance(value, UUID):
+        return str(value)
     if isinstance(value, (date, time)):
-        return value.isoformat()
-    if hasattr(value, "to_list"):  # a series
-        return value.to_list()
-    if hasattr(value, "tolist") and value.dtype.kind not in "mM":  # NumPy would convert some times to integers.
-        return value.tolist()
-    raise TypeError(f"records: a value of type {type(value).__name__} has no JSON form; convert it to strings, numbers or lists")
+        return _time_text(value)
+    kind = getattr(getattr(value, "dtype", None), "kind", None)
+    if kind == "f":  # A float32 keeps its shortest digits.
+        return float(str(value))
+    if kind in ("b", "i", "u"):
+        return value.item()
+    # A datetime64 has lost its time zone, and a duration needs the unit of the training data.
+    raise TypeError(f"records: a value of type {type(value).__name__} has no JSON form; convert it to a string, a number or a datetime")
+
+
+def _time_text(value: date | time) -> str:
+    if isinstance(value, datetime) and value.tzinfo is not None:
+        text = value.astimezone(timezone.utc).isoformat().replace("+00:00", "Z")
+    else:
+        text = value.isoformat().replace("T", " ")
+    return re.sub(r"\.\d+", lambda fraction: fraction[0].rstrip("0"), text)

@@ -23,6 +23,8 @@ TEMPLATE = (
 ANSWER = re.compile(r"<\|im_start\|>assistant\n(.*?<\|im_end\|>\n)")
 
 lines = (EXAMPLE / "conversations.jsonl").read_text().splitlines()
+# The indentation and the line break before it can be one token.
+lines[0] = json.dumps({"messages": [{"role": "user", "content": "Indent it."}, {"role": "assistant", "content": "    return one"}]})
 training, held_out = lines[: STEPS * PER_STEP], lines[-4:]
 
 
@@ -39,14 +41,14 @@ def tiny_model():
 
 
 def batch_of(tokenizer, records):
-    """Unlike the module, this locates the answers in the rendered text."""
+    """Unlike the module, this locates the answers by the markers of the template."""
     texts = [tokenizer.apply_chat_template(json.loads(line)["messages"], tokenize=False) for line in records]
     batch = tokenizer(texts, add_special_tokens=False, padding=True, padding_side="right", return_offsets_mapping=True, return_tensors="pt")
-    starts = batch.pop("offset_mapping")[:, :, 0]
-    is_answer = torch.zeros_like(starts, dtype=torch.bool)
+    ends = batch.pop("offset_mapping")[:, :, 1]
+    is_answer = torch.zeros_like(ends, dtype=torch.bool)
     for row, text in enumerate(texts):
         for answer in ANSWER.finditer(text):
-            is_answer[row] |= (starts[row] >= answer.start(1)) & (starts[row] < answer.end(1))
+            is_answer[row] |= (ends[row] > answer.start(1)) & (ends[row] <= answer.end(1))
     return {**batch, "labels": batch["input_ids"].masked_fill(~is_answer, -100)}
 
 

@@ -11,6 +11,7 @@ import pandas
 import polars
 import torch
 import weir
+import weir.nested
 
 MODULE = """
 import torch
@@ -93,6 +94,16 @@ try:
     sys.exit("the turns of a conversation were sent as records")
 except ValueError as error:
     assert "pass a list of records" in str(error), error
+
+# The client writes values as a module receives them from Parquet.
+noon = pandas.Timestamp("2026-05-01 12:00:00.5")
+typed = [noon, noon.tz_localize("Europe/Oslo"), pandas.Series([0.1], dtype="float32").to_numpy()]
+assert json.loads(weir.nested.encode(typed)) == ["2026-05-01 12:00:00.5", "2026-05-01T10:00:00.5Z", [0.1]]
+try:
+    client.predict("nested", [{"chat": [("role", "user")]}])
+    sys.exit("a map was sent as a list")
+except TypeError as error:
+    assert "pass a dictionary" in str(error), error
 
 request = urllib.request.Request(f"{gateway}/v2/models/nested/predict", json.dumps(records).encode(), {"Content-Type": "application/json"})
 with urllib.request.urlopen(request) as response:
