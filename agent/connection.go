@@ -270,7 +270,7 @@ func (a *Agent) checkIsolation() *weirv1.Examined {
 	if processes, ok := a.launcher.(process.Local); ok && processes.Groups == nil {
 		return &weirv1.Examined{
 			Check: "isolation", State: enroll.Warning, Text: "cgroups are unavailable, so CPU limits are not enforced; " +
-				"memory usage is polled, and a task is killed only if it far exceeds its request",
+				"memory usage is polled, and a task is killed only if it far exceeds its request; the agent's log has the cause",
 		}
 	}
 	return &weirv1.Examined{Check: "isolation", State: enroll.OK, Text: "every task runs in a separate cgroup"}

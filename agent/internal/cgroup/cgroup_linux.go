@@ -3,6 +3,7 @@ package cgroup
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -34,6 +35,7 @@ type Manager struct {
 	parent       Group
 	lock         *os.File
 	enforceQuota bool
+	root         fs.FS // the file system from which the agent's own limits are read
 }
 
 // hierarchy abstracts over cgroup v1 and v2.
@@ -70,6 +72,23 @@ type Group interface {
 	SharedBytes() uint64
 	// Remove deletes an empty cgroup and its descendants.
 	Remove() error
+
+	// limitThreads limits the number of processes and threads, if the pids controller is available.
+	limitThreads(threads uint64) error
+}
+
+// groupMode lets a task that runs as another user read its limits, by which runtimes such as the JVM size themselves.
+// It cannot list the other tasks, or take the lock that marks its agent as alive.
+const groupMode = 0o711
+
+// makeReadable gives the directories of a cgroup groupMode, whatever the umask is.
+func makeReadable(dirs ...string) error {
+	for _, dir := range dirs {
+		if err := os.Chmod(dir, groupMode); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 const groupPrefix = "weir-"
@@ -96,7 +115,7 @@ func Open(enforceQuota bool) (*Manager, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create a cgroup: %w", err)
 	}
-	g := &Manager{hierarchy: h, name: filepath.Base(dir), enforceQuota: enforceQuota}
+	g := &Manager{hierarchy: h, name: filepath.Base(dir), enforceQuota: enforceQuota, root: os.DirFS("/")}
 	if g.lock, err = lockDir(dir, 0); err == nil {
 		// Together, the tasks have the weight of one ordinary thread per CPU, so that no number of tasks can starve a
 		// coordinator on the same machine.
@@ -174,11 +193,7 @@ func (m *Manager) CreateDetached(spec *weirv1.TaskSpec) (Group, error) {
 	}
 	// Other agents on this machine may have tasks with the same ids.
 	name := detachedPrefix + strings.TrimPrefix(m.name, groupPrefix) + "-" + strings.ReplaceAll(spec.GetTaskId(), "/", ":")
-	group, err := m.hierarchy.detached().open(name, m.limitsOf(spec))
-	if err != nil {
-		return nil, fmt.Errorf("create the task's cgroup: %w", err)
-	}
-	return group, nil
+	return m.create(m.hierarchy.detached(), name, spec)
 }
 
 // FindDetached returns the cgroup of a process that outlived an earlier agent, or nil if it has none.
@@ -227,9 +242,18 @@ func (m *Manager) Create(spec *weirv1.TaskSpec) (Group, error) {
 	if m == nil {
 		return nil, nil
 	}
-	group, err := m.hierarchy.open(filepath.Join(m.name, strings.ReplaceAll(spec.GetTaskId(), "/", ":")), m.limitsOf(spec))
+	return m.create(m.hierarchy, filepath.Join(m.name, strings.ReplaceAll(spec.GetTaskId(), "/", ":")), spec)
+}
+
+func (m *Manager) create(h hierarchy, name string, spec *weirv1.TaskSpec) (Group, error) {
+	group, err := h.open(name, m.limitsOf(spec))
 	if err != nil {
 		return nil, fmt.Errorf("create the task's cgroup: %w", err)
+	}
+	// The agent's own limit can change while it runs, so it is read for every task.
+	allTasks, oneTask := threadLimits(availableThreads(m.root))
+	if err := errors.Join(m.parent.limitThreads(allTasks), group.limitThreads(oneTask)); err != nil {
+		return nil, errors.Join(fmt.Errorf("limit the task's threads: %w", err), group.Remove())
 	}
 	return group, nil
 }

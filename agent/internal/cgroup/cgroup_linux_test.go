@@ -167,7 +167,7 @@ func openGroups(t *testing.T, enforceQuota bool) *Manager {
 		if err := groups.Close(); err != nil {
 			t.Error(err)
 		}
-		for _, controller := range []string{"", "cpu", "memory"} {
+		for _, controller := range []string{"", "cpu", "memory", "pids"} {
 			for _, dir := range ownGroups(controller) {
 				if _, err := os.Stat(filepath.Join(dir, groups.name)); !os.IsNotExist(err) {
 					t.Errorf("%v is left over in %s: %v", groups, dir, err)

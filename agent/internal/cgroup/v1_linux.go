@@ -23,6 +23,7 @@ type hierarchyV1 struct {
 	// agentCgroup is the agent's cgroup.
 	agentCgroup cgroup1.Cgroup
 	dirs        controllerDirs
+	pids        pidsDir
 }
 
 func openV1() (hierarchy, error) {
@@ -34,7 +35,7 @@ func openV1() (hierarchy, error) {
 	if err != nil {
 		return nil, err
 	}
-	return hierarchyV1{agentCgroup, dirs}, nil
+	return hierarchyV1{agentCgroup, dirs, ownPIDsDir()}, nil
 }
 
 // cpuAndMemory returns the cpu and memory controllers, in this order, if they are mounted. Cgroups are deleted in the
@@ -62,7 +63,8 @@ func (v hierarchyV1) groupOf(pid int) (Group, string, error) {
 		return nil, "", err
 	}
 	dirs, err := dirsOf(control, path)
-	return groupV1{control, dirs, v.dirs}, filepath.Base(dirs.memory()), err
+	name := filepath.Base(dirs.memory())
+	return groupV1{control, dirs, v.dirs, v.pids.child(name), v.pids}, name, err
 }
 
 func (v hierarchyV1) open(name string, lim limits) (Group, error) {
@@ -70,7 +72,12 @@ func (v hierarchyV1) open(name string, lim limits) (Group, error) {
 	if err != nil {
 		return nil, err
 	}
-	return groupV1{control, controllerDirs{filepath.Join(v.dirs[0], name), filepath.Join(v.dirs[1], name)}, v.dirs}, nil
+	dirs := controllerDirs{filepath.Join(v.dirs[0], name), filepath.Join(v.dirs[1], name)}
+	g := groupV1{control, dirs, v.dirs, v.pids.child(name), v.pids}
+	if err := makeReadable(dirs[:]...); err != nil {
+		return nil, errors.Join(err, g.Remove())
+	}
+	return g, nil
 }
 
 func resourcesV1(lim limits) *specs.LinuxResources {
@@ -100,6 +107,7 @@ func quotaMicros(cpuMillis uint64) int64 { return int64(max(cpuMillis*periodMicr
 type groupV1 struct {
 	cgroup1.Cgroup
 	dirs, agentDirs controllerDirs
+	pids, agentPIDs pidsDir
 }
 
 // controllerDirs are the cpu and memory directories of one cgroup.
@@ -136,8 +144,8 @@ func (d controllerDirs) join() error {
 // forks it.
 func (g groupV1) Start(command *exec.Cmd) error {
 	// Memory is charged to the cgroup of a process's main thread, so the agent's memory does not move.
-	defer func() { _ = g.agentDirs.join() }() // a thread that cannot move back exits with the task
-	if err := g.dirs.join(); err != nil {
+	defer func() { _ = errors.Join(g.agentDirs.join(), g.agentPIDs.join()) }() // a thread that cannot move back exits with the task
+	if err := errors.Join(g.dirs.join(), g.pids.join()); err != nil {
 		return fmt.Errorf("join the task's cgroup: %w", err)
 	}
 	return command.Start()
@@ -178,6 +186,9 @@ func (g groupV1) SharedBytes() uint64 {
 func (g groupV1) Resize(lim limits) error { return g.Update(resourcesV1(lim)) }
 
 func (g groupV1) Remove() error {
+	if err := g.pids.remove(); err != nil {
+		return err
+	}
 	if unix.Rmdir(g.dirs[0]) == nil && unix.Rmdir(g.dirs[1]) == nil {
 		return nil
 	}

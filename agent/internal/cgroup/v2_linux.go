@@ -33,7 +33,19 @@ func openV2() (hierarchy, error) {
 		agentPath = path.Dir(agentPath)
 	}
 	v := hierarchyV2{cgroupMount, agentPath}
-	return v, v.delegate()
+	if err := v.delegate(); err != nil {
+		return nil, fmt.Errorf("%w; %s", err, delegationAdvice(os.Geteuid()))
+	}
+	return v, nil
+}
+
+// delegationAdvice explains how a user gets a cgroup that Weir may manage. That of a login session is not one.
+func delegationAdvice(uid int) string {
+	command := "systemd-run --user"
+	if uid == 0 {
+		command = "systemd-run"
+	}
+	return "start Weir with '" + command + " --scope -p Delegate=yes weir ...', or in a systemd unit with Delegate=yes"
 }
 
 const cgroupMount = "/" + cgroupRoot
@@ -72,7 +84,7 @@ func (v hierarchyV2) moveProcesses() error {
 		return err
 	}
 	if i := slices.IndexFunc(processes, func(pid uint64) bool { return !isWeir(pid) }); i >= 0 {
-		return fmt.Errorf("the cgroup also contains process %d; start the agent in a dedicated cgroup, such as a systemd unit with Delegate=yes", processes[i])
+		return fmt.Errorf("the cgroup also contains process %d", processes[i])
 	}
 	leaf, err := parent.NewChild(agentGroup, nil)
 	if err != nil {
@@ -120,7 +132,7 @@ func (v hierarchyV2) open(name string, lim limits) (Group, error) {
 		return nil, err
 	}
 	g := groupV2{control, filepath.Join(v.baseDir(), name)}
-	if err := g.disableSwap(lim); err != nil {
+	if err := errors.Join(makeReadable(g.dir), g.disableSwap(lim)); err != nil {
 		return nil, errors.Join(err, g.Remove())
 	}
 	return g, nil
