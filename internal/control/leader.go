@@ -45,6 +45,11 @@ type leaderConn struct{ client *Client }
 // Invoke retries a unary call until the leader responds or ctx is done.
 func (l leaderConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	return l.client.callLeader(ctx, func(conn *grpc.ClientConn, address string) error {
+		for _, option := range opts {
+			if hook, ok := option.(BeforeAttempt); ok {
+				hook.Update()
+			}
+		}
 		timeout := attemptTimeout
 		if request, ok := args.(proto.Message); ok {
 			timeout += TimeToSend(request)
@@ -282,4 +287,11 @@ func (c *Client) next(address string) string {
 // mu.
 func (c *Client) nextAddress(address string) string {
 	return c.known[(slices.Index(c.known, address)+1)%len(c.known)]
+}
+
+// BeforeAttempt is an option for a unary call whose request would go stale while the client looks for the leader.
+type BeforeAttempt struct {
+	grpc.EmptyCallOption
+	// Update is called before each attempt. It may modify the request.
+	Update func()
 }

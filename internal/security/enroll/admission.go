@@ -84,9 +84,10 @@ func requestAdmission(ctx context.Context, timeout time.Duration, cfg control.Co
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	start := time.Now()
+	// The leader takes the age of this timestamp for clock skew. An attempt times out before that reaches warnSkew.
+	stamp := control.BeforeAttempt{Update: func() { request.Clock = timestamppb.Now() }}
 	for {
-		request.Clock = timestamppb.Now()
-		response, err := weirv1.NewMachineServiceClient(client.Conn()).Enter(ctx, request)
+		response, err := weirv1.NewMachineServiceClient(client.Conn()).Enter(ctx, request, stamp)
 		if status.Code(err) == codes.AlreadyExists && time.Since(start) < nameReleaseTimeout { // The name may still be held by this agent's previous process.
 			if wait.Sleep(ctx, nameReleaseTimeout/10) {
 				continue

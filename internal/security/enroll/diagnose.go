@@ -77,6 +77,17 @@ func CheckClock(remote, local time.Time) *weirv1.Examined {
 	return result
 }
 
+// DiscountDelay withdraws the clock warning among a machine's findings if they arrived after a round trip so long that
+// the delay of the request could have caused it.
+func DiscountDelay(findings []*weirv1.Examined, roundTrip time.Duration) {
+	for _, f := range findings {
+		if f.Check == "clock" && f.State == Warning && roundTrip > warnSkew {
+			f.State = Unknown
+			f.Text = fmt.Sprintf("the response took %s, too long to compare the clocks; repeat the check", roundTrip.Round(time.Second))
+		}
+	}
+}
+
 func aheadOrBehind(skew time.Duration) string {
 	if skew > 0 {
 		return "ahead of"

@@ -114,6 +114,7 @@ func (c *call) examineCoordinator(ctx context.Context, member *weirv1.Coordinato
 		return withSubject("coordinator", member.Id,
 			&weirv1.Examined{Check: "answer", State: enroll.Error, Text: fmt.Sprintf("no response at %s: %v", member.Address, err)})
 	}
+	enroll.DiscountDelay(result.Findings, time.Since(request.Clock.AsTime()))
 	for _, f := range result.Findings {
 		if f.Check == "release" && f.Text != c.Config().Version {
 			f.State, f.Text = enroll.Warning, fmt.Sprintf("%s, but the leader runs %s; finish the upgrade", f.Text, c.Config().Version)
@@ -138,10 +139,12 @@ func (c *call) examineNode(ctx context.Context, node *weirv1.Node) (probeTarget,
 	}
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
-	result := c.diagnostics.Examine(ctx, node.Name, &weirv1.Examination{Clock: timestamppb.Now()})
+	sentAt := time.Now()
+	result := c.diagnostics.Examine(ctx, node.Name, &weirv1.Examination{Clock: timestamppb.New(sentAt)})
 	if result == nil {
 		return probeTarget{}, withSubject("node", node.Name, &weirv1.Examined{Check: "answer", State: enroll.Error, Text: "timed out"})
 	}
+	enroll.DiscountDelay(result.Findings, time.Since(sentAt))
 	release := &weirv1.Examined{Check: "release", State: enroll.OK, Text: node.Version + ", kernels " + node.CpuClass}
 	if node.Version != c.Config().Version {
 		release.State, release.Text = enroll.Warning, fmt.Sprintf("%s, but the leader runs %s; finish the upgrade", node.Version, c.Config().Version)
