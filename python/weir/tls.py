@@ -23,7 +23,7 @@ ROLES = {"coordinator": "coordinator", "gateway": "node"}  # the role in the cer
 
 def authority(token: str) -> str:
     """Return the CA digest in a token, or "" for a cluster secret."""
-    parts = token.split(".")
+    parts = token.partition("@")[0].split(".")  # Commands print tokens as TOKEN@ADDRESSES.
     return parts[0] if len(parts) == 3 and len(parts[0]) == DIGEST_LENGTH else ""
 
 

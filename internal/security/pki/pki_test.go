@@ -97,6 +97,9 @@ func TestTokens(t *testing.T) {
 	if read, err := pki.ParseToken(token.String() + "\n"); err != nil || read != token {
 		t.Errorf("%s was read as %v, %v", token, read, err)
 	}
+	if read, err := pki.ParseToken(token.String() + "@10.0.0.1:7070,host:7070"); err != nil || read != token {
+		t.Errorf("%s with addresses was read as %v, %v", token, read, err)
+	}
 	for _, text := range []string{"", "abc", "a.b.c", "..", token.String() + ".more", string(token.Authority) + "..x"} {
 		if read, err := pki.ParseToken(text); err == nil {
 			t.Errorf("%q was read as %v", text, read)

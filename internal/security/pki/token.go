@@ -25,8 +25,10 @@ func NewToken(authority Digest) Token {
 	return Token{authority, strings.ToLower(rand.Text()[:8]), strings.ToLower(rand.Text())}
 }
 
-// ParseToken parses the output of Token.String.
+// ParseToken parses the output of Token.String. It ignores a suffix "@ADDRESSES", because commands print tokens with one
+// and users copy them whole.
 func ParseToken(text string) (Token, error) {
+	text, _, _ = strings.Cut(text, "@")
 	parts := strings.Split(strings.TrimSpace(text), ".")
 	if len(parts) != 3 || parts[1] == "" || parts[2] == "" {
 		return Token{}, ErrNoToken

@@ -112,9 +112,10 @@ func (r *Rules) Admit(c Caller, now time.Time) (*Visitor, *Denial) {
 	case r.IsClusterSecret(c.Token):
 		return nil, nil
 	}
-	secret := c.Token[strings.LastIndexByte(c.Token, '.')+1:]
+	token, _, _ := strings.Cut(c.Token, "@") // Commands print tokens as TOKEN@ADDRESSES.
+	secret := token[strings.LastIndexByte(token, '.')+1:]
 	known := r.visitors[sha256.Sum256([]byte(secret))]
-	if known == nil || !strings.Contains(c.Token, "."+known.Id+".") || known.ExpiresAt != nil && now.After(known.ExpiresAt.AsTime()) {
+	if known == nil || !strings.Contains(token, "."+known.Id+".") || (known.ExpiresAt != nil && now.After(known.ExpiresAt.AsTime())) {
 		return nil, errInvalidToken
 	}
 	if known.Everywhere {

@@ -33,6 +33,7 @@ func TestAdmit(t *testing.T) {
 		{"on the machine, with one team", policy, auth.Caller{Local: true}, []string{"vision", "speech"}, false},
 		{"on the machine, with several teams", multiTeam, auth.Caller{Local: true}, nil, true},
 		{"a team member", policy, auth.Caller{Encrypted: true, Token: "x.a.anna"}, []string{"vision"}, false},
+		{"a token as it is printed", policy, auth.Caller{Encrypted: true, Token: "x.a.anna@10.0.0.1:7070"}, []string{"vision"}, false},
 		{"one token's secret with another's id", policy, auth.Caller{Encrypted: true, Token: "x.a.bert"}, nil, true},
 		{"an admin", policy, auth.Caller{Encrypted: true, Token: "x.b.bert"}, []string{"vision", "speech"}, false},
 		{"an expired token", policy, auth.Caller{Encrypted: true, Token: "x.c.late"}, nil, true},
