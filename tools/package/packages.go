@@ -47,6 +47,12 @@ func (r release) systemPackage(kind, path string, p platform, b binary) error {
 	}
 	description := "Fault-tolerant training, evaluation and serving of ML models.\nOne binary provides the coordinator, the agent and the CLI."
 	relations := nfpm.Overridables{Contents: contents, Conflicts: []string{cloudsName}}
+	scripts := filepath.Join(r.source, "tools", "package", "scripts")
+	relations.Scripts = nfpm.Scripts{
+		PostInstall: filepath.Join(scripts, "postinstall"),
+		PreRemove:   filepath.Join(scripts, "preremove"),
+		PostRemove:  filepath.Join(scripts, "postremove"),
+	}
 	if b.name() == cloudsName {
 		description += "\nThis build also supports Google Cloud Storage and Azure Blob Storage."
 		relations.Conflicts = []string{leanName}
