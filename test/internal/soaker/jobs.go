@@ -87,6 +87,18 @@ var jobs = []job{
 		name: "upgrade-training", minutes: 5, contents: "training that continues during an upgrade from every release",
 		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingContinuesDuringUpgrade"),
 	},
+	{
+		name: "systemd-upgrade", minutes: 6, contents: "the deb on an emulated machine: an upgrade from 1.0.0, and restarts",
+		setupTest: "TestGuestBuilds", tests: map[string]string{"test/systemd": "TestGuestBuilds TestUpgradeAndRestarts"},
+	},
+	{
+		name: "systemd-power", minutes: 7, contents: "the deb on an emulated machine: restarts, a power cut and a purge",
+		setupTest: "TestGuestBuilds", tests: map[string]string{"test/systemd": "TestGuestBuilds TestPowerCutAndPurge"},
+	},
+	{
+		name: "systemd-limits", minutes: 6, contents: "the rpm and the limits of cgroup v2 on an emulated machine",
+		setupTest: "TestGuestBuilds", tests: map[string]string{"test/systemd": "TestGuestBuilds TestLimitsAndTheRPM"},
+	},
 	{name: "kubernetes-restart", minutes: 3, contents: "a rolling restart and a restore on a real node", tests: kubernetes("TestRestartAndRestore")},
 	{
 		name: "kubernetes-upgrade", minutes: 5, contents: "an upgrade from the last release's manifests, and then to Helm",
