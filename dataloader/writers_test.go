@@ -20,7 +20,8 @@ import (
 )
 
 var (
-	firstWriterSeed = flag.Int("writer-seed", 0, "seed of the first file of TestPythonParquetWriters")
+	// The default range includes 972, for which PyArrow writes a page without entries.
+	firstWriterSeed = flag.Int("writer-seed", 950, "seed of the first file of TestPythonParquetWriters")
 	numWriterFiles  = flag.Int("writer-files", soak.Size(60, 2000), "number of files of TestPythonParquetWriters")
 )
 

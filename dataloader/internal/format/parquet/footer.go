@@ -117,7 +117,7 @@ func (c *chunk) checkPages(entryBytes int64) (values, decodedBytes int64, err er
 		if err != nil {
 			return 0, 0, fmt.Errorf("corrupt Parquet page header: %w", err)
 		}
-		if isEmpty(&header) {
+		if isEmpty(&header) || hasNoEntries(&header) {
 			empty = append(empty, emptyPage{len(c.data) - len(rest), n, header})
 		}
 		rest = rest[n:]

@@ -30,7 +30,7 @@ func (c *chunk) omittedBytes() int {
 	return omitted
 }
 
-// emptyPage is a version 2 data page in which all values are null.
+// emptyPage is a version 2 data page that has no entries, or only nulls.
 type emptyPage struct {
 	offset int // offset of the page header in the chunk
 	length int // size of the page header
@@ -45,7 +45,13 @@ func isEmpty(header *format.PageHeader) bool {
 		int64(header.CompressedPageSize) == int64(page.V.DefinitionLevelsByteLength)+int64(page.V.RepetitionLevelsByteLength)
 }
 
-// fixEmptyPages rewrites the headers of empty pages to mark them as uncompressed.
+// hasNoEntries reports whether a version 2 page lacks even levels, on which the library panics. PyArrow can write one for a
+// list column.
+func hasNoEntries(header *format.PageHeader) bool {
+	return header.DataPageHeaderV2.Valid && header.DataPageHeaderV2.V.NumValues == 0
+}
+
+// fixEmptyPages removes the pages without entries, and marks the others as uncompressed.
 func (c *chunk) fixEmptyPages(pages []emptyPage) error {
 	if len(pages) == 0 {
 		return nil
@@ -55,6 +61,10 @@ func (c *chunk) fixEmptyPages(pages []emptyPage) error {
 	for _, page := range pages {
 		fixed.Write(c.data[from:page.offset])
 		from = page.offset + page.length
+		if hasNoEntries(&page.header) {
+			from += int(page.header.CompressedPageSize)
+			continue
+		}
 		v2 := &page.header.DataPageHeaderV2.V
 		v2.IsCompressed, v2.Encoding, v2.Statistics = thrift.New(false), format.Plain, format.Statistics{}
 		header, err := thrift.Marshal(new(thrift.CompactProtocol), &page.header)
