@@ -5,8 +5,7 @@ func e2e(names string) map[string]string { return map[string]string{"test/e2e": 
 
 func kubernetes(names string) map[string]string { return map[string]string{"test/kubernetes": names} }
 
-// jobs is the soak. A job takes at most eight minutes, and all together at most 165. If one outgrows its time, split it
-// or reduce its sizes.
+// jobs is the soak. A job takes at most eight minutes. If one outgrows its time, split it or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 1, contents: "the training protocol with fresh seeds", tests: map[string]string{
 		"training/sim": "TestSoak",
@@ -152,8 +151,9 @@ var jobs = []job{
 	{name: "portable", minutes: 4, contents: "the tutorials with the code for macOS, and without /proc", tests: e2e("TestPythonTutorialsOnPortablePaths")},
 	{name: "torch-gangs", minutes: 5, contents: "Accelerate, FSDP, Lightning and Transformers with kills", tests: e2e(`
 		TestPythonFrameworksEndWithTheSameWeightsAfterKills`)},
-	{name: "fine-tuning", minutes: 6, contents: "pretrained models, which it downloads", tests: e2e(`TestPythonExamplesFineTune
-		TestPythonLargeModelsNeedNoResources TestPythonLargeModelOutlastsPauses TestPythonChatGuideMatchesTransformers`)},
+	{name: "fine-tuning", minutes: 4, contents: "pretrained models, which it downloads", tests: e2e(`TestPythonExamplesFineTune
+		TestPythonLargeModelsNeedNoResources TestPythonLargeModelOutlastsPauses`)},
+	{name: "chat", minutes: 5, contents: "the guide to language models beside plain Transformers", tests: e2e("TestPythonChatGuideMatchesTransformers")},
 	{name: "torch-stages", minutes: 7, contents: "a pipeline of 101 million parameters, with kills and beside PyTorch", tests: e2e("TestPythonLargeStagedModule")},
 	{name: "python-tools", minutes: 4, contents: "MLflow, environments, the wheel and fitted models", tests: e2e(`TestPythonMLflowFullAPI
 		TestPythonMLflowAgreesWithItsSQLStore TestPythonModelsKeepTheirEnvironments
