@@ -354,7 +354,8 @@ func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*
 func (p *predictPipeline) warnOfDurations(pandasTypes map[string]string) {
 	for _, column := range p.info.Columns() {
 		if unit, ok := strings.CutPrefix(pandasTypes[column], "timedelta64"); ok {
-			p.notes.Notef("column %s: the model receives its durations as integers in %s; check that it was trained on that unit", column, strings.Trim(unit, "[]"))
+			p.notes.Notef("column %s: the model receives its durations as integers in %s; check that it was trained on that unit",
+				column, strings.Trim(unit, "[]"))
 		}
 	}
 }

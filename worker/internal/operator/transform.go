@@ -161,7 +161,8 @@ func (t *transformation) warnOfNumericStrings() {
 	for _, c := range t.newColumns() {
 		isWritten := dataloader.FieldNamed(t.outputFields(), cmp.Or(t.config.Rename[c.name], c.name)) >= 0
 		if c.copiesNumbers && isWritten && dataloader.NeedsFields(t.config.To) {
-			t.step.Notes.Notef("new: column %s is written as strings, because its formula also accepts those; to get numbers, write (%s) + 0", c.name, c.Formula)
+			t.step.Notes.Notef("new: column %s is written as strings, because its formula also accepts those; to get numbers, write (%s) + 0",
+				c.name, c.Formula)
 		}
 	}
 }
