@@ -2,8 +2,10 @@
 
 import sys
 
+import torch  # It comes first, because ONNX Runtime can load a C++ library that is too old for it.
+
+# isort: split
 import onnxruntime
-import torch
 from weir.training import export
 from weir.training.sample import Sample
 
