@@ -55,7 +55,8 @@ class Listed(nn.Module):
     def __init__(self, inputs, outputs):
         super().__init__()
         self.waves, self.head = Waves(inputs), nn.Linear(32, outputs)
-        self.shifts = np.random.default_rng().normal(size=32).tolist()
+        # The bounds keep SGD stable for every draw.
+        self.shifts = np.random.default_rng().uniform(-0.25, 0.25, size=32).tolist()
 
     def forward(self, x):
         return self.head(self.waves(x) + torch.tensor(self.shifts)) + hash("word") % 2
