@@ -22,7 +22,7 @@ spec:
   - {name: predictions, port: 8000, targetPort: predictions, appProtocol: https}
 ---
 # Agents that serve predictions for all deployments, each with a gateway. The label only=serving reserves their nodes
-# for models. Models that do not fit there run as pods of the engine, behind the same gateways.
+# for models. Models that have code or do not fit there run as pods of the engine, behind the same gateways.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -40,7 +40,7 @@ spec:
       labels: {app.kubernetes.io/name: weir, app.kubernetes.io/component: serving}
     spec:
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 360
       securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
       affinity:
         podAntiAffinity:
@@ -63,6 +63,8 @@ spec:
         args:
         - agent
         - --label=only=serving
+        - --label=user-code=refuse # It could read the cluster secret here.
+        - --drain-grace=300s
         - --name=$(NAME)
         - --host=$(ADDRESS)
         - --serve-url=https://predictions.weir.svc:8000

@@ -12,6 +12,9 @@ storageClaim: ""
 # An existing Secret with the cluster secret in WEIR_TOKEN. Its other keys, such as AWS_ACCESS_KEY_ID, also become
 # variables of the coordinators and agents.
 secret: weir
+# The user and group of all pods, including task pods unless their template sets them. With "auto", the cluster assigns
+# them, which OpenShift requires.
+userID: 65532
 
 serviceAccounts:
   # If set, the coordinators, the agents and the task pods get ServiceAccounts with these annotations, such as
@@ -19,6 +22,10 @@ serviceAccounts:
   annotations: {}
 
 coordinators:
+  # Further labels of the pods, such as azure.workload.identity/use: "true", and where they run.
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
   # The volume of each of the three coordinators. Kubernetes does not allow changing these later.
   storageClass: "" # Default: the cluster's default class.
   volumeSize: 10Gi
@@ -35,8 +42,15 @@ coordinators:
     limits: {memory: 2Gi}
 
 engine:
+  # These three apply to the agent's own pod. For task pods, use podTemplate.
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
   # The namespace of the task pods, which the chart creates unless it exists. Use one per release.
   namespace: weir-tasks
+  # A namespace that Helm creates enforces the Pod Security Standard "restricted". Argo CD and 'helm template' cannot find
+  # out whether it exists, so they label it only if this is set.
+  restrictNamespace: false
   # A Pod whose container "task" runs each task: node selection, tolerations, volumes, variables and the default image
   # for commands and PyTorch modules. Weir's own image has no shell and no Python.
   podTemplate: |
@@ -53,6 +67,11 @@ engine:
 
 serving:
   replicas: 2 # 0 if you deploy no models
+  # How long a stopping agent may keep serving while its models load elsewhere. It needs at least two replicas.
+  drainSeconds: 300
+  podLabels: {}
+  nodeSelector: {}
+  tolerations: []
   # The Service "predictions".
   service: {type: ClusterIP, nodePort: 0, annotations: {}}
   # The endpoint that Weir prints. Default: that of ingress.predictionsHost, or else of the Service.

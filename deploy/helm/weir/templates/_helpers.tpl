@@ -15,10 +15,33 @@ metadata:
   {{- end }}
 {{- end }}
 
-{{/* The fields that all of Weir's own pods share. */}}
+{{/* The labels of a component's pods. The argument is a list of its name and its values. */}}
+{{- define "weir.podLabels" -}}
+{{- $selector := include "weir.labels" (first .) }}
+{{- with (last .).podLabels }}
+{{- merge (fromYaml $selector) . | toJson }}
+{{- else }}
+{{- $selector }}
+{{- end }}
+{{- end }}
+
+{{/* The user and group of all pods: a number, or "auto". */}}
+{{- define "weir.userID" -}}
+{{- if eq (toString .Values.userID) "auto" }}auto{{ else }}{{ .Values.userID | default 65532 | int64 }}{{ end }}
+{{- end }}
+
+{{/* The fields that all of Weir's own pods have. The argument is a list of the root context and the component's values. */}}
 {{- define "weir.pod" -}}
-securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532, seccompProfile: {type: RuntimeDefault}}
-{{- with .Values.imagePullSecrets }}
+{{- $id := include "weir.userID" (first .) }}
+{{- $user := eq $id "auto" | ternary "" (printf "runAsUser: %s, runAsGroup: %s, fsGroup: %s, " $id $id $id) -}}
+securityContext: {runAsNonRoot: true, {{ $user }}seccompProfile: {type: RuntimeDefault}}
+{{- with (last .).nodeSelector }}
+nodeSelector: {{ toJson . }}
+{{- end }}
+{{- with (last .).tolerations }}
+tolerations: {{ toJson . }}
+{{- end }}
+{{- with (first .).Values.imagePullSecrets }}
 imagePullSecrets:
 {{- range . }}
 - name: {{ . }}
@@ -101,7 +124,8 @@ affinity:
 {{- if not (kindIs "string" $text) }}
 {{- $text = toYaml $text }}
 {{- end }}
-{{- if not (or .Values.imagePullSecrets .Values.serviceAccounts.annotations .Values.storageClaim) }}
+{{- $id := include "weir.userID" . }}
+{{- if not (or .Values.imagePullSecrets .Values.serviceAccounts.annotations .Values.storageClaim (ne $id "65532")) }}
 {{- trim $text }}
 {{- else }}
 {{- $pod := fromYaml $text }}
@@ -109,6 +133,14 @@ affinity:
 {{- fail (print "engine.podTemplate: " $pod.Error) }}
 {{- end }}
 {{- $spec := $pod.spec | default dict }}
+{{- if ne $id "65532" }}
+{{- $context := $spec.securityContext | default dict }}
+{{- range list "runAsUser" "runAsGroup" "fsGroup" }}
+{{- /* An explicit null removes the engine's default. */}}
+{{- if not (hasKey $context .) }}{{ $_ := set $context . (eq $id "auto" | ternary nil (int64 $id)) }}{{ end }}
+{{- end }}
+{{- $_ := set $spec "securityContext" $context }}
+{{- end }}
 {{- range .Values.imagePullSecrets }}
 {{- $_ := set $spec "imagePullSecrets" (append ($spec.imagePullSecrets | default list) (dict "name" .)) }}
 {{- end }}

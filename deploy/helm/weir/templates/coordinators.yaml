@@ -77,14 +77,14 @@ spec:
     matchLabels: {{ $labels }}
   template:
     metadata:
-      labels: {{ $labels }}
+      labels: {{ include "weir.podLabels" (list "coordinator" $own) }}
     spec:
       {{- if .Values.serviceAccounts.annotations }}
       serviceAccountName: weir
       {{- end }}
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 30
-      {{- include "weir.pod" . | nindent 6 }}
+      {{- include "weir.pod" (list . $own) | nindent 6 }}
       {{- include "weir.spread" "coordinator" | nindent 6 }}
       containers:
       - name: coordinator

@@ -14,8 +14,11 @@ apiVersion: v1
 kind: Namespace
 metadata:
   name: {{ $own.namespace }}
+  {{- /* Without access to the cluster, every lookup finds nothing, so the namespace may exist and have other pods. */}}
+  {{- if or $own.restrictNamespace .Values.renderNamespace $existing (lookup "v1" "Namespace" "" "kube-system") }}
   labels:
     pod-security.kubernetes.io/enforce: restricted
+  {{- end }}
   annotations:
     helm.sh/resource-policy: keep # It may hold the claim of the store.
 ---
@@ -100,11 +103,11 @@ spec:
     matchLabels: {{ $labels }}
   template:
     metadata:
-      labels: {{ $labels }}
+      labels: {{ include "weir.podLabels" (list "engine" $own) }}
       annotations: {weir-ml.github.io/pod-template: {{ sha256sum $template | trunc 16 | quote }}} # restarts the agent when Helm changes it
     spec:
       serviceAccountName: weir-engine
-      {{- include "weir.pod" . | nindent 6 }}
+      {{- include "weir.pod" (list . $own) | nindent 6 }}
       containers:
       - name: agent
         {{- include "weir.container" . | nindent 8 }}

@@ -1,6 +1,8 @@
 {{- $namespace := .Release.Namespace }}
 {{- $own := .Values.serving }}
 {{- $labels := include "weir.labels" "serving" }}
+{{- /* A stopping pod gets no new connections, so a sole gateway must not delay its restart. */}}
+{{- $drainSeconds := gt (int $own.replicas) 1 | ternary (int (dig "drainSeconds" 300 $own)) 0 }}
 {{- if .Values.serviceAccounts.annotations }}
 {{ include "weir.serviceAccount" (list . "weir-serving" $namespace) }}
 ---
@@ -31,7 +33,7 @@ spec:
     matchLabels: {{ $labels }}
 ---
 # Agents that serve predictions for all deployments, each with a gateway. The label only=serving reserves their nodes
-# for models. Models that do not fit there run as pods of the engine, behind the same gateways.
+# for models. Models that have code or do not fit there run as pods of the engine, behind the same gateways.
 {{- $service := print "predictions." $namespace }}
 {{- $names := list (print $service ".svc") $service "predictions" (print $service ".svc.cluster.local") }}
 apiVersion: apps/v1
@@ -48,14 +50,14 @@ spec:
     matchLabels: {{ $labels }}
   template:
     metadata:
-      labels: {{ $labels }}
+      labels: {{ include "weir.podLabels" (list "serving" $own) }}
     spec:
       {{- if .Values.serviceAccounts.annotations }}
       serviceAccountName: weir-serving
       {{- end }}
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: 60
-      {{- include "weir.pod" . | nindent 6 }}
+      terminationGracePeriodSeconds: {{ add $drainSeconds 60 }}
+      {{- include "weir.pod" (list . $own) | nindent 6 }}
       {{- include "weir.spread" "serving" | nindent 6 }}
       containers:
       - name: agent
@@ -63,6 +65,8 @@ spec:
         args:
         - agent
         - --label=only=serving
+        - --label=user-code=refuse # It could read the cluster secret here.
+        - --drain-grace={{ $drainSeconds }}s
         - --name=$(NAME)
         - --host=$(ADDRESS)
         - --serve-url={{ include "weir.predictionsURL" . }}
