@@ -448,6 +448,9 @@ func (a *Agent) hello() *weirv1.NodeReport {
 	if a.cfg.ServeURL != "" {
 		labels[edition.ServeURLLabel] = a.cfg.ServeURL
 	}
+	if a.cfg.StopServingOnExit {
+		labels[edition.StopsServingLabel] = "yes"
+	}
 	maps.Copy(labels, hello.Node.Labels)
 	hello.Node.Labels = labels
 	for _, id := range slices.Sorted(maps.Keys(a.tasks)) {

@@ -150,15 +150,6 @@ func (a *Agent) checkEngine() *weirv1.Examined {
 		finding.Text = "runs are not isolated: " + gap
 		return finding
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, t := range a.tasks {
-		if t.spec.GetRole() == weirv1.Role_ROLE_SERVE {
-			finding.Text = "runs are isolated, but deployments are not: the code of a model that is served here can read the models and checkpoints " +
-				"of all teams, and any file whose digest it knows; give the role operator only to users whom all teams trust"
-			return finding
-		}
-	}
 	finding.State, finding.Text = enroll.OK, "a step's container has no credentials, and reaches only the data of its run"
 	return finding
 }

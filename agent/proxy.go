@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/weir-ml/weir/agent/internal/dispatch"
 	"github.com/weir-ml/weir/agent/internal/taskspec"
@@ -15,6 +16,8 @@ import (
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/series/usage"
+	"github.com/weir-ml/weir/internal/serve/feedback"
+	"github.com/weir-ml/weir/internal/serve/route"
 )
 
 // ProxySettings are what `weir task proxy` needs in addition to the task's order. They contain the store's credentials.
@@ -22,14 +25,16 @@ type ProxySettings struct {
 	Storage string `json:"storage"`
 	// Environment has the agent's variables for the cloud SDKs. The proxy's own variables take precedence.
 	Environment []string `json:"environment,omitempty"`
+	// SpoolBytes limits the disk space for uploads in progress; 0 means no limit. Only the proxy's container knows it.
+	SpoolBytes int64 `json:"-"`
 }
 
-// ScopeFunc requests the scope of a task from the leader.
-type ScopeFunc func(ctx context.Context, spec *weirv1.TaskSpec) (*weirv1.TaskScope, error)
+// ScopeFunc requests the scope of a task from the leader. key is as in weirv1.GetScopeRequest.
+type ScopeFunc func(ctx context.Context, spec *weirv1.TaskSpec, key string) (*weirv1.TaskScope, error)
 
-// NewProxy returns the store proxy of a task (EN5). It serves what the task and its runner need of the store at the URL
-// storage, and nothing else.
-func NewProxy(ctx context.Context, order Order, store blob.Store, storage string, getScope ScopeFunc) (http.Handler, error) {
+// NewProxy returns the store proxy of a task (EN5). It serves what the task and its runner need of the store, and
+// nothing else.
+func NewProxy(ctx context.Context, order Order, store blob.Store, settings ProxySettings, getScope ScopeFunc) (http.Handler, error) {
 	spec, err := order.TaskSpec()
 	if err != nil {
 		return nil, err
@@ -39,18 +44,22 @@ func NewProxy(ctx context.Context, order Order, store blob.Store, storage string
 	if _, err := store.List(ctx, statuses); err != nil { // Without the store, the runner could not report this error.
 		return nil, err
 	}
-	var writeOnly []string
-	switch spec.GetRole() {
-	case weirv1.Role_ROLE_SERVE: // The process loads the models of all teams, and logs their requests.
+	var confined scope.Confined
+	switch role := spec.GetRole(); {
+	case role == weirv1.Role_ROLE_SERVE && spec.Scope == nil: // The process loads the models of all teams, and logs their requests.
 		spec.Scope = &weirv1.TaskScope{OnlyTeam: true, Readable: []string{"models/", "trainings/", "checkpoints/"}}
-		writeOnly = []string{"requests/", "trials/"}
-	case weirv1.Role_ROLE_COMMAND:
+		confined.WriteOnly = []string{"requests/", "trials/"}
+	case role == weirv1.Role_ROLE_SERVE: // Its versions change while it runs (DI3).
+		deployment := strings.Split(id, "/")[1]
+		confined.WriteOnly = []string{route.RequestLogDir(deployment) + "/", feedback.Dir(feedback.DeploymentID(deployment))}
+		confined.Lookup = func(ctx context.Context, key string) (*weirv1.TaskScope, error) { return getScope(ctx, spec, key) }
+	case role == weirv1.Role_ROLE_COMMAND:
 		if spec.Scope == nil {
 			return nil, errors.New("the leader sent no scope for the task; upgrade the coordinators")
 		}
 		spec.Scope.Writable = []string{taskspec.CheckpointsPrefix(id), series.Prefix(taskspec.RunID(id))}
 	default:
-		if spec.Scope, err = getScope(ctx, spec); err != nil {
+		if spec.Scope, err = getScope(ctx, spec, ""); err != nil {
 			return nil, fmt.Errorf("get the task's scope from the leader: %w", err)
 		}
 	}
@@ -63,5 +72,6 @@ func NewProxy(ctx context.Context, order Order, store blob.Store, storage string
 	if err := scoped.ResolveTask(ctx, spec); err != nil && !cas.IsPermanent(err) {
 		return nil, err
 	}
-	return proxy.Handler(scope.Confined{Store: scoped, WriteOnly: writeOnly}, scope.Buckets(spec.Scope, storage)), nil
+	confined.Store = scoped
+	return proxy.Handler(confined, scope.Buckets(spec.Scope, settings.Storage), settings.SpoolBytes), nil
 }

@@ -42,7 +42,7 @@ func startProxy(t *testing.T, store blob.Store, spec *weirv1.TaskSpec) (Order, b
 	if err != nil {
 		t.Fatal(err)
 	}
-	handler, err := NewProxy(t.Context(), orders[0][0], store, "mem://", func(context.Context, *weirv1.TaskSpec) (*weirv1.TaskScope, error) {
+	handler, err := NewProxy(t.Context(), orders[0][0], store, ProxySettings{Storage: "mem://"}, func(context.Context, *weirv1.TaskSpec, string) (*weirv1.TaskScope, error) {
 		return &weirv1.TaskScope{Team: "a", Readable: []string{"models/own/"}, Writable: []string{"checkpoints/r/"}}, nil
 	})
 	if err != nil {
@@ -62,15 +62,21 @@ func startProxy(t *testing.T, store blob.Store, spec *weirv1.TaskSpec) (Order, b
 func TestProxyServesOnlyTheTasksKeys(t *testing.T) {
 	t.Parallel()
 	keys := strings.Fields(`checkpoints/r/a checkpoints/other/a points/r/a points/other/a models/own/a models/other/a logs/r/s/1/x/0/1/a logs/other/a
-		engine/n1/r/s/1/x/0/1/a engine/n1/other/a requests/other/a raft/a audit/a runs/a results/a`)
+		engine/n1/r/s/1/x/0/1/a engine/n1/other/a requests/s/a requests/other/a raft/a audit/a runs/a results/a`)
 	const own = " logs/r/s/1/x/0/1/a engine/n1/r/s/1/x/0/1/a"
-	for role, want := range map[weirv1.Role]struct{ read, write string }{
-		weirv1.Role_ROLE_COMMAND: {" checkpoints/r/a points/r/a" + own, " checkpoints/r/a points/r/a" + own},
-		weirv1.Role_ROLE_WORKER:  {" checkpoints/r/a models/own/a" + own, " checkpoints/r/a" + own},
-		weirv1.Role_ROLE_SERVE:   {" checkpoints/r/a checkpoints/other/a models/own/a models/other/a" + own, own + " requests/other/a"},
+	team := &weirv1.TaskScope{Team: "a"}
+	for _, want := range []struct {
+		role        weirv1.Role
+		scope       *weirv1.TaskScope
+		read, write string
+	}{
+		{weirv1.Role_ROLE_COMMAND, team, " checkpoints/r/a points/r/a" + own, " checkpoints/r/a points/r/a" + own},
+		{weirv1.Role_ROLE_WORKER, team, " checkpoints/r/a models/own/a" + own, " checkpoints/r/a" + own},
+		{weirv1.Role_ROLE_SERVE, team, " models/own/a" + own, own + " requests/s/a"},
+		{weirv1.Role_ROLE_SERVE, nil, " checkpoints/r/a checkpoints/other/a models/own/a models/other/a" + own, own + " requests/s/a requests/other/a"},
 	} {
 		store := newMemStore(t)
-		_, client := startProxy(t, store, &weirv1.TaskSpec{TaskId: "r/s/1/x/0/1", Role: role, Scope: &weirv1.TaskScope{Team: "a"}})
+		_, client := startProxy(t, store, &weirv1.TaskSpec{TaskId: "r/s/1/x/0/1", Role: want.role, Scope: want.scope})
 		var read, write string
 		for _, key := range keys {
 			if err := store.Put(t.Context(), key, nil); err != nil {
@@ -84,7 +90,7 @@ func TestProxyServesOnlyTheTasksKeys(t *testing.T) {
 			}
 		}
 		if read != want.read || write != want.write {
-			t.Errorf("%v reads%s\nand writes%s", role, read, write)
+			t.Errorf("%v reads%s\nand writes%s", want.role, read, write)
 		}
 	}
 }

@@ -235,8 +235,11 @@ func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) 
 		}
 		for _, id := range ids {
 			if task, err := stateview.TaskOf(m, id); err == nil {
-				if task.Spec.Role == weirv1.Role_ROLE_COMMAND { // Other tasks receive their scope when they join.
+				switch task.Spec.Role { // Other tasks receive their scope when they join.
+				case weirv1.Role_ROLE_COMMAND:
 					task.Spec.Scope = m.ScopeOfTask(id)
+				case weirv1.Role_ROLE_SERVE:
+					task.Spec.Scope = m.ScopeOfReplica(id)
 				}
 				order.Tasks = append(order.Tasks, task.Spec)
 				if len(task.Secrets) > 0 {

@@ -197,7 +197,7 @@ func (c *taskSession) updates(current stateview.Task) []*weirv1.TaskOrder {
 	if c.sent.Spec == nil {
 		current.Spec.Token = keyring.TaskToken(c.Keyring().Current(), c.taskID)
 		if current.Spec.Role == weirv1.Role_ROLE_SERVE {
-			current.Spec.Doors = c.servingAccess()
+			current.Spec.Doors = c.servingAccess(c.taskID)
 		}
 		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Spec{Spec: current.Spec}})
 	}
@@ -412,11 +412,10 @@ func endOfStream(err error) error {
 	return err
 }
 
-// servingAccess returns the access rules for serving processes. It omits user tokens, because users' requests pass
-// through gateways.
-func (l *leaderState) servingAccess() *weirv1.Doors {
-	var rules *weirv1.Doors
-	l.View(func(m *state.Machine) { rules = routing.AccessRules(m, l.Keyring().ServingSecrets(), time.Now()) })
-	rules.Visitors = nil
+// servingAccess returns the access rules for a serving process.
+func (l *leaderState) servingAccess(taskID string) (rules *weirv1.Doors) {
+	l.ViewAll(func(m *state.Machine) {
+		rules = routing.ProcessRules(m, l.Keyring().ServingSecrets(), taskID, time.Now())
+	})
 	return rules
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -30,6 +31,8 @@ type modelCache struct {
 	reservedBytes int64
 	tasks         sync.WaitGroup // loads in progress, and evicted models that are closing
 	loadSem       chan struct{}  // semaphore that bounds concurrent loads
+	// refusesUserCode is set if no model may start a program.
+	refusesUserCode atomic.Bool
 
 	mu        sync.Mutex // guards the fields below
 	limit     int64      // bytes for models and requests together

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/runtime/program"
+	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -43,6 +44,11 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 	}
 	if digest := version.GetDigest(); digest != "" && digest != bundle.Digest {
 		return nil, 0, fmt.Errorf("%s: model digest mismatch: got %s, expected %s", version.GetPrefix(), bundle.Digest, digest)
+	}
+	if p := bundle.Spec.Program; p != nil && p.Layout.Network == "" { // Refuse early, or the pool would first grow for the program.
+		if err := c.admitUserCode(version); err != nil {
+			return nil, 0, err
+		}
 	}
 	file := path.Join(version.GetPrefix(), model.WeightsFile)
 	size, err := c.sizeOf(ctx, file)
@@ -76,7 +82,7 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 		l, err := c.newExported(ctx, version, part, bundle, m)
 		return l, neededBytes, err
 	}
-	l, err := c.newNative(ctx, version.GetPrefix(), bundle, m)
+	l, err := c.newNative(ctx, version, version.GetPrefix(), bundle, m)
 	return l, neededBytes, err
 }
 
@@ -115,7 +121,7 @@ func (c *modelCache) readCheckpoint(ctx context.Context, version *weirv1.ServedV
 	if err != nil {
 		return nil, 0, asNotFound(err)
 	}
-	l, err := c.newNative(ctx, "", bundle, m)
+	l, err := c.newNative(ctx, version, "", bundle, m)
 	if err == nil {
 		l.workflow, l.trainingJob, l.table = bundle.Name, bundle.Training, table
 	}
@@ -141,6 +147,12 @@ func asNotFound(err error) error {
 func (c *modelCache) readImported(
 	ctx context.Context, version *weirv1.ServedVersion, d *foreign.Description, reserve func(neededBytes int64) error,
 ) (*loadedModel, int64, error) {
+	hasProgram := route.RuntimeIsProgram(d.Runtime)
+	if hasProgram {
+		if err := c.admitUserCode(version); err != nil {
+			return nil, 0, err
+		}
+	}
 	neededBytes := entryOverheadBytes + 2*d.Bytes() // The weights are repacked for matrix multiplication while the files are still in memory.
 	if err := reserve(neededBytes); err != nil {
 		return nil, 0, err
@@ -150,6 +162,7 @@ func (c *modelCache) readImported(
 		return nil, 0, err
 	}
 	l := newImported(m, version.GetDigest())
+	l.hasProgram = hasProgram
 	l.monitorImported(d.Baseline, d.OutputBaseline)
 	return l, max(neededBytes, entryOverheadBytes+m.Bytes()), nil
 }

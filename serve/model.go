@@ -52,6 +52,8 @@ type loadedModel struct {
 	isRanking bool
 	// hasCatalog is set if requests can search the model's catalog.
 	hasCatalog bool
+	// hasProgram is set if a separate program, such as Python, computes the model.
+	hasProgram bool
 	// isSerial is set if the model computes one batch at a time.
 	isSerial bool
 	// noBatching is set if requests must not share a batch, because its records affect each other.

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/runtime/program"
@@ -30,7 +31,7 @@ const maxOutputValues = 16 << 20
 
 // newNative returns a loaded model for a bundle that has its parameters, and starts the model's program if Weir cannot
 // run it. dir is the directory of an exported version, or empty for a checkpoint.
-func (c *modelCache) newNative(ctx context.Context, dir string, bundle *model.Bundle, m *model.Model) (*loadedModel, error) {
+func (c *modelCache) newNative(ctx context.Context, version *weirv1.ServedVersion, dir string, bundle *model.Bundle, m *model.Model) (*loadedModel, error) {
 	if bundle.Schema.Unlabeled {
 		return nil, model.ErrNoPredictions
 	}
@@ -42,6 +43,9 @@ func (c *modelCache) newNative(ctx context.Context, dir string, bundle *model.Bu
 			return nil, err
 		}
 		return newNative(bundle, m)
+	}
+	if err := c.admitUserCode(version); err != nil {
+		return nil, err
 	}
 	network, err := program.NewRunner(ctx, bundle, nil)
 	if err != nil {
@@ -55,7 +59,8 @@ func (c *modelCache) newNative(ctx context.Context, dir string, bundle *model.Bu
 	if err != nil {
 		return nil, errors.Join(err, network.Close())
 	}
-	l.engine.(*nativeModel).program, l.isSerial = network, true
+	l.engine.(*nativeModel).program = network
+	l.hasProgram, l.isSerial = true, true
 	return l, nil
 }
 

@@ -250,7 +250,7 @@ func wrapLoading(version *weirv1.ServedVersion, err error) error {
 		return err
 	}
 	if errors.Is(err, exec.ErrNotFound) {
-		err = fmt.Errorf("%w; install it on this node (on Kubernetes, in the pod template's image), or select another with 'where' in a deploy step", err)
+		err = fmt.Errorf("%w; install it on this node, select another with 'where' in a deploy step, or on Kubernetes deploy with an 'image' that has it", err)
 	}
 	return protocol.Errorf(http.StatusServiceUnavailable, "load version %d of model %s: %v", version.GetVersion(), version.GetModel(), err)
 }

@@ -90,6 +90,7 @@ func (r *reconciler) run(ctx context.Context, orders <-chan *weirv1.TaskOrder) e
 			case *weirv1.TaskOrder_Stop:
 				return errStopped
 			case *weirv1.TaskOrder_Spec:
+				r.process.cache.refusesUserCode.Store(order.Spec.GetDoors().GetRefuseUserCode())
 				r.process.rules.Store(auth.New(order.Spec.GetDoors()))
 				r.process.cache.peers.SetSecrets(order.Spec.GetDoors().GetSecrets())
 			case *weirv1.TaskOrder_Deployment:
@@ -232,6 +233,8 @@ func (r *reconciler) finishLoad(ctx context.Context, got loadResult) {
 		r.process.index.setNotReadyReason(err.Error())
 		if memErr, ok := errors.AsType[*memoryError](w.err); ok && !r.isLegacy && delay <= resizeBackoff {
 			logger.Info("asking for more memory to load the model", "needed_mib", ceilMiB(memErr.bytes))
+		} else if errors.Is(w.err, errUserCode) && delay <= resizeBackoff {
+			logger.Info("asking for separate processes, because the model runs its own code")
 		} else {
 			logger.Warn("cannot load the model", "error", err, "retry", delay)
 		}

@@ -70,7 +70,7 @@ func (c *modelCache) newWithRows(
 	if rows.part.Count > 1 {
 		b.RowReader = &rowserver.Table{Peers: c.peers, Version: version, Part: rows.part, Local: rows.local, Dimension: rows.dimension}
 	}
-	l, err := c.newNative(ctx, dir, b, m)
+	l, err := c.newNative(ctx, version, dir, b, m)
 	if err == nil {
 		l.rows = rows
 	}

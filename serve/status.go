@@ -74,6 +74,7 @@ func (r *reconciler) legacyStatus(w *desiredVersion) *weirv1.ServingStatus {
 func (r *reconciler) status(w *desiredVersion) *weirv1.HeldStatus {
 	status := &weirv1.HeldStatus{
 		Deployment: w.deployment, Version: w.version.GetVersion(), Digest: r.process.digestOf(w.version), Shards: w.version.GetShards(),
+		UserCode: w.hasUserCode(),
 	}
 	memErr := (*memoryError)(nil)
 	switch {

@@ -63,7 +63,9 @@ func CompileDeployment(settings string, names Names) (config string, minEdition 
 	}}
 	with := syntax.NodeOf(decoded, syntax.Span{})
 	deploy := OperatorNamed("deploy")
-	value, ok := c.Check(deploy.Settings, with, operator.Location{Path: ""})
+	accepted := deploy.Settings
+	accepted.Settings = append(slices.Clip(accepted.Settings), imageSetting) // There is no step that could have it.
+	value, ok := c.Check(accepted, with, operator.Location{Path: ""})
 	if ok {
 		if _, problem := operator.ApplyRule(deploy, value.(map[string]any), with); problem != "" {
 			problems = append(problems, problem)

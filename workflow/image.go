@@ -15,14 +15,14 @@ var imageSetting = Setting{
 	Type: Type{Kind: Text, Pattern: `^[A-Za-z0-9][A-Za-z0-9._:/@-]{0,511}$`, Form: "a container image such as registry.example.com/train:1.2"},
 	Doc: "Container image of the step's processes, such as pytorch/pytorch@sha256:DIGEST. The image does not need Weir. " +
 		"The step then runs only on a Kubernetes engine. The name is part of the cache key, so give a digest instead of a tag if the step is cached. " +
-		"Default: the image of the engine's pod template.",
+		"Default: the image of the engine's pod template; for a deploy step, the deployment's current image.",
 }
 
 // compileImage compiles the "image" field of a step from its checked value.
-func (c *compiler) compileImage(step *weirv1.Step, f syntax.Field, value any) {
+func (c *compiler) compileImage(step *weirv1.Step, value any) {
 	step.Image, _ = value.(string)
 	if step.Image != "" && TraitsOf(step.Operator).Deploys {
-		c.Report(f.Value.Get("image").At, "%s does not support 'image': serving processes use the software of their node; remove it", step.Operator)
+		c.need.Add(edition.DeploymentIsolation, "the image of a deploy step")
 	}
 }
 

@@ -50,12 +50,24 @@ func TestCachedStepWarnsOfImageTag(t *testing.T) {
 func TestSettingsThatCannotBeHonored(t *testing.T) {
 	for step, want := range map[string]string{
 		commandStep + "image: 'two words'":                                                             "a container image such as",
-		"operator: deploy, with: {model: a@1}, image: torch":                                           "deploy does not support 'image'",
 		"steps: {c: {" + commandStep + "}}, image: torch":                                              "'image'",
 		"operator: command, with: {command: [a], mlflow: true, environment: {MLFLOW_TRACKING_URI: x}}": "mlflow sets MLFLOW_TRACKING_URI",
 	} {
 		if _, err := compileOneStep(step); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", step, err, want)
 		}
+	}
+}
+
+func TestDeploymentTakesAnImage(t *testing.T) {
+	names := func(Kind, Name) (string, error) {
+		return `{"name": "a", "version": 1, "prefix": "models/a/1", "digest": "d"}`, nil
+	}
+	config, _, err := CompileDeployment(`{"model": "a@1", "image": "torch:2"}`, names)
+	if err != nil || !strings.Contains(config, `"image":"torch:2"`) {
+		t.Errorf("got %s, %v", config, err)
+	}
+	if _, _, err := CompileDeployment(`{"model": "a@1", "image": "two words"}`, names); err == nil {
+		t.Error("an invalid image was accepted")
 	}
 }

@@ -53,9 +53,9 @@ func (c *compiler) implicitExport(f syntax.Field) (export, deploy syntax.Field, 
 		{Name: "operator", At: op.At, Value: text("export")},
 		{Name: "with", At: with.At, Value: &syntax.Node{Form: syntax.FormMapping, At: with.At, Size: 3, Fields: []syntax.Field{{Name: "model", At: reference.At, Value: reference}, {Name: "name", At: name.At, Value: name}}}},
 	}}
-	for _, condition := range []string{"when", "after"} {
-		if n := f.Value.Get(condition); n != nil {
-			step.Fields = append(step.Fields, syntax.Field{Name: condition, At: n.At, Value: n})
+	for _, field := range []string{"when", "after", "image"} { // Exporting a module runs its code, like serving it.
+		if n := f.Value.Get(field); n != nil {
+			step.Fields = append(step.Fields, syntax.Field{Name: field, At: n.At, Value: n})
 		}
 	}
 	export = syntax.Field{Name: f.Name + exportSuffix, At: f.At, Value: step}

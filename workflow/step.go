@@ -145,7 +145,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	c.compileSecrets(step, f)
 	c.checkDeployDestinations(step, f.Value.Get("with"))
 	c.checkBucketTarget(step, f)
-	c.compileImage(step, f, settings["image"])
+	c.compileImage(step, settings["image"])
 	for _, place := range op.Gang {
 		requested, hasMemory := resourcesOf(resources), f.Value.Get("resources").Get("memory") != nil
 		if place.Role == weirv1.Role_ROLE_PS {

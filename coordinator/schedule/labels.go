@@ -41,6 +41,16 @@ var runsJobs = &weirv1.Where{Label: slurm.JobsLabel, Values: []string{"*"}}
 // RunsImages selects the nodes that can run a step in its container image.
 var RunsImages = &weirv1.Where{Label: edition.ImagesLabel, Values: []string{"*"}}
 
+// RunsUserCode selects the nodes whose serving processes may run the code of a model: all without the label
+// user-code=refuse.
+var RunsUserCode = &weirv1.Where{Label: "user-code", Values: []string{"refuse"}, Not: true}
+
+// RefusesUserCode reports whether RunsUserCode excludes a node.
+func RefusesUserCode(node *weirv1.Node) bool { return !Matches(node, []*weirv1.Where{RunsUserCode}) }
+
+// hiddenLabels are the labels with which agents announce their capabilities.
+var hiddenLabels = []string{slurm.JobsLabel, edition.DiskLimitsLabel, edition.ImagesLabel, edition.ServeURLLabel, edition.StopsServingLabel}
+
 // NoImageNode is the reason why a step with an image cannot be placed.
 const NoImageNode = "'image' needs a Kubernetes engine of this release, but no eligible node is one; add one, or remove 'image'"
 
@@ -78,7 +88,7 @@ func Labels(node *weirv1.Node) map[string]string {
 	maps.Copy(labels, node.GetGivenLabels())
 	labels[labelName], labels[labelKernels] = node.GetName(), node.GetCpuClass()
 	maps.DeleteFunc(labels, func(name, value string) bool {
-		return value == "" || name == slurm.JobsLabel || name == edition.DiskLimitsLabel || name == edition.ImagesLabel || name == edition.ServeURLLabel
+		return value == "" || slices.Contains(hiddenLabels, name)
 	})
 	return labels
 }

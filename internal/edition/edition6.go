@@ -21,3 +21,7 @@ const (
 	// UnfinishedFiles keeps a job's files new for a warm start if its model is from before the end of the first epoch.
 	UnfinishedFiles Edition = 6
 )
+
+// DeploymentIsolation makes gateways use a separate secret for each pool, and pods enforce the scope of a deployment. It adds
+// the image of a deploy step.
+const DeploymentIsolation Edition = 6

@@ -10,3 +10,6 @@ const ImagesLabel = "_images"
 // ServeURLLabel is the hidden node label with the URL at which clients reach the node's gateway. Coordinators of every
 // release store labels, so the URL is known whichever of them the node registered with.
 const ServeURLLabel = "_serve_url"
+
+// StopsServingLabel is the hidden node label of agents whose serving processes exit with them, as in a container.
+const StopsServingLabel = "_stops_serving"

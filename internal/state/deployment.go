@@ -268,7 +268,7 @@ func (c change) reserve(r *weirv1.Reservation) error {
 		return fmt.Errorf("%w: no resources for deployment %s", rules.ErrInvalid, deployment.Name)
 	}
 	if c.Has(rules.Pools) {
-		if err := c.checkResize(deployment, r.Resources); err != nil {
+		if err := c.checkResize(deployment.Tasks, r.Resources); err != nil {
 			return err
 		}
 	}

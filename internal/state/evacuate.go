@@ -161,11 +161,15 @@ func (m *Machine) evacuationsOf(o *owner, now time.Time, hasSession func(taskID 
 	if o.deployment != nil {
 		locations := gangplan.LiveLocations(o.deployment.Tasks)
 		for _, task := range o.deployment.Tasks {
+			if task.Leaving {
+				continue // waitingReplicas requests its successor.
+			}
 			if slots := replacement(task); len(slots) > 0 {
+				g := deploy.GenerationOf(o.deployment, task.Id)
 				if m.Has(rules.Pools) { // The replacement may have a different size.
-					slots[0].Resources = schedule.FromProto(deploy.ProcessResources(o.deployment))
+					slots[0].Resources = schedule.FromProto(g.Resources)
 				}
-				gangs = append(gangs, m.replicaGang(o.deployment, locations, slots[0], task.Index))
+				gangs = append(gangs, m.replicaGang(o.deployment, g, locations, slots[0], task.Index))
 			}
 		}
 		return gangs

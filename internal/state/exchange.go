@@ -25,6 +25,9 @@ func (c change) deploymentFor(name, team string) *weirv1.Deployment {
 	deployment := c.deployment(name)
 	if deployment == nil {
 		deployment = &weirv1.Deployment{Name: name, Team: team, CreatedAt: c.timestamp()}
+		if c.IsolatesDeployments() { // The name may have belonged to another team, whose code knows its tokens.
+			deployment.Generation = c.newGeneration()
+		}
 		c.addDeployment(deployment)
 	}
 	return deployment
@@ -45,6 +48,7 @@ func (c change) startExchange(d *weirv1.Deployment, next *weirv1.Exchange) error
 		return err
 	}
 	next.StartedAt = c.timestamp()
+	c.chooseGeneration(d, next)
 	c.choosePool(d, next)
 	for i, version := range d.ReadyVersions { // The same number may refer to another model's version.
 		if version == next.Version.Version && !proto.Equal(deploy.CurrentVersion(d), next.Version) {
@@ -107,6 +111,7 @@ func (c change) swapVersion(d *weirv1.Deployment) *weirv1.Trial {
 	d.Model, d.Version, d.Prefix, d.Digest = next.Version.Model, next.Version.Version, next.Version.Prefix, next.Version.Digest
 	d.Runtime, d.Point, d.RunId, d.UpdatedAt = next.Version.Runtime, next.Version.Point, next.RunId, c.timestamp()
 	d.Layout, d.Shards = proto.CloneOf(next.Version.Layout), next.Shards
+	d.Image, d.Generation, d.PredatesIsolation = next.Version.Image, cmp.Or(next.Generation, d.Generation), false
 	d.Replicas, d.LeastReplicas, d.MostReplicas = next.Replicas, next.LeastReplicas, next.MostReplicas
 	if next.Isolated {
 		d.Pool, d.Resources, d.Where = "", deploy.OwnResources(d, next), deploy.OwnSelector(d, next)
@@ -118,6 +123,22 @@ func (c change) swapVersion(d *weirv1.Deployment) *weirv1.Trial {
 	return c.afterSwap(d, previous, next.Back)
 }
 
+// applyServed applies what the leader has learned from the serving processes.
+func (c change) applyServed(served *weirv1.Servings) error {
+	if err := c.applyLoadResults(served.GetOutcomes()); err != nil || !c.Has(rules.DeploymentIsolation) {
+		return err
+	}
+	for _, id := range served.GetSuccessors() {
+		c.finishHandover(id)
+	}
+	for _, name := range served.GetUserCode() {
+		if err := c.confine(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // applyLoadResults applies the leader's reports on versions that processes were loading. It ignores versions that are
 // no longer pending.
 func (c change) applyLoadResults(outcomes []*weirv1.Serving) error {
@@ -125,7 +146,7 @@ func (c change) applyLoadResults(outcomes []*weirv1.Serving) error {
 		d := c.deployment(outcome.GetDeployment())
 		switch {
 		case d == nil:
-		case deploy.MatchesOutcome(d.Next.GetVersion(), outcome):
+		case deploy.MatchesOutcome(d.Next.GetVersion(), outcome) && outcome.Generation == d.Next.Generation:
 			if err := c.endExchange(d, outcome.Error); err != nil {
 				return err
 			}

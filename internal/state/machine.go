@@ -155,6 +155,9 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 	if oldFormat < uint32(rules.Pools) && m.Has(rules.Pools) {
 		c.adoptExchanges()
 	}
+	if oldFormat < uint32(rules.DeploymentIsolation) {
+		c.beginIsolation()
+	}
 	// A client may retry a request that was committed before a leader change. The receipt makes that idempotent.
 	if id := entry.GetRequestId(); id != "" {
 		if receipt := m.lookup.receipts[id]; receipt != nil {

@@ -55,10 +55,15 @@ func (c change) joinNode(node *weirv1.Node) error {
 		node.DrainReason, node.DrainedBy = existing.DrainReason, existing.DrainedBy
 	}
 	i, found := slices.BinarySearchFunc(c.state.Nodes, node, func(a, b *weirv1.Node) int { return cmp.Compare(a.Name, b.Name) })
+	isUpgrade := found && c.state.Nodes[i].Edition < node.Edition
 	if found {
 		c.state.Nodes[i] = node
 	} else {
 		c.state.Nodes = slices.Insert(c.state.Nodes, i, node)
+	}
+	c.handOverIfStopping(node)
+	if needsIsolation(node) || isUpgrade {
+		c.beginIsolation()
 	}
 	return nil
 }
@@ -233,6 +238,7 @@ func (c change) changeNode(request *weirv1.NodeChange) error {
 		c.setFault(node, request.Health.Fault, node.Fault)
 	case request.Stopping && c.Has(rules.Spot):
 		node.StoppingSince = cmp.Or(node.StoppingSince, c.timestamp())
+		c.handOverIfStopping(node)
 	case len(request.Labels) > 0 && c.Has(rules.Placing):
 		c.labelNode(node, request.Labels)
 	case request.Removed && (node.Connected || c.currentIndex().nodes[node.Name] != nil):

@@ -102,8 +102,8 @@ func (c change) matchesPlan(taskID string, planned schedule.Resources) bool {
 	if err != nil || !id.Serves() || !c.Has(rules.Pools) {
 		return true
 	}
-	d := c.deploymentOf(id)
-	return id.Index < deploy.DesiredProcesses(d) && schedule.FromProto(deploy.ProcessResources(d)) == planned
+	g := deploy.GenerationOf(c.deploymentOf(id), taskID)
+	return id.Index < g.Size && schedule.FromProto(g.Resources) == planned
 }
 
 // wholeGangs returns the command gangs of a plan in plan order, or an error if it places only part of one.

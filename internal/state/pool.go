@@ -21,9 +21,10 @@ import (
 
 // choosePool decides whether a deployment uses the shared pool after an exchange. A deployment with dedicated processes
 // keeps them, because clients may know their addresses. Any other shares, unless it requests isolation, resources or
-// nodes, or needs a runtime. Without a gateway nothing is shared, because clients can only call processes directly.
+// nodes, or needs a runtime, or has user code. Without a gateway nothing is shared, because clients can only call
+// processes directly.
 func (c change) choosePool(d *weirv1.Deployment, next *weirv1.Exchange) {
-	needsOwn := next.Isolated || next.Shards > 0 || next.Resources != nil || len(next.Where) > 0 || next.Version.Runtime != ""
+	needsOwn := next.Isolated || next.Shards > 0 || next.Resources != nil || len(next.Where) > 0 || next.Version.Runtime != "" || d.UserCode
 	hasOwn := d.Pool == "" && d.Version != 0
 	next.Isolated = needsOwn || hasOwn || !c.hasGateway()
 	if !next.Isolated && d.Pool == "" {
@@ -54,6 +55,9 @@ func (c change) resize(size *weirv1.PoolSize) error {
 	if size.Shards > 0 && c.Has(rules.Shards) {
 		return c.reshard(d, size.Shards, size.Resources)
 	}
+	if route.IsPending(size.Pool) {
+		return c.resizePending(d, size.Resources)
+	}
 	if next := d.Next; !deploy.IsPool(d) && d.Pool != "" {
 		if next == nil {
 			return fmt.Errorf("%w: deployment %s has no pending version that needs dedicated processes", rules.ErrStale, d.Name)
@@ -62,11 +66,12 @@ func (c change) resize(size *weirv1.PoolSize) error {
 		return nil
 	}
 	if size.Resources != nil {
-		if err := c.checkResize(d, size.Resources); err != nil {
+		tasks := deploy.CurrentGeneration(d).Tasks(d)
+		if err := c.checkResize(tasks, size.Resources); err != nil {
 			return err
 		}
 		d.Resources = proto.CloneOf(size.Resources)
-		for _, task := range d.Tasks {
+		for _, task := range tasks {
 			task.Resources = proto.CloneOf(size.Resources)
 		}
 	}
@@ -78,13 +83,29 @@ func (c change) resize(size *weirv1.PoolSize) error {
 	return nil
 }
 
-// checkResize returns an error if a node lacks the capacity to grow the pool's processes to size.
-func (c change) checkResize(d *weirv1.Deployment, size *weirv1.Resources) error {
+// resizePending changes the size of the processes that will replace a deployment's current ones.
+func (c change) resizePending(d *weirv1.Deployment, size *weirv1.Resources) error {
+	if d.Next.GetGeneration() == 0 || size == nil {
+		return fmt.Errorf("%w: deployment %s has no pending processes", rules.ErrStale, d.Name)
+	}
+	tasks := deploy.NextGeneration(d).Tasks(d)
+	if err := c.checkResize(tasks, size); err != nil {
+		return err
+	}
+	d.Next.Resources = size
+	for _, task := range tasks {
+		task.Resources = proto.CloneOf(size)
+	}
+	return nil
+}
+
+// checkResize returns an error if a node lacks the capacity to grow serving processes to size.
+func (c change) checkResize(tasks []*weirv1.Task, size *weirv1.Resources) error {
 	free := make(map[string]schedule.Resources)
 	for _, node := range append(c.SchedulableNodes(), c.quarantinedNodes()...) {
 		free[node.Name] = node.Free
 	}
-	for _, task := range d.Tasks {
+	for _, task := range tasks {
 		remaining, connected := free[task.Node]
 		if !proc.IsLive(task) || !connected {
 			continue
@@ -113,6 +134,9 @@ func (m *Machine) editionOf(d *weirv1.Deployment) edition.Edition {
 		return edition.SharedServing
 	}
 	e := edition.Edition(m.run(cmp.Or(d.Next.GetRunId(), d.RunId)).GetEdition())
+	if d.UserCode {
+		return max(e, edition.DeploymentIsolation)
+	}
 	if deploy.IsSharded(d) {
 		return max(e, edition.ShardedServing)
 	}
@@ -131,15 +155,17 @@ func (m *Machine) editionOf(d *weirv1.Deployment) edition.Edition {
 // cannot grow in place and must start again elsewhere. Tasks that serve the current version never do.
 func (m *Machine) FitShards(d *weirv1.Deployment, shards uint32, size *weirv1.Resources) (moved []*weirv1.Task, ok bool) {
 	memory := int64(max(size.GetMemoryBytes(), 1))
+	generation := deploy.NextGeneration(d)
+	servesCurrent := d.Version != 0 && d.Pool == "" && d.Next.Generation == 0
 	free := make(map[string]int64)
 	for _, node := range m.SchedulableNodes() {
-		if schedule.Matches(node.Record, deploy.OwnSelector(d, d.Next)) {
+		if schedule.Matches(node.Record, generation.Where) {
 			free[node.Name] = int64(node.Free.MemoryBytes)
 		}
 	}
 	desired := int64(deploy.ProcessesFor(max(d.Next.Replicas, 1), shards))
 	unplaced := desired
-	for _, task := range d.Tasks {
+	for _, task := range generation.Tasks(d) {
 		if !proc.IsLive(task) {
 			continue
 		}
@@ -148,7 +174,7 @@ func (m *Machine) FitShards(d *weirv1.Deployment, shards uint32, size *weirv1.Re
 		case memory-held <= max(free[task.Node], 0):
 			free[task.Node] -= memory - held
 			unplaced--
-		case d.Version != 0 && d.Pool == "" && task.Index < deploy.ProcessesFor(d.Replicas, d.Shards):
+		case servesCurrent && task.Index < deploy.ProcessesFor(d.Replicas, d.Shards):
 			return nil, false
 		default:
 			free[task.Node] += held
@@ -174,10 +200,13 @@ func (c change) reshard(d *weirv1.Deployment, shards uint32, size *weirv1.Resour
 		d.Next.Shards = shards
 	}
 	d.Next.Isolated, d.Next.Resources, d.UpdatedAt = true, proto.CloneOf(size), c.timestamp()
-	d.Resources = proto.CloneOf(size)
-	for _, task := range d.Tasks {
+	if d.Next.Generation == 0 {
+		d.Resources = proto.CloneOf(size)
+	}
+	for _, task := range deploy.NextGeneration(d).Tasks(d) {
 		if slices.Contains(moved, task) {
 			task.State, task.EndedAt = weirv1.TaskState_TASK_STATE_LOST, c.timestamp()
+			task.Leaving = false
 		} else {
 			task.Resources = proto.CloneOf(size)
 		}

@@ -14,49 +14,55 @@ import (
 	"github.com/weir-ml/weir/internal/state/taskid"
 )
 
-// waitingReplicas returns the empty slots of a deployment or pool. Each is a separate gang, because one replica is
-// useful without the others.
-func (m *Machine) waitingReplicas(deployment *weirv1.Deployment, inBackoff func(until time.Time) bool) []schedule.Gang {
-	byIndex := make(map[uint32]*weirv1.Task)
-	for _, task := range deployment.Tasks {
-		byIndex[task.Index] = task
-	}
-	var gangs []schedule.Gang
-	locations := gangplan.LiveLocations(deployment.Tasks)
-	for index := range deploy.DesiredProcesses(deployment) {
-		last := byIndex[index]
-		if last != nil && (proc.IsLive(last) || inBackoff(deploy.ReplacementTime(last))) {
-			continue
+// waitingReplicas returns the slots of a deployment or pool that are empty, or whose process is leaving. Each is a separate
+// gang, because one replica is useful without the others.
+func (m *Machine) waitingReplicas(deployment *weirv1.Deployment, inBackoff func(until time.Time) bool) (gangs []schedule.Gang) {
+	for _, g := range deploy.Generations(deployment) {
+		tasks := g.Tasks(deployment)
+		newest := make(map[uint32]*weirv1.Task)
+		for _, task := range tasks {
+			newest[task.Index] = task
 		}
-		id := deploy.FirstReplica(deployment)
-		id.Index, id.Incarnation = index, last.GetIncarnation()+1
-		gangs = append(gangs, m.replicaGang(deployment, locations, schedule.Task{
-			TaskID: id.String(), Role: id.Role, Resources: schedule.FromProto(deploy.ProcessResources(deployment)),
-		}, index))
+		locations := gangplan.LiveLocations(tasks)
+		for index := range g.Size {
+			last := newest[index]
+			if last != nil && !last.Leaving && (proc.IsLive(last) || inBackoff(deploy.ReplacementTime(last))) {
+				continue
+			}
+			id := deploy.FirstReplica(deployment, g)
+			id.Index, id.Incarnation = index, last.GetIncarnation()+1
+			slot := schedule.Task{TaskID: id.String(), Role: id.Role, Resources: schedule.FromProto(g.Resources)}
+			gangs = append(gangs, m.replicaGang(deployment, g, locations, slot, index))
+		}
 	}
 	return gangs
 }
 
 // replicaGang returns the scheduler gang for one replica. taken lists where the deployment's other replicas run. Only
 // nodes that support the model's edition qualify.
-func (m *Machine) replicaGang(deployment *weirv1.Deployment, taken []schedule.Location, slot schedule.Task, index uint32) schedule.Gang {
-	id := deploy.FirstReplica(deployment)
+func (m *Machine) replicaGang(deployment *weirv1.Deployment, g deploy.Generation, taken []schedule.Location, slot schedule.Task, index uint32) schedule.Gang {
+	id := deploy.FirstReplica(deployment, g)
 	groupKey := id.Run + "/" + id.Step
-	spreadGroup := groupKey
-	if shards := deploy.DesiredShards(deployment); shards > 0 { // It is the copies of one shard that must not fail together.
-		spreadGroup, taken = fmt.Sprintf("%s/shard %d", groupKey, index%shards), gangplan.LiveLocations(deploy.CopiesOf(deployment.Tasks, index, shards))
+	key, spreadGroup := fmt.Sprintf("%s/%d", groupKey, index), groupKey
+	if g.Number == deployment.Next.GetGeneration() { // The current generation may be waiting with the same index.
+		key += "-next"
+	}
+	if g.Shards > 0 { // It is the copies of one shard that must not fail together.
+		spreadGroup = fmt.Sprintf("%s/shard %d", groupKey, index%g.Shards)
+		taken = gangplan.LiveLocations(deploy.CopiesOf(g.Tasks(deployment), index, g.Shards))
 	}
 	return schedule.Gang{
-		Key: fmt.Sprintf("%s/%d", groupKey, index), SpreadGroup: spreadGroup, Tasks: []schedule.Task{slot}, Peers: taken, Edition: m.editionOf(deployment),
-		Where: deploy.OwnSelector(deployment, deployment.Next), Team: m.teamOfServer(deployment),
+		Key: key, SpreadGroup: spreadGroup, Tasks: []schedule.Task{slot}, Peers: taken, Edition: m.editionOf(deployment),
+		Where: g.Where, Team: m.teamOfServer(deployment),
 	}
 }
 
-// addReplica puts a new task into its slot, and carries over the counters of the slot's previous task.
+// addReplica puts a new task into its slot, and carries over the counters of the slot's previous task. A leaving task
+// that has joined stays until the new one takes over.
 func (c change) addReplica(deployment *weirv1.Deployment, task *weirv1.Task) {
-	task.Resources = deploy.ProcessResources(deployment)
+	task.Resources = deploy.GenerationOf(deployment, task.Id).Resources
 	others := slices.DeleteFunc(slices.Clone(deployment.Tasks), func(t *weirv1.Task) bool {
-		if t.Index != task.Index {
+		if !deploy.Precedes(t, task) || (t.Leaving && t.Address != "") {
 			return false
 		}
 		task.FailedStarts = t.FailedStarts
@@ -134,6 +140,9 @@ func (c change) loseReplica(o proc.Ref) error {
 		o.Task.FailedStarts++
 	}
 	deployment.ReadyVersions[i] = 0
+	if o.Task.Leaving {
+		abandonHandover(o)
+	}
 	if c.Has(rules.Pools) {
 		return c.recordReplicaLoss(o, event, blameless)
 	}

@@ -199,7 +199,7 @@ func (c change) hasOtherNode(o proc.Ref, avoided []string) bool {
 			return false
 		}
 		if o.Deployment != nil {
-			return schedule.Matches(node, deploy.OwnSelector(o.Deployment, o.Deployment.Next))
+			return schedule.Matches(node, deploy.GenerationOf(o.Deployment, o.Task.Id).Where)
 		}
 		return schedule.RunsSteps(node) && schedule.Matches(node, gangplan.SelectorOf(o.Step, o.ID.Role))
 	})

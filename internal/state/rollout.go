@@ -21,7 +21,7 @@ import (
 
 // A deploy either replaces the current version or starts a rollout of a candidate beside it. In both cases processes
 // load the new version before it gets any request, and the current version keeps serving until then. The API calls a
-// rollout a rollout.
+// rollout a trial.
 
 const (
 	// maxPreviousVersions limits how far a deployment can be rolled back, and maxNotes limits its history.
@@ -60,6 +60,7 @@ func (req *deployRequest) version() *weirv1.ServedVersion {
 	m := req.config.Model
 	return &weirv1.ServedVersion{
 		Model: m.Name, Version: m.Version, Prefix: m.Prefix, Digest: m.Digest, Runtime: m.Runtime, Point: m.Point, Layout: proto.CloneOf(req.layout),
+		Image: req.config.Image,
 	}
 }
 
@@ -73,8 +74,7 @@ func (req *deployRequest) note(kind, text string) *weirv1.DeploymentNote {
 
 // applyDeploy starts an exchange or a rollout for a request, and creates the deployment if needed.
 func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
-	version := req.version()
-	if version.Version == 0 && req.config.Training == "" {
+	if req.config.Model.Version == 0 && req.config.Training == "" {
 		return nil, fmt.Errorf("%w: the model has no version, which answers would name: let a step export it first", rules.ErrInvalid)
 	}
 	if err := req.config.Plan().Validate(); err != nil {
@@ -89,6 +89,11 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.beginIsolation()
+	if err := c.settleImage(&req); err != nil {
+		return nil, err
+	}
+	version := req.version()
 	d := c.deploymentFor(req.name(), team)
 	c.keepSettings(d, &req)
 	if c.advanceCandidate(d, &req) {

@@ -49,7 +49,7 @@ var transitions = map[protoreflect.Name]struct {
 	"schedule_instant":   {rules.Names, call(change.fireAtInstant, (*entry).GetScheduleInstant)},
 	"schedule_failure":   {rules.Names, call(change.failFiring, (*entry).GetScheduleFailure)},
 	"scale_deployments":  {rules.Pools, func(c change, e *entry) error { return c.scaleDeployments(e.GetScaleDeployments().GetScales()) }},
-	"served":             {rules.Pools, func(c change, e *entry) error { return c.applyLoadResults(e.GetServed().GetOutcomes()) }},
+	"served":             {rules.Pools, func(c change, e *entry) error { return c.applyServed(e.GetServed()) }},
 	"pool_size":          {rules.Pools, call(change.resize, (*entry).GetPoolSize)},
 	"deploys":            {rules.Rollouts, call(change.deployAll, (*entry).GetDeploys)},
 	"change_deployments": {rules.Rollouts, call(change.changeDeployments, (*entry).GetChangeDeployments)},

@@ -71,7 +71,7 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 		if err != nil {
 			return protocol.Errorf(http.StatusNotFound, "%v", err).Response()
 		}
-		r.Version = reshard(r, d, next)
+		r.Version = versionForRetry(r, d, next)
 		d = next
 		if r.Version == nil {
 			r.Version = d.Route.GetVersion()
@@ -89,12 +89,12 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 	return retryLater("%s: no replica responded in time; retry, or send fewer records per request", d.Name)
 }
 
-// reshard returns the version with which to retry a request after its destination has changed. If the number of shards
-// has changed, the processes that held the old version may be gone, so the request moves to the current one, unless
-// the client or a rollout has chosen its version.
-func reshard(r *mux.Request, old, next *destination) *weirv1.ServedVersion {
+// versionForRetry returns the version with which to retry a request after its destination has changed. If the number of
+// shards or the image has changed, the processes that held the old version may be gone, so the request moves to the
+// current one, unless the client or a rollout has chosen its version.
+func versionForRetry(r *mux.Request, old, next *destination) *weirv1.ServedVersion {
 	current := next.Route.GetVersion()
-	if r.Version == nil || current == nil || r.Version.Shards == current.Shards {
+	if r.Version == nil || current == nil || (r.Version.Shards == current.Shards && r.Version.Image == current.Image) {
 		return r.Version
 	}
 	if old.Version == nil && r.Prediction == "" {

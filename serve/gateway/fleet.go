@@ -9,6 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/tracing"
 )
@@ -83,8 +84,8 @@ func (p *process) forward(ctx context.Context, r *mux.Request) (*mux.Answer, err
 type fleet struct {
 	dial   func(ctx context.Context, address string) (net.Conn, error)
 	tracer *tracing.Tracer
-	// secret authenticates this gateway to the processes.
-	secret atomic.Value
+	// policy has the secrets that authenticate this gateway to the processes.
+	policy atomic.Pointer[weirv1.Doors]
 
 	mu        sync.Mutex // guards the fields below
 	processes map[string]*process
@@ -94,8 +95,8 @@ type fleet struct {
 // update returns a process for each one in the routing table. Processes that are no longer listed are closed after
 // retireTime.
 func (f *fleet) update(routes *weirv1.Routes) map[*weirv1.ServingProcess]*process {
-	if secrets := routes.GetDoors().GetSecrets(); len(secrets) > 0 {
-		f.secret.Store(secrets[0])
+	if policy := routes.GetDoors(); len(policy.GetSecrets()) > 0 {
+		f.policy.Store(policy)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -128,8 +129,10 @@ func (f *fleet) update(routes *weirv1.Routes) map[*weirv1.ServingProcess]*proces
 func (f *fleet) newBackend(p *weirv1.ServingProcess) backend {
 	if p.GetFrames() {
 		return mux.NewClient(mux.ClientConfig{Address: p.GetAddress(), Certificate: p.GetCertificate(), Dial: f.dial, Secret: func() string {
-			secret, _ := f.secret.Load().(string)
-			return secret
+			if secrets := auth.ProcessSecrets(f.policy.Load(), p.GetTaskId()); len(secrets) > 0 {
+				return secrets[0]
+			}
+			return ""
 		}})
 	}
 	return newLegacyBackend(p.GetAddress())

@@ -148,7 +148,7 @@ func TestStaleWriterCannotReplaceALaterTable(t *testing.T) {
 	limits := &weirv1.TaskScope{Team: "ads", Buckets: &weirv1.BucketAccess{Grants: []*weirv1.BucketGrant{
 		{Url: p.bucketURL("")}, {Url: p.bucketURL("out"), Write: true},
 	}}}
-	handler := proxy.Handler(scope.Confined{Store: scope.ForTask(directory, &weirv1.TaskSpec{Scope: limits})}, scope.Buckets(limits, ""))
+	handler := proxy.Handler(scope.Confined{Store: scope.ForTask(directory, &weirv1.TaskSpec{Scope: limits})}, scope.Buckets(limits, ""), 0)
 	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: handler}}
 	server.Start()
 	defer server.Close()

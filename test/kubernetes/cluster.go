@@ -51,8 +51,8 @@ var startOnce = sync.OnceValue(func() error {
 	return errors.Join(importWeir(ctx, WeirImage, os.Getenv(binaryVariable)), importImage(ctx, ShellImage, nil, busybox()...))
 })
 
-func importWeir(ctx context.Context, name, binary string) error {
-	return importImage(ctx, name, []string{"/usr/bin/weir"}, File{Source: binary, Target: "/usr/bin/weir"})
+func importWeir(ctx context.Context, name, binary string, files ...File) error {
+	return importImage(ctx, name, []string{"/usr/bin/weir"}, append(files, File{Source: binary, Target: "/usr/bin/weir"})...)
 }
 
 // Start returns a cluster without Weir, with an empty bucket and unused volumes for three coordinators. It skips the
@@ -133,10 +133,10 @@ func (c *Cluster) AddImage(name string, files ...File) {
 	}
 }
 
-// AddWeirImage loads an image of another weir binary.
+// AddWeirImage loads an image of a weir binary and a shell, like one to which an operator has added an interpreter.
 func (c *Cluster) AddWeirImage(name, binary string) {
 	c.t.Helper()
-	if err := importWeir(c.t.Context(), name, binary); err != nil {
+	if err := importWeir(c.t.Context(), name, binary, busybox()...); err != nil {
 		c.t.Fatal(err)
 	}
 }

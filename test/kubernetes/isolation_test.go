@@ -53,10 +53,16 @@ func testIsolation(w weir) {
 			w.t.Errorf("the command did not look everywhere: its findings lack %q:\n%.5000s", text, found)
 		}
 	}
+	w.requireNoSecrets(found, confidential)
+}
+
+// requireNoSecrets fails if the output of snoop has a credential, a listing of the store, or one of the given strings.
+func (w weir) requireNoSecrets(found string, confidential ...string) {
+	w.t.Helper()
 	clusterSecret := w.Sh("kubectl -n weir get secret weir -o jsonpath='{.data.WEIR_TOKEN}' | base64 -d")
-	for _, text := range []string{kubernetes.SecretKey, kubernetes.AccessKey, clusterSecret, confidential, `"Key":`, "eyJhbGci"} {
+	for _, text := range append(confidential, kubernetes.SecretKey, kubernetes.AccessKey, clusterSecret, `"Key":`, "eyJhbGci") {
 		if i := strings.Index(found, text); i >= 0 {
-			w.t.Errorf("the command found %q in: %s", text, found[max(i-200, 0):min(i+200, len(found))])
+			w.t.Errorf("user code found %q in: %s", text, found[max(i-200, 0):min(i+200, len(found))])
 		}
 	}
 }

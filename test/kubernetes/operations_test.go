@@ -22,14 +22,18 @@ import (
 )
 
 // underLoad calls work while clients send predictions through the Service, and fails if any request does. They verify
-// the certificate and never retry. One keeps its connection, and one opens a new one for each request.
-func (w weir) underLoad(withAPI bool, work func()) {
+// the certificate and never retry. One keeps its connection, and one opens a new one for each request. plugins are further
+// deployments to call, which serve pluginWorkflow's model.
+func (w weir) underLoad(withAPI bool, work func(), plugins ...string) {
 	w.t.Helper()
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(w.Sh("weir api --certificate")))
 	token := w.Sh("weir api --token")
 	type call struct{ method, url, body string }
 	calls := []call{{"POST", predictionsURL + "/v1/models/digits:predict", `{"instances": [[` + zero + `]]}`}}
+	for _, name := range plugins {
+		calls = append(calls, call{"POST", predictionsURL + "/v1/models/" + name + ":predict", `{"instances": [[1]]}`})
+	}
 	if withAPI {
 		calls = append(calls, call{"GET", "https://weir.weir.svc:7070/api/v1/runs", ""})
 	}

@@ -91,18 +91,16 @@ func TestPythonJobsSurviveDeletedPods(t *testing.T) {
 		w.requireDeletedPods(run, 2)
 	})
 	w.run("the module is served in a task pod", func(w weir) {
-		admin.setTemplate("{containers: [{name: task, image: " + torchImage + "}]}")
 		w.Write("module/net.py", module+withoutGraph)
 		w.Write("module/workflow.yaml", edit.First(moduleWorkflow, "epochs: 60", "epochs: 5")+`
-  export: {operator: export, with: {model: "${steps.train.model}", name: module}}
-  deploy: {operator: deploy, where: {name: kubernetes}, with: {model: "${steps.export.model}", name: module}}`)
+  deploy: {operator: deploy, image: `+torchImage+`, with: {model: "${steps.train.model}", name: module}}`)
 		w.Sh("weir submit --watch " + moduleArguments)
 		if response := w.Sh("kubectl -n weir-tasks get pods | grep -e -serve-; weir predict module " + zero); !strings.Contains(response, "\n0 ") {
 			w.t.Errorf("prediction for an image of a zero:\n%s", response)
 		}
 		w.Sh("weir deployment rm module")
-		if _, err := w.Try("weir deploy module@1"); err == nil || !strings.Contains(err.Error(), "select another with 'where'") {
-			w.t.Errorf("on a serving agent, which has no Python: got %v", err)
+		if _, err := w.Try("weir deploy module@1"); err == nil || !strings.Contains(err.Error(), "with an 'image'") {
+			w.t.Errorf("in Weir's image, which has no Python: got %v", err)
 		}
 	})
 	w.run("a distributed script with two ranks", func(w weir) {

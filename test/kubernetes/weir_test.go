@@ -182,6 +182,7 @@ func TestInstallation(t *testing.T) {
 	w := install(t)
 	w.run("the digits example survives a deleted pod, and is served", testDigits)
 	w.run("a command finds nothing of another team", testIsolation)
+	w.run("a served model finds nothing of another team", testServedCode)
 	w.run("a pod that cannot start fails its step", func(w weir) {
 		run := w.submitCommand("local.test/Team/Shell:1", "true", "")
 		if _, err := w.Try("weir run watch " + run); err == nil || !strings.Contains(err.Error(), "InvalidImageName") {

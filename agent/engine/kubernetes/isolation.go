@@ -30,6 +30,10 @@ const (
 // The sidecar's memory request, and its limit, which covers the transfers in flight.
 const proxyMemory, proxyMemoryLimit = 32 << 20, 256 << 20
 
+// SpoolVariable passes the sidecar its ephemeral-storage limit in bytes. Kubernetes fills it in, because the limit may come
+// from a LimitRange. Without a limit, it is the node's capacity.
+const SpoolVariable = "WEIR_SPOOL_BYTES"
+
 func proxyVolumes(secret string) []any {
 	return []any{
 		secretVolume(settingsVolume, secret, settingsFile),
@@ -53,7 +57,9 @@ func (c Config) proxy(t template) object {
 		"name": proxyContainer, "image": c.Image, "restartPolicy": "Always",
 		"args": []any{"task", "proxy", "--order=" + orderDir + "/" + orderFile, "--settings=" + settingsDir + "/" + settingsFile, "--socket=" + proxySocket},
 		"env": slices.Concat(list(t.container, "env"), list(t.proxy, "env"), []any{
-			object{"name": "TMPDIR", "value": spoolDir}, object{"name": "GOMEMLIMIT", "value": fmt.Sprint(proxyMemoryLimit / 4 * 3)},
+			object{"name": "TMPDIR", "value": spoolDir},
+			object{"name": "GOMEMLIMIT", "value": fmt.Sprint(proxyMemoryLimit / 4 * 3)},
+			object{"name": SpoolVariable, "valueFrom": object{"resourceFieldRef": object{"resource": "limits.ephemeral-storage"}}},
 		}),
 		"envFrom": slices.Concat(list(t.container, "envFrom"), list(t.proxy, "envFrom")),
 		"volumeMounts": slices.Concat(list(t.container, "volumeMounts"), list(t.proxy, "volumeMounts"), []any{

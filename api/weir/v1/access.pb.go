@@ -107,9 +107,13 @@ type Access struct {
 	// The end of the audit log.
 	Audit *AuditMark `protobuf:"bytes,20,opt,name=audit,proto3" json:"audit,omitempty"`
 	// Since log format 6.
-	Buckets       *BucketAccess `protobuf:"bytes,450,opt,name=buckets,proto3" json:"buckets,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Buckets *BucketAccess `protobuf:"bytes,450,opt,name=buckets,proto3" json:"buckets,omitempty"`
+	// Deployments have separate scopes and secrets. It is never unset. Since log format 9, as is the next field.
+	IsolatesDeployments bool `protobuf:"varint,21,opt,name=isolates_deployments,json=isolatesDeployments,proto3" json:"isolates_deployments,omitempty"`
+	// The highest Deployment.generation that was ever assigned.
+	LastGeneration uint32 `protobuf:"varint,22,opt,name=last_generation,json=lastGeneration,proto3" json:"last_generation,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Access) Reset() {
@@ -217,6 +221,20 @@ func (x *Access) GetBuckets() *BucketAccess {
 		return x.Buckets
 	}
 	return nil
+}
+
+func (x *Access) GetIsolatesDeployments() bool {
+	if x != nil {
+		return x.IsolatesDeployments
+	}
+	return false
+}
+
+func (x *Access) GetLastGeneration() uint32 {
+	if x != nil {
+		return x.LastGeneration
+	}
+	return 0
 }
 
 // JoinedMachine is a machine that has been issued a certificate.
@@ -754,7 +772,7 @@ var File_weir_v1_access_proto protoreflect.FileDescriptor
 
 const file_weir_v1_access_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/access.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/scope.proto\x1a\x13weir/v1/trust.proto\x1a\x15weir/v1/secrets.proto\"\xf1\x03\n" +
+	"\x14weir/v1/access.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/scope.proto\x1a\x13weir/v1/trust.proto\x1a\x15weir/v1/secrets.proto\"\xcd\x04\n" +
 	"\x06Access\x12\x19\n" +
 	"\btls_only\x18\x01 \x01(\bR\atlsOnly\x120\n" +
 	"\amembers\x18\x02 \x03(\v2\x16.weir.v1.JoinedMachineR\amembers\x123\n" +
@@ -767,7 +785,9 @@ const file_weir_v1_access_proto_rawDesc = "" +
 	"\x12coordinators_named\x18n \x01(\rR\x11coordinatorsNamed\x123\n" +
 	"\brotation\x18d \x01(\v2\x17.weir.v1.SecretRotationR\brotation\x12(\n" +
 	"\x05audit\x18\x14 \x01(\v2\x12.weir.v1.AuditMarkR\x05audit\x120\n" +
-	"\abuckets\x18\xc2\x03 \x01(\v2\x15.weir.v1.BucketAccessR\abuckets\"\x98\x01\n" +
+	"\abuckets\x18\xc2\x03 \x01(\v2\x15.weir.v1.BucketAccessR\abuckets\x121\n" +
+	"\x14isolates_deployments\x18\x15 \x01(\bR\x13isolatesDeployments\x12'\n" +
+	"\x0flast_generation\x18\x16 \x01(\rR\x0elastGeneration\"\x98\x01\n" +
 	"\rJoinedMachine\x12\x12\n" +
 	"\x04role\x18\x01 \x01(\tR\x04role\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +

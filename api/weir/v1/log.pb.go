@@ -2561,8 +2561,12 @@ func (x *ReplicaRange) GetMost() uint32 {
 }
 
 type Servings struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Outcomes      []*Serving             `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Outcomes []*Serving             `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
+	// Deployments in which a process has found user code. Since log format 9, as is the next field.
+	UserCode []string `protobuf:"bytes,2,rep,name=user_code,json=userCode,proto3" json:"user_code,omitempty"`
+	// Serving tasks that have loaded their models, and now replace the leaving tasks of their slots.
+	Successors    []string `protobuf:"bytes,3,rep,name=successors,proto3" json:"successors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2604,14 +2608,30 @@ func (x *Servings) GetOutcomes() []*Serving {
 	return nil
 }
 
+func (x *Servings) GetUserCode() []string {
+	if x != nil {
+		return x.UserCode
+	}
+	return nil
+}
+
+func (x *Servings) GetSuccessors() []string {
+	if x != nil {
+		return x.Successors
+	}
+	return nil
+}
+
 // Serving records that enough processes of a pool have loaded a version, or that loading failed.
 type Serving struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Deployment string                 `protobuf:"bytes,1,opt,name=deployment,proto3" json:"deployment,omitempty"`
 	// Identifies the version by number, or by digest if it has no number.
-	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	Digest        string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
-	Error         string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	Version uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Digest  string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
+	Error   string `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// Exchange.generation of the processes that loaded a pending version. Since log format 9.
+	Generation    uint32 `protobuf:"varint,5,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2672,6 +2692,13 @@ func (x *Serving) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *Serving) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 // PoolSize sets the number of processes in a pool and the resources reserved for each.
@@ -4364,16 +4391,23 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x05range\x18\x03 \x01(\v2\x15.weir.v1.ReplicaRangeR\x05range\"8\n" +
 	"\fReplicaRange\x12\x14\n" +
 	"\x05least\x18\x01 \x01(\rR\x05least\x12\x12\n" +
-	"\x04most\x18\x02 \x01(\rR\x04most\"8\n" +
+	"\x04most\x18\x02 \x01(\rR\x04most\"u\n" +
 	"\bServings\x12,\n" +
-	"\boutcomes\x18\x01 \x03(\v2\x10.weir.v1.ServingR\boutcomes\"q\n" +
+	"\boutcomes\x18\x01 \x03(\v2\x10.weir.v1.ServingR\boutcomes\x12\x1b\n" +
+	"\tuser_code\x18\x02 \x03(\tR\buserCode\x12\x1e\n" +
+	"\n" +
+	"successors\x18\x03 \x03(\tR\n" +
+	"successors\"\x91\x01\n" +
 	"\aServing\x12\x1e\n" +
 	"\n" +
 	"deployment\x18\x01 \x01(\tR\n" +
 	"deployment\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
 	"\x06digest\x18\x03 \x01(\tR\x06digest\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"\x87\x01\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x05 \x01(\rR\n" +
+	"generation\"\x87\x01\n" +
 	"\bPoolSize\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1c\n" +
 	"\tprocesses\x18\x02 \x01(\rR\tprocesses\x120\n" +

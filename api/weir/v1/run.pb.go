@@ -707,7 +707,7 @@ func (x *Exit) GetDeadlock() bool {
 // Task is one process of a gang.
 type Task struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "<run>/<step>/<attempt>/<role>/<index>/<incarnation>", "deployment/<name>/1/serve/<index>/<incarnation>", or
+	// "<run>/<step>/<attempt>/<role>/<index>/<incarnation>", "deployment/<name>/<generation>/serve/<index>/<incarnation>", or
 	// "pool/<name>/1/serve/<index>/<incarnation>". It is also the prefix of the task's log under "logs/".
 	Id   string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Role Role   `protobuf:"varint,2,opt,name=role,proto3,enum=weir.v1.Role" json:"role,omitempty"`
@@ -737,7 +737,7 @@ type Task struct {
 	// See TaskHello. Since log format 5.
 	Copies bool `protobuf:"varint,160,opt,name=copies,proto3" json:"copies,omitempty"`
 	// A replacement has been assigned to this training task's slot. The task exits when the replacement has taken over.
-	// Since log format 5.
+	// Since log format 5. Since format 9, it is also set for a serving task that is to be replaced.
 	Leaving bool `protobuf:"varint,161,opt,name=leaving,proto3" json:"leaving,omitempty"`
 	// The parameter server has no memory for more partition copies. Since log format 5.
 	Full bool `protobuf:"varint,162,opt,name=full,proto3" json:"full,omitempty"`
@@ -4921,9 +4921,17 @@ type Deployment struct {
 	// Output only. The addresses require TLS and a token for requests from other machines.
 	Closed bool `protobuf:"varint,170,opt,name=closed,proto3" json:"closed,omitempty"`
 	// The owning team; empty for "default". Since log format 4.
-	Team          string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Team string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
+	// See ServedVersion. Since log format 9, as are the next three fields.
+	Image string `protobuf:"bytes,36,opt,name=image,proto3" json:"image,omitempty"`
+	// The generation of the dedicated processes, which their task ids have in place of an attempt; 0 means 1.
+	Generation uint32 `protobuf:"varint,37,opt,name=generation,proto3" json:"generation,omitempty"`
+	// The deployment runs user code, so it needs dedicated processes on nodes that accept such code.
+	UserCode bool `protobuf:"varint,38,opt,name=user_code,json=userCode,proto3" json:"user_code,omitempty"`
+	// The current version was deployed before the cluster isolated deployments.
+	PredatesIsolation bool `protobuf:"varint,39,opt,name=predates_isolation,json=predatesIsolation,proto3" json:"predates_isolation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Deployment) Reset() {
@@ -5171,6 +5179,34 @@ func (x *Deployment) GetTeam() string {
 		return x.Team
 	}
 	return ""
+}
+
+func (x *Deployment) GetImage() string {
+	if x != nil {
+		return x.Image
+	}
+	return ""
+}
+
+func (x *Deployment) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *Deployment) GetUserCode() bool {
+	if x != nil {
+		return x.UserCode
+	}
+	return false
+}
+
+func (x *Deployment) GetPredatesIsolation() bool {
+	if x != nil {
+		return x.PredatesIsolation
+	}
+	return false
 }
 
 // DeploymentSettings holds the settings that apply regardless of the served version.
@@ -5475,7 +5511,10 @@ type Exchange struct {
 	// See Deployment.
 	Shards uint32 `protobuf:"varint,700,opt,name=shards,proto3" json:"shards,omitempty"`
 	// See Deployment.
-	Where         []*Where `protobuf:"bytes,150,rep,name=where,proto3" json:"where,omitempty"`
+	Where []*Where `protobuf:"bytes,150,rep,name=where,proto3" json:"where,omitempty"`
+	// If set, the version is loaded by new processes of this generation, which then replace the current ones. Since log
+	// format 9.
+	Generation    uint32 `protobuf:"varint,11,opt,name=generation,proto3" json:"generation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5599,6 +5638,13 @@ func (x *Exchange) GetWhere() []*Where {
 		return x.Where
 	}
 	return nil
+}
+
+func (x *Exchange) GetGeneration() uint32 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
 }
 
 // Node is a machine that runs tasks.
@@ -6990,7 +7036,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x0flower_is_better\x185 \x01(\bR\rlowerIsBetter\x12+\n" +
 	"\x11direction_unknown\x186 \x01(\bR\x10directionUnknown\x12\x19\n" +
 	"\brefit_of\x187 \x01(\tR\arefitOf\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x97\b\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x99\t\n" +
 	"\n" +
 	"Deployment\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -7026,7 +7072,13 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\x12%\n" +
 	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
 	"\x06closed\x18\xaa\x01 \x01(\bR\x06closed\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xec\x03\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\x12\x14\n" +
+	"\x05image\x18$ \x01(\tR\x05image\x12\x1e\n" +
+	"\n" +
+	"generation\x18% \x01(\rR\n" +
+	"generation\x12\x1b\n" +
+	"\tuser_code\x18& \x01(\bR\buserCode\x12-\n" +
+	"\x12predates_isolation\x18' \x01(\bR\x11predatesIsolation\"\xec\x03\n" +
 	"\x12DeploymentSettings\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x01R\x03log\x12\x14\n" +
 	"\x05alias\x18\x02 \x01(\tR\x05alias\x12\x16\n" +
@@ -7051,7 +7103,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06change\x18\x06 \x01(\x04R\x06change\x12\x15\n" +
 	"\x06run_id\x18\a \x01(\tR\x05runId\x12\x10\n" +
 	"\x03run\x18\t \x01(\x04R\x03run\x12\x12\n" +
-	"\x04user\x18\b \x01(\tR\x04user\"\xc4\x03\n" +
+	"\x04user\x18\b \x01(\tR\x04user\"\xe4\x03\n" +
 	"\bExchange\x120\n" +
 	"\aversion\x18\x01 \x01(\v2\x16.weir.v1.ServedVersionR\aversion\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x12%\n" +
@@ -7067,7 +7119,10 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	" \x01(\rR\x06losses\x12\x12\n" +
 	"\x04back\x18\x19 \x01(\bR\x04back\x12\x17\n" +
 	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\x12%\n" +
-	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\"\xe0\b\n" +
+	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x1e\n" +
+	"\n" +
+	"generation\x18\v \x01(\rR\n" +
+	"generation\"\xe0\b\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12.\n" +

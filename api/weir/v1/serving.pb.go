@@ -142,9 +142,13 @@ type Doors struct {
 	// Secrets with which gateways and coordinators authenticate as cluster members. The first is the active one.
 	Secrets []string `protobuf:"bytes,3,rep,name=secrets,proto3" json:"secrets,omitempty"`
 	// Accepted tokens; sent only to gateways.
-	Visitors      []*Visitor `protobuf:"bytes,4,rep,name=visitors,proto3" json:"visitors,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Visitors []*Visitor `protobuf:"bytes,4,rep,name=visitors,proto3" json:"visitors,omitempty"`
+	// The cluster isolates deployments. Gateways derive a separate secret for each pool, and a process gets only its own.
+	PoolSecrets bool `protobuf:"varint,5,opt,name=pool_secrets,json=poolSecrets,proto3" json:"pool_secrets,omitempty"`
+	// The serving process must not run the code of a model, because it can reach the data of all teams.
+	RefuseUserCode bool `protobuf:"varint,6,opt,name=refuse_user_code,json=refuseUserCode,proto3" json:"refuse_user_code,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Doors) Reset() {
@@ -203,6 +207,20 @@ func (x *Doors) GetVisitors() []*Visitor {
 		return x.Visitors
 	}
 	return nil
+}
+
+func (x *Doors) GetPoolSecrets() bool {
+	if x != nil {
+		return x.PoolSecrets
+	}
+	return false
+}
+
+func (x *Doors) GetRefuseUserCode() bool {
+	if x != nil {
+		return x.RefuseUserCode
+	}
+	return false
 }
 
 // Visitor is a client token that gateways accept.
@@ -508,9 +526,13 @@ type ServedVersion struct {
 	// Set if the deployment's clients expect another order than the version's own. Since log format 6.
 	Layout *Layout `protobuf:"bytes,7,opt,name=layout,proto3" json:"layout,omitempty"`
 	// Number of shards into which the embedding table is divided; 0 if each process holds all of it.
-	Shards        uint32 `protobuf:"varint,700,opt,name=shards,proto3" json:"shards,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Shards uint32 `protobuf:"varint,700,opt,name=shards,proto3" json:"shards,omitempty"`
+	// The container image of the processes that serve the version; empty for the software of their node. Since log format 9.
+	Image string `protobuf:"bytes,8,opt,name=image,proto3" json:"image,omitempty"`
+	// See Deployment. Processes load such a version despite Doors.refuse_user_code, so that it serves until it has moved.
+	PredatesIsolation bool `protobuf:"varint,9,opt,name=predates_isolation,json=predatesIsolation,proto3" json:"predates_isolation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ServedVersion) Reset() {
@@ -604,6 +626,20 @@ func (x *ServedVersion) GetShards() uint32 {
 		return x.Shards
 	}
 	return 0
+}
+
+func (x *ServedVersion) GetImage() string {
+	if x != nil {
+		return x.Image
+	}
+	return ""
+}
+
+func (x *ServedVersion) GetPredatesIsolation() bool {
+	if x != nil {
+		return x.PredatesIsolation
+	}
+	return false
 }
 
 // Layout is the order of columns and classes that a deployment has inherited from an earlier version. It applies to
@@ -1347,8 +1383,10 @@ type HeldStatus struct {
 	Shards uint32 `protobuf:"varint,700,opt,name=shards,proto3" json:"shards,omitempty"`
 	// If the version does not fit: the size of its whole embedding table, and the part of memory_bytes that more shards
 	// would not reduce. Both are 0 if the table is too small to be worth sharding.
-	TableBytes    uint64 `protobuf:"varint,701,opt,name=table_bytes,json=tableBytes,proto3" json:"table_bytes,omitempty"`
-	FixedBytes    uint64 `protobuf:"varint,702,opt,name=fixed_bytes,json=fixedBytes,proto3" json:"fixed_bytes,omitempty"`
+	TableBytes uint64 `protobuf:"varint,701,opt,name=table_bytes,json=tableBytes,proto3" json:"table_bytes,omitempty"`
+	FixedBytes uint64 `protobuf:"varint,702,opt,name=fixed_bytes,json=fixedBytes,proto3" json:"fixed_bytes,omitempty"`
+	// The version runs in a separate program, such as Python.
+	UserCode      bool `protobuf:"varint,6,opt,name=user_code,json=userCode,proto3" json:"user_code,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1437,6 +1475,13 @@ func (x *HeldStatus) GetFixedBytes() uint64 {
 		return x.FixedBytes
 	}
 	return 0
+}
+
+func (x *HeldStatus) GetUserCode() bool {
+	if x != nil {
+		return x.UserCode
+	}
+	return false
 }
 
 // ServingLoad is the load on a node's gateway since its last report. It is not written to the Raft log.
@@ -1818,12 +1863,14 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\x06routes\x18\x02 \x03(\v2\x0e.weir.v1.RouteR\x06routes\x12#\n" +
 	"\x05pools\x18\x03 \x03(\v2\r.weir.v1.PoolR\x05pools\x12,\n" +
 	"\x06models\x18\x04 \x03(\v2\x14.weir.v1.ServedModelR\x06models\x12%\n" +
-	"\x05doors\x18\xaa\x01 \x01(\v2\x0e.weir.v1.DoorsR\x05doors\"\x82\x01\n" +
+	"\x05doors\x18\xaa\x01 \x01(\v2\x0e.weir.v1.DoorsR\x05doors\"\xcf\x01\n" +
 	"\x05Doors\x12\x16\n" +
 	"\x06closed\x18\x01 \x01(\bR\x06closed\x12\x19\n" +
 	"\bone_team\x18\x02 \x01(\bR\aoneTeam\x12\x18\n" +
 	"\asecrets\x18\x03 \x03(\tR\asecrets\x12,\n" +
-	"\bvisitors\x18\x04 \x03(\v2\x10.weir.v1.VisitorR\bvisitors\"\x9e\x01\n" +
+	"\bvisitors\x18\x04 \x03(\v2\x10.weir.v1.VisitorR\bvisitors\x12!\n" +
+	"\fpool_secrets\x18\x05 \x01(\bR\vpoolSecrets\x12(\n" +
+	"\x10refuse_user_code\x18\x06 \x01(\bR\x0erefuseUserCode\"\x9e\x01\n" +
 	"\aVisitor\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x1e\n" +
@@ -1850,7 +1897,7 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\fkeep_columns\x18\x1f \x03(\tR\vkeepColumns\x12-\n" +
 	"\x06labels\x18\xd8\x04 \x03(\v2\x14.weir.v1.LabelWindowR\x06labels\x12\x1c\n" +
 	"\tlabel_log\x18\xd9\x04 \x01(\x06R\blabelLog\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x85\x02\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xca\x02\n" +
 	"\rServedVersion\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
@@ -1860,7 +1907,9 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\x05point\x18\x06 \x01(\tR\x05point\x12\"\n" +
 	"\fcaller_teams\x18\xc2\x03 \x03(\tR\vcallerTeams\x12'\n" +
 	"\x06layout\x18\a \x01(\v2\x0f.weir.v1.LayoutR\x06layout\x12\x17\n" +
-	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\"l\n" +
+	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\x12\x14\n" +
+	"\x05image\x18\b \x01(\tR\x05image\x12-\n" +
+	"\x12predates_isolation\x18\t \x01(\bR\x11predatesIsolation\"l\n" +
 	"\x06Layout\x12\x16\n" +
 	"\x06inputs\x18\x01 \x03(\tR\x06inputs\x12\x18\n" +
 	"\anumbers\x18\x02 \x01(\rR\anumbers\x12\x16\n" +
@@ -1929,7 +1978,7 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\x04mute\x18\x02 \x03(\tR\x04mute\x1a=\n" +
 	"\x0fThresholdsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\xf4\x01\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"\x91\x02\n" +
 	"\n" +
 	"HeldStatus\x12\x1e\n" +
 	"\n" +
@@ -1943,7 +1992,8 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"\vtable_bytes\x18\xbd\x05 \x01(\x04R\n" +
 	"tableBytes\x12 \n" +
 	"\vfixed_bytes\x18\xbe\x05 \x01(\x04R\n" +
-	"fixedBytes\"l\n" +
+	"fixedBytes\x12\x1b\n" +
+	"\tuser_code\x18\x06 \x01(\bR\buserCode\"l\n" +
 	"\vServingLoad\x12\"\n" +
 	"\fmilliseconds\x18\x01 \x01(\x04R\fmilliseconds\x129\n" +
 	"\vdeployments\x18\x02 \x03(\v2\x17.weir.v1.DeploymentLoadR\vdeployments\"\xb8\x01\n" +

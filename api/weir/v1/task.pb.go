@@ -1475,7 +1475,10 @@ func (x *TaskFolder) GetCode() *Content {
 }
 
 type GetScopeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For a serving process: a key of the blob store that it wants to read. The scope includes the model version or the
+	// run to which the key belongs, if the deployment's team may read it.
+	Key           string `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1508,6 +1511,13 @@ func (x *GetScopeRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use GetScopeRequest.ProtoReflect.Descriptor instead.
 func (*GetScopeRequest) Descriptor() ([]byte, []int) {
 	return file_weir_v1_task_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *GetScopeRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
 }
 
 // TaskReport carries exactly one of its fields.
@@ -3192,8 +3202,9 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x06parent\x18\x02 \x01(\v2\x15.weir.v1.ParentRecordR\x06parent\"2\n" +
 	"\n" +
 	"TaskFolder\x12$\n" +
-	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"\x11\n" +
-	"\x0fGetScopeRequest\"\xd1\b\n" +
+	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"#\n" +
+	"\x0fGetScopeRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\"\xd1\b\n" +
 	"\n" +
 	"TaskReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12*\n" +

@@ -44,6 +44,8 @@ type Manager struct {
 	assigned     map[string][]string
 	processes    map[string]*process      // by task id
 	changedPools map[string]bool          // pools whose processes have changed, for rebalance
+	handovers    map[string]bool          // pools in which a successor has joined
+	userCode     map[string]bool          // deployments for which a process has reported user code
 	loading      []string                 // deployments that wait for a version to load
 	crashes      map[modelKey]crashRecord // see recordCrash
 	initialized  bool                     // all deployments have been placed once
@@ -57,6 +59,7 @@ func New(t *leader.Term, store *fsm.Store) *Manager {
 		term: t, store: store, wake: make(chan struct{}, 1), routes: newRouteTable(), pools: make(map[string]*stateview.ServingPool),
 		loadRequests: make(map[string][]stateview.LoadRequest), assigned: make(map[string][]string), processes: make(map[string]*process),
 		changedPools: make(map[string]bool), crashes: make(map[modelKey]crashRecord), gateways: routesync.New(),
+		handovers: make(map[string]bool), userCode: make(map[string]bool),
 	}
 }
 
@@ -111,7 +114,7 @@ func (s *Manager) accessChanged() bool {
 		return false
 	}
 	prev := s.access
-	s.access = &weirv1.Doors{Closed: policy.Closed, OneTeam: policy.OneTeam, Secrets: policy.Secrets}
+	s.access = &weirv1.Doors{Closed: policy.Closed, OneTeam: policy.OneTeam, Secrets: policy.Secrets, PoolSecrets: policy.PoolSecrets}
 	return prev != nil && !proto.Equal(prev, s.access)
 }
 
@@ -142,6 +145,9 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 	}
 	for name := range changes.Deployments {
 		changes.Pools[route.DedicatedPool(name)] = true
+		if m.IsolatesDeployments() {
+			changes.Pools[route.PendingPool(name)] = true
+		}
 	}
 	for name := range changes.Pools {
 		prev, current := s.pools[name], stateview.PoolOf(m, name)
@@ -150,15 +156,19 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 		} else {
 			s.pools[name] = current
 		}
-		isEqual := prev != nil && current != nil && proto.Equal(prev.Pool, current.Pool) && proto.Equal(prev.Resources, current.Resources)
-		if isEqual || prev == nil && current == nil {
+		if prev.Equal(current) {
 			continue
 		}
 		s.changedPools[name] = true
 		for _, removed := range prev.Without(current) {
 			s.recordCrash(removed, changes.Exits[removed], prev)
 		}
-		s.routes.put(part, name, current)
+		if current != nil && current.AfterHandover != nil {
+			s.handovers[name] = true
+		}
+		if !route.IsPending(name) {
+			s.routes.put(part, name, current)
+		}
 	}
 	for name := range changes.Models {
 		s.routes.putModel(part, name, stateview.ServedModel(m, name))
@@ -222,7 +232,13 @@ func (s *Manager) Orders(taskID string) []*weirv1.TaskOrder {
 func (s *Manager) RecordStatuses(taskID string, statuses []*weirv1.HeldStatus) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.process(taskID).recordStatuses(statuses)
+	proc := s.process(taskID)
+	proc.recordStatuses(statuses)
+	for _, status := range statuses {
+		if status.GetUserCode() && proc.desired[status.Deployment] != nil {
+			s.userCode[status.Deployment] = true
+		}
+	}
 	wait.Notify(s.wake)
 }
 
@@ -345,7 +361,7 @@ func (s *Manager) rebalance() {
 	clear(s.changedPools)
 	live := make(map[string]bool)
 	for _, pool := range s.pools {
-		for _, process := range pool.Processes {
+		for _, process := range slices.Concat(pool.Processes, pool.AfterHandover.GetProcesses()) {
 			live[process.TaskId] = true
 			if process.Frames {
 				s.process(process.TaskId).resize(modelMemory(pool.Resources))
@@ -374,7 +390,15 @@ func (s *Manager) place(deployment string) {
 		if pool == nil {
 			continue
 		}
-		for _, process := range route.HoldersIn(deployment, request.Processes, pool.Pool) {
+		holders := route.HoldersIn(deployment, request.Processes, pool.Pool)
+		if pool.AfterHandover != nil {
+			for _, process := range route.HoldersIn(deployment, request.Processes, pool.AfterHandover) {
+				if !slices.Contains(holders, process) {
+					holders = append(holders, process)
+				}
+			}
+		}
+		for _, process := range holders {
 			if process.Frames {
 				desired[process.TaskId] = append(desired[process.TaskId], request.Versions...)
 			}

@@ -72,16 +72,21 @@ func (s *harness) settle() {
 				outcomes = append(outcomes, size.failure)
 			}
 		}
-		if len(outcomes) > 0 {
-			s.apply(&weirv1.Entry{Command: &weirv1.Entry_Served{Served: &weirv1.Servings{Outcomes: outcomes}}})
+		served := s.withMoves(outcomes)
+		if proto.Size(served) > 0 {
+			s.apply(&weirv1.Entry{Command: &weirv1.Entry_Served{Served: served}})
 		}
 		gangs, _ := s.machine.Waiting(time.Unix(int64(s.index)+1000, 0))
 		for _, gang := range gangs {
 			id := gang.Tasks[0].TaskID
-			s.apply(&weirv1.Entry{Command: &weirv1.Entry_Placements{Placements: &weirv1.Placements{Placements: []*weirv1.Placement{{TaskId: id, Node: "n1"}}}}})
+			for _, node := range s.machine.Connected() { // The state rejects the nodes that do not qualify.
+				if s.apply(&weirv1.Entry{Command: &weirv1.Entry_Placements{Placements: &weirv1.Placements{Placements: []*weirv1.Placement{{TaskId: id, Node: node}}}}}) == nil {
+					break
+				}
+			}
 			s.apply(&weirv1.Entry{Command: &weirv1.Entry_TaskJoined{TaskJoined: &weirv1.TaskHello{TaskId: id, Pid: 1, Address: id, CpuClass: "avx2", Frames: true}}})
 		}
-		if len(sizes)+len(outcomes)+len(gangs) == 0 {
+		if len(sizes)+proto.Size(served)+len(gangs) == 0 {
 			return
 		}
 	}

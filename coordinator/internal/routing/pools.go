@@ -15,8 +15,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// decide commits pool resizes and the outcomes of loading versions. needed is the replica count of the largest
-// deployment in the shared pool.
+// decide commits pool resizes, the outcomes of loading versions, and moves to other processes. needed is the replica count
+// of the largest deployment in the shared pool.
 func (s *Manager) decide(ctx context.Context, needed int) error {
 	outcomes, sizes := s.outcomes(), s.sizes(needed)
 	for _, size := range sizes {
@@ -28,10 +28,11 @@ func (s *Manager) decide(ctx context.Context, needed int) error {
 			outcomes = append(outcomes, size.failure)
 		}
 	}
-	if len(outcomes) == 0 {
+	served := s.withMoves(outcomes)
+	if proto.Size(served) == 0 {
 		return nil
 	}
-	return s.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Served{Served: &weirv1.Servings{Outcomes: outcomes}}})
+	return s.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Served{Served: served}})
 }
 
 func sizeEntry(size *weirv1.PoolSize) *weirv1.Entry {
@@ -47,12 +48,17 @@ func (s *Manager) outcomes() (outcomes []*weirv1.Serving) {
 			for _, version := range request.Awaited {
 				ready, problem := s.readiness(name, request, version)
 				if ready >= request.Processes || problem != "" {
-					outcomes = append(outcomes, &weirv1.Serving{Deployment: name, Version: version.Version, Digest: version.Digest, Error: problem})
+					outcomes = append(outcomes, outcomeOf(name, request, version, problem))
 				}
 			}
 		}
 	}
 	return outcomes
+}
+
+// outcomeOf returns the report that a version has loaded, or has failed with a problem.
+func outcomeOf(deployment string, request stateview.LoadRequest, version *weirv1.ServedVersion, problem string) *weirv1.Serving {
+	return &weirv1.Serving{Deployment: deployment, Version: version.Version, Digest: version.Digest, Generation: request.Generation, Error: problem}
 }
 
 // readiness returns how many processes of a pool have loaded a version of a deployment, and any load error. A lack of
@@ -80,6 +86,7 @@ func (s *Manager) readiness(deployment string, request stateview.LoadRequest, ve
 		case status == nil:
 		case status.Error == "":
 			ready++
+		case status.UserCode && request.MayMove: // The process has refused it; see newUserCode.
 		case status.MemoryBytes == 0:
 			problem = fmt.Sprintf("%s on %s: %s", describeProcess(process.TaskId), process.Node, status.Error)
 		}
@@ -198,8 +205,8 @@ func (s *Manager) grow(
 		if status.TableBytes > 0 {
 			size.need = shardNeed(deployment, version, status, proc.usedMemory(), request.Pool == route.Shared)
 		}
-		size.failure = &weirv1.Serving{Deployment: deployment, Version: version.Version, Digest: version.Digest, Error: fmt.Sprintf(
-			"%s; %s does not have enough free memory for a %d MiB process", status.Error, process.Node, memory>>20)}
+		size.failure = outcomeOf(deployment, request, version, fmt.Sprintf(
+			"%s; %s does not have enough free memory for a %d MiB process", status.Error, process.Node, memory>>20))
 		return size, true
 	}
 	return size, false
@@ -214,9 +221,9 @@ func (s *Manager) growAfterCrash(deployment string, request stateview.LoadReques
 			continue
 		}
 		size.PoolSize = &weirv1.PoolSize{Pool: request.Pool, Processes: uint32(pool.Desired), Resources: withMemory(pool.Resources, d.memory)}
-		size.failure = &weirv1.Serving{Deployment: deployment, Version: version.Version, Digest: version.Digest, Error: fmt.Sprintf(
+		size.failure = outcomeOf(deployment, request, version, fmt.Sprintf(
 			"a process that was loading the model %s; its node does not have enough free memory for a %d MiB process",
-			wording.Plain.Exit(d.last), d.memory>>20)}
+			wording.Plain.Exit(d.last), d.memory>>20))
 		return size, true
 	}
 	return size, false

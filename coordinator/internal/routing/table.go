@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -134,7 +135,7 @@ func splitAtBudget[E proto.Message](list []E, budget *int) (part, rest []E) {
 // AccessRules returns the authentication policy for gateways. It omits expired tokens.
 func AccessRules(m *state.Machine, secrets []string, now time.Time) *weirv1.Doors {
 	known := m.Access()
-	policy := &weirv1.Doors{Closed: known.GetTlsOnly(), Secrets: secrets, OneTeam: !access.SeveralTeams(known)}
+	policy := &weirv1.Doors{Closed: known.GetTlsOnly(), Secrets: secrets, OneTeam: !access.SeveralTeams(known), PoolSecrets: m.IsolatesDeployments()}
 	if !policy.Closed {
 		return policy
 	}
@@ -151,6 +152,15 @@ func AccessRules(m *state.Machine, secrets []string, now time.Time) *weirv1.Door
 			policy.Visitors = append(policy.Visitors, visitor)
 		}
 	}
+	return policy
+}
+
+// ProcessRules is AccessRules for a serving process. It omits user tokens, because users' requests pass through gateways.
+func ProcessRules(m *state.Machine, secrets []string, taskID string, now time.Time) *weirv1.Doors {
+	policy := AccessRules(m, secrets, now)
+	policy.Visitors, policy.Secrets = nil, auth.ProcessSecrets(policy, taskID)
+	o, err := m.FindTask(taskID)
+	policy.RefuseUserCode = err != nil || m.RefusesUserCode(o.Deployment, o.Task)
 	return policy
 }
 

@@ -1,4 +1,4 @@
-// Package taskscope decides which keys of the blob store a worker or parameter server may use. A task gets the directories
+// Package taskscope decides which keys of the blob store a task may use. A task gets the directories
 // of its own run, and those of the models in its settings that its team may use. Everything else is denied, so a reference
 // that this package overlooks is not found instead of leaked. Package scope enforces the result. Start with Resolver.
 package taskscope
@@ -38,7 +38,7 @@ type Resolver struct {
 	// View calls its argument with the state of all teams.
 	View  func(func(*state.Machine))
 	Blobs blob.Store
-	// TeamOfRun returns the team of a live or archived run, or "" if there is no such run.
+	// TeamOfRun returns the team of a live or archived run, given its id or number, or "" if there is no such run.
 	TeamOfRun func(ctx context.Context, id string) (string, error)
 }
 
@@ -142,21 +142,29 @@ func (g scopeBuilder) allowModel(ctx context.Context, value json.RawMessage) err
 	if err := g.allowCheckpoint(ctx, ref.Checkpoint, g.scope.Team); err != nil {
 		return err
 	}
-	name := access.ModelOfPrefix(ref.Prefix)
 	var usable bool
-	var owner string
-	g.View(func(m *state.Machine) {
-		usable, owner = m.RunMayUseModel(g.run, name), m.Owner(access.Object{Kind: access.KindModel, Name: name}, nil).Team
-	})
-	if !usable || blob.CheckKey(path.Join(ref.Prefix, model.DescriptionFile)) != nil {
+	g.View(func(m *state.Machine) { usable = m.RunMayUseModel(g.run, access.ModelOfPrefix(ref.Prefix)) })
+	if !usable {
 		return nil
 	}
-	g.scope.Readable = append(g.scope.Readable, ref.Prefix+"/")
+	return g.allowVersion(ctx, ref.Prefix)
+}
+
+// allowVersion lets a task read an exported version that its team may use.
+func (g scopeBuilder) allowVersion(ctx context.Context, prefix string) error {
+	if blob.CheckKey(path.Join(prefix, model.DescriptionFile)) != nil {
+		return nil
+	}
+	var owner string
+	g.View(func(m *state.Machine) {
+		owner = m.Owner(access.Object{Kind: access.KindModel, Name: access.ModelOfPrefix(prefix)}, nil).Team
+	})
+	g.scope.Readable = append(g.scope.Readable, prefix+"/")
 	if owner == g.scope.Team { // Sharing a model does not share its team's data.
-		g.scope.Readable = append(g.scope.Readable, private.Keys(ref.Prefix)...)
+		g.scope.Readable = append(g.scope.Readable, private.Keys(prefix)...)
 	}
 	// A warm start reads the optimizer state from the checkpoint that the model was exported from.
-	description, err := g.Blobs.Get(ctx, path.Join(ref.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)
+	description, err := g.Blobs.Get(ctx, path.Join(prefix, model.DescriptionFile), model.MaxDescriptionBytes)
 	if err != nil {
 		return ignorePermanent(err)
 	}

@@ -39,7 +39,7 @@ func newClient(t *testing.T) (client *proxy.Client, serve func(blob.Store, *buck
 		if err != nil {
 			t.Fatal(err)
 		}
-		server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: proxy.Handler(store, buckets)}}
+		server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: proxy.Handler(store, buckets, 0)}}
 		server.Start()
 		t.Cleanup(server.Close)
 	}

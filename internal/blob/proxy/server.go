@@ -4,16 +4,12 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
-	"os"
 	"strconv"
 	"sync"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
@@ -31,15 +27,17 @@ type server struct {
 	store   blob.Store
 	buckets *bucket.Policy
 	slots   chan struct{} // has one element per call that carries content
+	spool   spool
 
 	mu   sync.Mutex                // guards open
 	open map[string]*bucket.Object // by URL
 }
 
 // Handler serves a store, and the buckets that a policy allows. Its memory use does not depend on the size of objects
-// if store is a blob.Streamer: large uploads pass through a temporary file.
-func Handler(store blob.Store, buckets *bucket.Policy) http.Handler {
-	return &server{store: store, buckets: buckets, slots: make(chan struct{}, maxCalls), open: make(map[string]*bucket.Object)}
+// if store is a blob.Streamer: large uploads pass through temporary files. Those take at most spoolBytes together, or
+// any space if it is 0.
+func Handler(store blob.Store, buckets *bucket.Policy, spoolBytes int64) http.Handler {
+	return &server{store: store, buckets: buckets, slots: make(chan struct{}, maxCalls), spool: newSpool(spoolBytes), open: make(map[string]*bucket.Object)}
 }
 
 // content is a result that is sent as it is.
@@ -114,7 +112,7 @@ func (s *server) call(r *http.Request) (any, error) {
 }
 
 func (s *server) write(r *http.Request, op, key string) (written bool, err error) {
-	body, release, err := readBody(r)
+	body, release, err := s.spool.readBody(r)
 	if err != nil {
 		return false, &fs.PathError{Op: "receive", Path: key, Err: err}
 	}
@@ -126,32 +124,6 @@ func (s *server) write(r *http.Request, op, key string) (written bool, err error
 		return true, s.store.PutUnsynced(r.Context(), key, body)
 	}
 	return true, s.store.Put(r.Context(), key, body)
-}
-
-// readBody returns the body of a request, which is valid until release is called. A large one is a mapping of a
-// temporary file, whose pages the kernel can reclaim.
-func readBody(r *http.Request) (body []byte, release func(), err error) {
-	if r.ContentLength < 0 {
-		return nil, nil, errors.New("the request has no Content-Length")
-	}
-	if r.ContentLength <= blockBytes {
-		body = blob.GetBuffer(r.ContentLength)
-		_, err = io.ReadFull(r.Body, body)
-		return body, func() { blob.Recycle(body) }, err
-	}
-	file, err := os.CreateTemp("", "upload-")
-	if err != nil {
-		return nil, nil, err
-	}
-	defer file.Close() // The mapping outlives it.
-	if err := os.Remove(file.Name()); err != nil {
-		return nil, nil, err
-	}
-	if _, err := io.CopyN(file, r.Body, r.ContentLength); err != nil {
-		return nil, nil, err
-	}
-	body, err = unix.Mmap(int(file.Fd()), 0, int(r.ContentLength), unix.PROT_READ, unix.MAP_SHARED)
-	return body, func() { _ = unix.Munmap(body) }, err // It cannot fail for a valid mapping.
 }
 
 // openObject opens a bucket object, and keeps it for the reads that follow, so that they need not ask for its size.

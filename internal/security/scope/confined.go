@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
@@ -20,9 +21,24 @@ type Confined struct {
 	*Store
 	// WriteOnly are further key prefixes under which the client may put blobs, but neither read nor delete them.
 	WriteOnly []string
+	// Lookup, if set, is called when the client reads a key outside the scope. If the scope that it returns includes the key,
+	// the client may read all of that scope from then on.
+	Lookup func(ctx context.Context, key string) (*weirv1.TaskScope, error)
 }
 
 var _ blob.Streamer = Confined{}
+
+// extendTo extends the scope to a key if Lookup allows it.
+func (c Confined) extendTo(ctx context.Context, key string) error {
+	if c.Lookup == nil || c.mayRead(key) {
+		return nil
+	}
+	more, err := c.Lookup(ctx, key)
+	if err == nil && MayRead(more, key) {
+		c.extend(more)
+	}
+	return err
+}
 
 // canRead reports whether the client may read an object.
 func (c Confined) canRead(ctx context.Context, digest string) (bool, error) {
@@ -40,6 +56,9 @@ func (c Confined) canRead(ctx context.Context, digest string) (bool, error) {
 func (c Confined) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
 	digest, isObject := strings.CutPrefix(key, cas.Prefix)
 	if !isObject {
+		if err := c.extendTo(ctx, key); err != nil {
+			return nil, err
+		}
 		return c.Store.Get(ctx, key, limit)
 	}
 	if ok, err := c.canRead(ctx, digest); err != nil {
@@ -56,8 +75,14 @@ func (c Confined) Get(ctx context.Context, key string, limit int64) ([]byte, err
 
 // Stream implements blob.Streamer.
 func (c Confined) Stream(ctx context.Context, key string, limit int64) (io.ReadCloser, int64, error) {
-	if strings.HasPrefix(key, cas.Prefix) || !c.mayRead(key) {
+	if strings.HasPrefix(key, cas.Prefix) {
 		return blob.AsStream(c.Get(ctx, key, limit))
+	}
+	if err := c.extendTo(ctx, key); err != nil {
+		return nil, 0, err
+	}
+	if !c.mayRead(key) {
+		return nil, 0, notFound(key)
 	}
 	return blob.Stream(ctx, c.blobs, key, limit)
 }
@@ -66,6 +91,9 @@ func (c Confined) Stream(ctx context.Context, key string, limit int64) (io.ReadC
 func (c Confined) List(ctx context.Context, prefix string) ([]blob.Object, error) {
 	digest, isOwners := strings.CutPrefix(prefix, OwnersPrefix)
 	if !isOwners {
+		if err := c.extendTo(ctx, prefix); err != nil {
+			return nil, err
+		}
 		return c.Store.List(ctx, prefix)
 	}
 	if ok, err := c.canRead(ctx, strings.TrimSuffix(digest, "/")); !ok {

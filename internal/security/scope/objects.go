@@ -37,7 +37,7 @@ func (s *Store) CheckRead(ctx context.Context, digest string) error {
 		return nil
 	}
 	ok, err := s.owns(ctx, s.scope.Team, digest, s.scope.UnownedObjects)
-	for _, shared := range s.scope.Shared {
+	for _, shared := range s.sharedObjects() {
 		if !ok && err == nil {
 			ok, err = s.isShared(ctx, shared, digest)
 		}

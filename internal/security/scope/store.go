@@ -25,8 +25,11 @@ type Store struct {
 	blobs blob.Store
 	scope *weirv1.TaskScope
 
-	mu      sync.Mutex      // guards allowed
+	mu      sync.Mutex      // guards the fields below
 	allowed map[string]bool // digests that need no further lookup
+	// readable and shared start as those of scope, and grow with extend.
+	readable []string
+	shared   []*weirv1.SharedObjects
 }
 
 var (
@@ -39,7 +42,7 @@ func New(blobs blob.Store, scope *weirv1.TaskScope) *Store {
 	if scope == nil {
 		scope = &weirv1.TaskScope{OnlyTeam: true, Writable: []string{""}}
 	}
-	return &Store{blobs: blobs, scope: scope, allowed: make(map[string]bool)}
+	return &Store{blobs: blobs, scope: scope, allowed: make(map[string]bool), readable: slices.Clip(scope.Readable), shared: slices.Clip(scope.Shared)}
 }
 
 // ForTask limits a store to the scope of a task, plus the code and files that were submitted with its run.
@@ -94,7 +97,25 @@ func MayRead(scope *weirv1.TaskScope, key string) bool {
 	return hasAnyPrefix(key, scope.GetReadable()) || hasAnyPrefix(key, scope.GetWritable())
 }
 
-func (s *Store) mayRead(key string) bool { return MayRead(s.scope, key) }
+func (s *Store) mayRead(key string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return hasAnyPrefix(key, s.readable) || hasAnyPrefix(key, s.scope.Writable)
+}
+
+// extend adds what another scope may read.
+func (s *Store) extend(more *weirv1.TaskScope) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.readable = append(s.readable, more.GetReadable()...)
+	s.shared = append(s.shared, more.GetShared()...)
+}
+
+func (s *Store) sharedObjects() []*weirv1.SharedObjects {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.shared
+}
 
 func (s *Store) checkWrite(key string) error {
 	if !hasAnyPrefix(key, s.scope.Writable) {

@@ -1,14 +1,16 @@
 // Package auth authenticates and authorizes prediction requests.
 //
 // Clients on other machines must use TLS and present a token with access to the model's team. Gateways and coordinators
-// authenticate with a shared secret. Local clients need neither TLS nor, while the cluster has only one team, a token.
-// A cluster from an earlier release stays open to all clients until an admin closes it. Start with New.
+// authenticate with a shared secret (see ProcessSecrets). Local clients need neither TLS nor, while the cluster has only
+// one team, a token. A cluster from an earlier release stays open to all clients until an admin closes it. Start with New.
 package auth
 
 import (
 	"cmp"
+	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/subtle"
+	"encoding/hex"
 	"slices"
 	"strings"
 	"time"
@@ -135,4 +137,22 @@ func (r *Rules) IsClusterSecret(token string) bool {
 		found |= subtle.ConstantTimeCompare([]byte(secret), []byte(token))
 	}
 	return found == 1
+}
+
+// ProcessSecrets returns the secrets that a serving process accepts, given the policy of the gateways. The first is the
+// active one. If the cluster isolates deployments, they open only the processes of the same pool and generation (DI2).
+func ProcessSecrets(policy *weirv1.Doors, taskID string) []string {
+	if !policy.GetPoolSecrets() {
+		return policy.GetSecrets()
+	}
+	const poolParts = 3 // deployment/NAME/GENERATION
+	parts := strings.Split(taskID, "/")
+	pool := strings.Join(parts[:min(poolParts, len(parts))], "/")
+	secrets := make([]string, len(policy.Secrets))
+	for i, secret := range policy.Secrets {
+		mac := hmac.New(sha256.New, []byte(secret))
+		mac.Write([]byte(pool))
+		secrets[i] = hex.EncodeToString(mac.Sum(nil))
+	}
+	return secrets
 }

@@ -26,10 +26,20 @@ const Shared = "shared"
 // DedicatedPool returns the name of the pool that serves only the given deployment.
 func DedicatedPool(deployment string) string { return dedicatedPrefix + deployment }
 
-const dedicatedPrefix = "deployment/"
+// PendingPool returns the name of the processes that will replace a deployment's own once they have loaded its next
+// version. No route refers to it.
+func PendingPool(deployment string) string { return pendingPrefix + deployment }
 
-// OwnerOf is the inverse of DedicatedPool. dedicated is false for a shared pool.
+// IsPending reports whether a name is the result of PendingPool.
+func IsPending(pool string) bool { return strings.HasPrefix(pool, pendingPrefix) }
+
+const dedicatedPrefix, pendingPrefix = "deployment/", "pending/"
+
+// OwnerOf is the inverse of DedicatedPool and PendingPool. dedicated is false for a shared pool.
 func OwnerOf(pool string) (deployment string, dedicated bool) {
+	if IsPending(pool) {
+		return strings.CutPrefix(pool, pendingPrefix)
+	}
 	return strings.CutPrefix(pool, dedicatedPrefix)
 }
 
@@ -201,6 +211,12 @@ func find[E entry](list []E, name string) (found E) {
 		found = list[i]
 	}
 	return found
+}
+
+// RuntimeIsProgram reports whether the runtime of an imported model is a separate program, which can run code from the
+// model's files. That holds for all but the built-in runtimes of package foreign.
+func RuntimeIsProgram(runtime string) bool {
+	return !slices.Contains([]string{"", "onnx", "trees"}, runtime)
 }
 
 // RequestLogDir returns the blob store directory of a deployment's request log.

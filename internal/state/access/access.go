@@ -36,3 +36,6 @@ func (c Change) edit() *weirv1.Access {
 	}
 	return c.state.Access
 }
+
+// IsolateDeployments gives each pool of serving processes a separate secret from now on.
+func (c Change) IsolateDeployments() { c.edit().IsolatesDeployments = true }

@@ -24,6 +24,7 @@ func CurrentVersion(d *weirv1.Deployment) *weirv1.ServedVersion {
 	}
 	return &weirv1.ServedVersion{
 		Model: d.Model, Version: d.Version, Prefix: d.Prefix, Digest: d.Digest, Runtime: d.Runtime, Point: d.Point, Layout: proto.CloneOf(d.Layout),
+		Image: d.Image,
 	}
 }
 
@@ -46,10 +47,15 @@ func MatchesOutcome(version *weirv1.ServedVersion, outcome *weirv1.Serving) bool
 	return version != nil && version.Version == outcome.Version && version.Digest == outcome.Digest
 }
 
-// CheckpointsOf returns the checkpoints that a deployment needs: current, pending, candidate and previous.
-func CheckpointsOf(d *weirv1.Deployment) (found []*weirv1.ServedVersion) {
+// VersionsOf returns the versions that a deployment needs: current, pending, candidate and previous. Some may be nil.
+func VersionsOf(d *weirv1.Deployment) []*weirv1.ServedVersion {
 	versions := []*weirv1.ServedVersion{CurrentVersion(d), d.Next.GetVersion(), d.Trial.GetVersion(), d.Trial.GetNext(), d.Trial.GetPrevious()}
-	for _, v := range append(versions, d.Earlier...) {
+	return append(versions, d.Earlier...)
+}
+
+// CheckpointsOf returns the checkpoints among the versions that a deployment needs.
+func CheckpointsOf(d *weirv1.Deployment) (found []*weirv1.ServedVersion) {
+	for _, v := range VersionsOf(d) {
 		if v.GetPoint() != "" {
 			found = append(found, v)
 		}
@@ -127,6 +133,7 @@ func ConfigOf(step *weirv1.Step) (workflow.DeployConfig, error) {
 		return config, err
 	}
 	config.Name = cmp.Or(config.Name, config.Model.Name)
+	config.Image = step.Image
 	if config.Name == "" || config.Model.Version == 0 {
 		return config, errors.New("it needs a registered model version and a number of replicas")
 	}

@@ -50,26 +50,6 @@ func NeededOfPool(d *weirv1.Deployment) uint32 {
 	return max(d.Replicas, RequiredLoads(d, d.Next), 1)
 }
 
-// DesiredProcesses returns the desired number of dedicated processes of a pool or deployment.
-func DesiredProcesses(d *weirv1.Deployment) uint32 {
-	desired := uint32(0)
-	if IsPool(d) || d.Pool == "" {
-		desired = ProcessesFor(d.Replicas, d.Shards)
-	}
-	if d.Next.GetIsolated() {
-		desired = max(desired, RequiredLoads(d, d.Next))
-	}
-	return desired
-}
-
-// ProcessResources returns the resources to reserve for a new process of a pool or deployment.
-func ProcessResources(d *weirv1.Deployment) *weirv1.Resources {
-	if d.Next.GetIsolated() {
-		return OwnResources(d, d.Next)
-	}
-	return d.Resources
-}
-
 // OwnResources returns the resources to reserve for each dedicated process of a deployment after the exchange next.
 func OwnResources(d *weirv1.Deployment, next *weirv1.Exchange) *weirv1.Resources {
 	if next.Resources != nil {
@@ -81,6 +61,8 @@ func OwnResources(d *weirv1.Deployment, next *weirv1.Exchange) *weirv1.Resources
 	memory := uint64(MinServingMemory)
 	if next.Version.GetRuntime() != "" {
 		memory = cmp.Or(runtimeMemory[next.Version.Runtime], 2*MinServingMemory)
+	} else if d.UserCode { // It is usually a trained PyTorch module.
+		memory = runtimeMemory["torch"]
 	}
 	return &weirv1.Resources{MemoryBytes: memory}
 }
@@ -106,14 +88,14 @@ const (
 	SteadyTime = 10 * time.Second
 )
 
-// SetReplicas sets the tasks of a deployment and keeps ReadyVersions aligned with them. Tasks beyond the desired number
-// are dropped, which stops their processes.
+// SetReplicas sets the tasks of a deployment and keeps ReadyVersions aligned with them. Tasks beyond the desired number,
+// and those of a past generation, are dropped, which stops their processes.
 func SetReplicas(deployment *weirv1.Deployment, tasks []*weirv1.Task) {
 	ready := make(map[string]uint64)
 	for i, task := range deployment.Tasks {
 		ready[task.Id] = deployment.ReadyVersions[i]
 	}
-	deployment.Tasks = slices.DeleteFunc(slices.Clone(tasks), func(t *weirv1.Task) bool { return t.Index >= DesiredProcesses(deployment) })
+	deployment.Tasks = slices.DeleteFunc(slices.Clone(tasks), func(t *weirv1.Task) bool { return t.Index >= GenerationOf(deployment, t.Id).Size })
 	proc.SortTasks(deployment.Tasks)
 	deployment.ReadyVersions = make([]uint64, len(deployment.Tasks))
 	for i, task := range deployment.Tasks {
@@ -121,9 +103,9 @@ func SetReplicas(deployment *weirv1.Deployment, tasks []*weirv1.Task) {
 	}
 }
 
-// FirstReplica returns the id of the first process of a deployment or a pool.
-func FirstReplica(deployment *weirv1.Deployment) taskid.ID {
-	id := taskid.ID{Run: taskid.DeploymentOwner, Step: deployment.Name, Attempt: 1, Role: weirv1.Role_ROLE_SERVE, Incarnation: 1}
+// FirstReplica returns the id of the first process in a generation of a deployment or a pool.
+func FirstReplica(deployment *weirv1.Deployment, g Generation) taskid.ID {
+	id := taskid.ID{Run: taskid.DeploymentOwner, Step: deployment.Name, Attempt: g.Number, Role: weirv1.Role_ROLE_SERVE, Incarnation: 1}
 	if IsPool(deployment) {
 		id.Run, id.Step = taskid.PoolOwner, deployment.Pool
 	}

@@ -50,6 +50,7 @@ func SettingsOf(d *weirv1.Deployment) []Setting {
 		{"follow", follow},
 		{"resources", resources},
 		{"where", cmp.Or(schedule.DescribeWhere(d.Where), "any node")},
+		{"image", cmp.Or(d.Image, "none")},
 	}
 }
 

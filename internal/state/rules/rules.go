@@ -288,6 +288,10 @@ const (
 const (
 	// Deadlocks: the loss of a process records whether it ended a deadlock. It added Exit.deadlock.
 	Deadlocks Rule = 9
+	// DeploymentIsolation: a deployment with user code gets processes, a scope and a secret of its own, and can have an image.
+	// Serving processes can hand over to their successors. It added Access.isolates_deployments, the generations of
+	// processes, Servings.user_code and Servings.successors.
+	DeploymentIsolation Rule = 9
 	// ForkReplays: a fork returns to step 0 if its best model precedes the checkpoint that it inherited, and was not kept. It
 	// added CheckpointDamage.replay_lineage.
 	ForkReplays Rule = 9

@@ -33,6 +33,12 @@ type LoadRequest struct {
 	Awaited []*weirv1.ServedVersion
 	// Measures are the custom metrics that the processes compute on requests, or nil for only the standard ones.
 	Measures *weirv1.Measures
+	// Generation is set for the processes that will replace the deployment's current ones.
+	Generation uint32
+	// HasUserCode is set once the state records that the deployment has user code.
+	HasUserCode bool
+	// MayMove is set if the deployment can still get other processes, should these refuse its user code.
+	MayMove bool
 }
 
 // ServedOf returns the serving configuration of the named deployment, or false if it does not exist.
@@ -45,6 +51,7 @@ func ServedOf(m *state.Machine, name string) (Served, bool) {
 	var s Served
 	current := LoadRequest{Pool: pool, Processes: int(d.Replicas)}
 	if version := deploy.CurrentVersion(d); version != nil {
+		version.PredatesIsolation = d.PredatesIsolation
 		s.Route = &weirv1.Route{Name: name, Version: version, Pool: pool, Replicas: d.Replicas, Log: d.Settings.GetLog(), Team: d.Team}
 		s.Route.KeepColumns = slices.Clone(d.Settings.GetKeepColumns())
 		if labels := d.Settings.GetLabels(); len(labels) > 0 {
@@ -56,6 +63,7 @@ func ServedOf(m *state.Machine, name string) (Served, bool) {
 		s.Route.Previous = proto.CloneOf(rules.Last(d.Earlier))
 		if d.Trial.GetReady() {
 			s.Route.Trial = proto.CloneOf(d.Trial)
+			s.Route.Trial.Version.PredatesIsolation = d.PredatesIsolation
 		}
 		if d.Replicas > 0 {
 			current.Versions = append(current.Versions, version)
@@ -75,10 +83,14 @@ func ServedOf(m *state.Machine, name string) (Served, bool) {
 		next := LoadRequest{Pool: pool, Processes: int(needed), Versions: []*weirv1.ServedVersion{proto.CloneOf(d.Next.Version)}}
 		next.Awaited = next.Versions
 		next.Versions[0].Shards = d.Next.Shards
-		if d.Next.Isolated && d.Pool != "" || d.Next.Shards != d.Shards {
+		switch {
+		case d.Next.Generation != 0:
+			next.Pool, next.Generation = route.PendingPool(name), d.Next.Generation
+			s.Loads = append(s.Loads, next)
+		case (d.Next.Isolated && d.Pool != "") || d.Next.Shards != d.Shards:
 			next.Pool = route.DedicatedPool(name)
 			s.Loads = append(s.Loads, next)
-		} else {
+		default:
 			current.Versions, current.Awaited = append(current.Versions, next.Versions...), append(current.Awaited, next.Awaited...)
 			current.Processes = max(current.Processes, next.Processes)
 		}
@@ -88,6 +100,8 @@ func ServedOf(m *state.Machine, name string) (Served, bool) {
 	}
 	for i := range s.Loads {
 		s.Loads[i].Measures = measuresOf(d)
+		s.Loads[i].HasUserCode = d.UserCode
+		s.Loads[i].MayMove = m.IsolatesDeployments() && (!d.UserCode || d.Next != nil)
 	}
 	return s, true
 }
@@ -191,6 +205,8 @@ type ServingPool struct {
 	Resources *weirv1.Resources
 	// ReadyVersions holds, by task id, the version served by each process without the frame protocol.
 	ReadyVersions map[string]uint64
+	// AfterHandover is the pool with each leaving process replaced by its successor. It is nil until a successor has joined.
+	AfterHandover *weirv1.Pool
 }
 
 // PoolOf returns the pool with the name that routes use, with its joined processes, or nil if it does not exist.
@@ -199,22 +215,46 @@ func PoolOf(m *state.Machine, name string) *ServingPool {
 	if d == nil || !deploy.HasOwnProcesses(d) {
 		return nil
 	}
-	pool := &ServingPool{
-		Pool: &weirv1.Pool{Name: name, Sharded: deploy.IsSharded(d)}, Desired: int(deploy.DesiredProcesses(d)),
-		Resources: proto.CloneOf(cmp.Or(d.Resources, deploy.ProcessResources(d))), ReadyVersions: make(map[string]uint64),
+	generation := deploy.CurrentGeneration(d)
+	resources := cmp.Or(d.Resources, generation.Resources)
+	if route.IsPending(name) {
+		if d.Next.GetGeneration() == 0 {
+			return nil
+		}
+		generation = deploy.NextGeneration(d)
+		resources = generation.Resources
 	}
-	for i, task := range d.Tasks {
+	pool := &ServingPool{
+		Pool: &weirv1.Pool{Name: name, Sharded: deploy.IsSharded(d)}, Desired: int(generation.Size),
+		Resources: proto.CloneOf(resources), ReadyVersions: make(map[string]uint64),
+	}
+	var newest []*weirv1.ServingProcess // of each slot
+	for _, task := range generation.Tasks(d) {
 		if task.State != weirv1.TaskState_TASK_STATE_RUNNING || task.Address == "" {
 			continue
 		}
-		pool.Processes = append(pool.Processes, &weirv1.ServingProcess{
-			TaskId: task.Id, Node: task.Node, Address: task.Address, Frames: task.Frames, Certificate: task.Certificate,
-		})
+		process := &weirv1.ServingProcess{TaskId: task.Id, Node: task.Node, Address: task.Address, Frames: task.Frames, Certificate: task.Certificate}
+		if last := len(newest) - 1; last >= 0 && route.Slot(newest[last].TaskId) == int(task.Index) {
+			newest[last] = process
+			continue
+		}
+		pool.Processes, newest = append(pool.Processes, process), append(newest, process)
 		if !task.Frames {
-			pool.ReadyVersions[task.Id] = d.ReadyVersions[i]
+			pool.ReadyVersions[task.Id] = d.ReadyVersions[slices.Index(d.Tasks, task)]
 		}
 	}
+	if !slices.Equal(pool.Processes, newest) {
+		pool.AfterHandover = &weirv1.Pool{Name: name, Sharded: pool.Sharded, Processes: newest}
+	}
 	return pool
+}
+
+// Equal reports whether two pools have the same processes of the same size. Either may be nil.
+func (p *ServingPool) Equal(other *ServingPool) bool {
+	if p == nil || other == nil {
+		return p == other
+	}
+	return proto.Equal(p.Pool, other.Pool) && proto.Equal(p.AfterHandover, other.AfterHandover) && proto.Equal(p.Resources, other.Resources)
 }
 
 // Without returns the task ids of the processes that are in p but not in other. Either may be nil.

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
@@ -131,7 +132,7 @@ func specOf(o proc.Ref) *weirv1.TaskSpec {
 		TaskId: o.Task.Id, Role: o.Task.Role, Resources: proto.CloneOf(o.Task.Resources), Node: o.Task.Node,
 	}
 	if o.Deployment != nil {
-		spec.Operator = "deploy"
+		spec.Operator, spec.Image = "deploy", deploy.GenerationOf(o.Deployment, o.Task.Id).Image
 		return spec
 	}
 	for _, group := range o.Step.Groups { // A task that holds a whole node has only the resources that are reserved.

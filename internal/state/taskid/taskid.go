@@ -22,7 +22,7 @@ const (
 // ID identifies a process by its slot and incarnation. Its string form is one of:
 //
 //	<run>/<step>/<attempt>/<role>/<index>/<incarnation>
-//	deployment/<name>/1/serve/<index>/<incarnation>
+//	deployment/<name>/<generation>/serve/<index>/<incarnation>
 //	pool/<name>/1/serve/<index>/<incarnation>
 type ID struct {
 	Run         string

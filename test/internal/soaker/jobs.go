@@ -103,6 +103,11 @@ var jobs = []job{
 		name: "kubernetes-upgrade", minutes: 5, contents: "an upgrade from the last release's manifests, and then to Helm",
 		setupTest: "TestPreviousReleaseBuilds", tests: kubernetes("TestPreviousReleaseBuilds TestUpgradeFromManifests"),
 	},
+	{
+		name: "kubernetes-chart-upgrade", minutes: 6, contents: "an upgrade from the last release's chart under requests, which moves user code into pods",
+		setupTest: "TestPreviousReleaseBuilds", tests: kubernetes("TestPreviousReleaseBuilds TestUpgradeFromChart"),
+	},
+	{name: "kubernetes-handover", minutes: 6, contents: "a rolling restart with slow models", tests: kubernetes("TestSlowSoleReplicaSurvivesRollingRestart")},
 	{name: "kubernetes-storage", minutes: 3, contents: "buckets, large files and a shared volume in pods", tests: kubernetes(`TestProxyReachesBuckets
 		TestStoreOnASharedVolume`)},
 	{name: "kubernetes-torch", minutes: 4, contents: "a module and DDP with deleted pods", tests: kubernetes("TestPythonJobsSurviveDeletedPods")},

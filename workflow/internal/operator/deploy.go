@@ -23,6 +23,8 @@ type DeployConfig struct {
 	Replicas Replicas `json:"replicas,omitzero"`
 	// Shards is the number of processes among which each replica divides the embedding table; 0 for unchanged.
 	Shards int `json:"shards,omitempty"`
+	// Image is the container image of the processes; empty for unchanged. A step has it beside its settings.
+	Image string `json:"image,omitempty"`
 	// Isolated gives the deployment dedicated processes.
 	Isolated bool `json:"isolated,omitempty"`
 	// Traffic is the fraction of the requests that goes to the new version as a candidate; 0 replaces the current

@@ -64,6 +64,7 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 		}
 		probeWG.Go(func() { report(c.checkLeaderConnectivity(ctx, targets)) })
 		probeWG.Wait()
+		report(c.checkIsolation()...)
 	}()
 	for findings := range found {
 		if err := stream.Send(&weirv1.ExamineClusterResponse{Findings: findings}); err != nil {

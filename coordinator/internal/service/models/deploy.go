@@ -100,6 +100,9 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 			if err == nil && len(check.Config.KeepColumns) > 0 {
 				err = m.CheckFeature("keep", rules.Layouts, edition.KeptColumns)
 			}
+			if err == nil && check.Config.Image != "" {
+				err = m.CheckFeature("image", rules.DeploymentIsolation, edition.DeploymentIsolation)
+			}
 			if err == nil && check.Config.Drift != nil {
 				err = m.CheckFeature("drift", rules.DriftSettings, edition.DriftSettings)
 			}

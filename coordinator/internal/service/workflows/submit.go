@@ -392,6 +392,9 @@ func checkLabels(step *weirv1.Step, nodes []schedule.Node) (warning string, wait
 
 // checkImageNode rejects a step with an image unless some node, whether ready or not, can run it.
 func (c *call) checkImageNode(step *weirv1.Step) error {
+	if workflow.TraitsOf(step.Operator).Deploys && !c.Has(rules.DeploymentIsolation) {
+		return fmt.Errorf("step %s: image: some coordinators run an earlier release that does not support it; upgrade them all", step.Name)
+	}
 	var all []schedule.Node
 	c.View(func(m *state.Machine) { all = m.AllNodes() })
 	if slices.ContainsFunc(all, func(node schedule.Node) bool {

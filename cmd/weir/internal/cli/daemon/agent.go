@@ -64,7 +64,8 @@ PID 1 of a container they cannot, so after SIGTERM the agent keeps serving for 5
 finishes the requests in progress, and then exits.
 
 On a spot machine, set --drain-grace. After SIGTERM, the agent then keeps running until its
-workers and parameter servers have moved to other nodes, for at most that long.`,
+workers and parameter servers have moved to other nodes, for at most that long. As the first
+process of a container, it also waits until its models have been loaded elsewhere.`,
 		Example: `  env WEIR_JOIN=TOKEN@10.0.0.1:7070 weir agent
   weir agent --cpus 16 --memory 60GiB --label zone=a`,
 		Args: cobra.NoArgs,

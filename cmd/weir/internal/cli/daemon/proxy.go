@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,10 +11,12 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"strconv"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weir-ml/weir/agent"
+	"github.com/weir-ml/weir/agent/engine/kubernetes"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
@@ -59,6 +62,10 @@ func (opts *proxyOptions) run(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return fmt.Errorf("--settings: %w", err)
 	}
+	settings.SpoolBytes, err = strconv.ParseInt(cmp.Or(os.Getenv(kubernetes.SpoolVariable), "0"), 10, 64)
+	if err != nil {
+		return fmt.Errorf("%s: %w", kubernetes.SpoolVariable, err)
+	}
 	if err := setEnvironment(bucket.Inherited(os.Environ(), settings.Environment)); err != nil {
 		return err
 	}
@@ -68,7 +75,7 @@ func (opts *proxyOptions) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	defer store.Close()
-	handler, err := agent.NewProxy(ctx, order, store, settings.Storage, scopeFromLeader(order.Settings))
+	handler, err := agent.NewProxy(ctx, order, store, settings, scopeFromLeader(order.Settings))
 	if err != nil {
 		return err
 	}
@@ -87,13 +94,13 @@ func (opts *proxyOptions) run(cmd *cobra.Command, _ []string) error {
 
 // scopeFromLeader returns a function that requests a task's scope with the task's token. It waits for a leader.
 func scopeFromLeader(settings agent.Settings) agent.ScopeFunc {
-	return func(ctx context.Context, spec *weirv1.TaskSpec) (*weirv1.TaskScope, error) {
+	return func(ctx context.Context, spec *weirv1.TaskSpec, key string) (*weirv1.TaskScope, error) {
 		client, err := newTaskClient(settings.Coordinators, settings.Authority, spec.GetToken())
 		if err != nil {
 			return nil, err
 		}
 		defer client.Close()
-		return weirv1.NewTaskServiceClient(client.Conn()).GetScope(ctx, new(weirv1.GetScopeRequest))
+		return weirv1.NewTaskServiceClient(client.Conn()).GetScope(ctx, &weirv1.GetScopeRequest{Key: key})
 	}
 }
 

@@ -91,6 +91,7 @@ job's stream whose loss is far above that of its predecessors.
 	flags.IntVar(&opts.shards, "shards", 0, "number of processes among which each replica divides the embedding table (default: unchanged, initially 1)")
 	flags.BoolVar(&opts.isolated, "isolated", false, "run the deployment in dedicated serving processes")
 	flags.StringVar(&opts.memory, "memory", "", "memory per process, such as 2GiB; implies dedicated serving processes")
+	flags.StringVar(&opts.image, "image", "", "Kubernetes: container image with the software that the model needs, such as Python (default: unchanged)")
 	flags.Var(&opts.traffic, "traffic", "`fraction` of requests to send to the candidate, such as 0.1 or 10%")
 	flags.StringVar(&opts.canary, "canary", "", "start a canary rollout, which rolls back automatically on errors or high latency")
 	flags.StringVar(&opts.test, "test", "", "start an A/B test against the current version; the outcomes that clients report (feedback) determine the winner")
@@ -120,7 +121,7 @@ type deployOptions struct {
 	noWait, holdOnSpike            bool
 	shards                         int
 	name, replicas, by, followRun  string
-	memory, notify, drift          string
+	memory, image, notify, drift   string
 	isolated, changeInputs, follow bool
 	traffic, log                   fractionFlag
 	canary, test, shadow, labels   string
@@ -132,7 +133,7 @@ func (opts *deployOptions) run(cmd *cobra.Command, args []string) error {
 	for flag, value := range map[string]any{
 		"name": opts.name, "replicas": opts.replicas, "shards": opts.shards, "isolated": opts.isolated, "memory": opts.memory, "traffic": opts.traffic,
 		"by": opts.by, "log": opts.log, "change-inputs": opts.changeInputs, "follow": opts.follow,
-		"follow-run": opts.followRun, "hold-on-spike": opts.holdOnSpike,
+		"follow-run": opts.followRun, "hold-on-spike": opts.holdOnSpike, "image": opts.image,
 	} {
 		if cmd.Flags().Changed(flag) {
 			settings[strings.ReplaceAll(flag, "-", "_")] = value

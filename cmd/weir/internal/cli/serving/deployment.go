@@ -165,6 +165,9 @@ func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records
 		return err
 	}
 	fmt.Fprintf(w, "\nreplicas  %s\n", describeReplicas(d))
+	if d.GetImage() != "" {
+		fmt.Fprintf(w, "image     %s\n", d.GetImage())
+	}
 	if d.GetShards() > 0 {
 		fmt.Fprintf(w, "shards    %d per replica\n", d.GetShards())
 	}

@@ -1,0 +1,64 @@
+package routing
+
+import (
+	"maps"
+	"slices"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+)
+
+// withMoves returns the entry with these outcomes, and with what moves a model to other processes.
+func (s *Manager) withMoves(outcomes []*weirv1.Serving) *weirv1.Servings {
+	return &weirv1.Servings{Outcomes: outcomes, UserCode: s.newUserCode(), Successors: s.readySuccessors()}
+}
+
+// newUserCode returns the deployments in which a process has found user code that the state does not record yet (DI1).
+func (s *Manager) newUserCode() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.userCode, func(name string, _ bool) bool {
+		requests := s.loadRequests[name]
+		return len(requests) == 0 || requests[0].HasUserCode
+	})
+	if !s.routes.current.GetDoors().GetPoolSecrets() { // The cluster does not isolate deployments.
+		return nil
+	}
+	return slices.Sorted(maps.Keys(s.userCode))
+}
+
+// readySuccessors returns the serving tasks that can now take over from the leaving tasks of their slots (RT9).
+func (s *Manager) readySuccessors() (ids []string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name := range s.handovers {
+		pool := s.pools[name]
+		if pool == nil || pool.AfterHandover == nil {
+			delete(s.handovers, name)
+			continue
+		}
+		for i, successor := range pool.AfterHandover.Processes {
+			leaving := pool.Processes[i]
+			if successor.TaskId != leaving.TaskId && s.process(successor.TaskId).canReplace(s.process(leaving.TaskId)) {
+				ids = append(ids, successor.TaskId)
+			}
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// canReplace reports whether the process has tried to load all its models, and has failed with none that the leaving process
+// may be serving.
+func (proc *process) canReplace(leaving *process) bool {
+	for deployment, versions := range proc.desired {
+		for _, version := range versions {
+			key := modelKeyOf(deployment, version)
+			status := proc.loaded[key]
+			mayBeServed := leaving.streams > 0 && leaving.loaded[key].GetError() == ""
+			if status == nil || (status.Error != "" && mayBeServed) {
+				return false
+			}
+		}
+	}
+	return true
+}

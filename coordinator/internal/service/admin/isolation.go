@@ -1,0 +1,41 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/security/enroll"
+	"github.com/weir-ml/weir/internal/state"
+)
+
+// maxNamedDeployments limits the deployments that a finding lists.
+const maxNamedDeployments = 10
+
+// checkIsolation reports whether the code of deployed models is kept from the data of other teams. It reports nothing for a
+// cluster that relies on the user ids of its agents, which each node reports itself.
+func (c *call) checkIsolation() []*weirv1.Examined {
+	var isolates, awaits bool
+	var unconfined []string
+	c.View(func(m *state.Machine) {
+		isolates, awaits = m.IsolatesDeployments(), m.AwaitsIsolation()
+		unconfined = m.UnconfinedDeployments()
+	})
+	finding := &weirv1.Examined{About: "deployments", Check: "sandbox", State: enroll.Warning}
+	switch {
+	case awaits:
+		finding.Text = "the code of a deployed model can read the data of all teams; finish the upgrade of the coordinators and agents"
+	case !isolates:
+		return nil
+	case len(unconfined) > 0:
+		names := strings.Join(unconfined[:min(len(unconfined), maxNamedDeployments)], ", ")
+		if more := len(unconfined) - maxNamedDeployments; more > 0 {
+			names += fmt.Sprintf(" and %d more", more)
+		}
+		finding.Text = names + ": deployed by an earlier release and not moved yet, so code in these models can read the data of all teams; " +
+			"if 'weir queue' shows no wait for capacity, deploy each again"
+	default:
+		finding.State, finding.Text = enroll.OK, "the code of a model in a pod reaches only the data of its team"
+	}
+	return []*weirv1.Examined{finding}
+}

@@ -1,0 +1,61 @@
+package taskscope
+
+import (
+	"context"
+	"path"
+	"slices"
+	"strings"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/model/private"
+	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/deploy"
+)
+
+const trainings = "trainings/"
+
+// ResolveKey returns what a deployment's process may read of the model version or the run to which a key belongs (DI3).
+// The scope is empty if that is nothing. An error is temporary.
+func (r Resolver) ResolveKey(ctx context.Context, taskID, key string) (*weirv1.TaskScope, error) {
+	var scope *weirv1.TaskScope
+	r.View(func(m *state.Machine) { scope = m.ScopeOfReplica(taskID) })
+	parts := strings.Split(key, "/")
+	if scope == nil || len(parts) < 3 || parts[1] == "" {
+		return new(weirv1.TaskScope), nil
+	}
+	switch root := parts[0] + "/"; root {
+	case checkpointsPrefix, trainings: // The next part is the id or the number of a run.
+		team, err := r.TeamOfRun(ctx, parts[1])
+		if team == scope.Team {
+			scope.Readable = []string{root + parts[1] + "/"}
+		}
+		return scope, err
+	case models:
+		prefix := path.Join(parts[:3]...)
+		if version, isPrivate := private.ModelOf(prefix); isPrivate {
+			prefix = version
+		}
+		var usable bool
+		r.View(func(m *state.Machine) { usable = mayServe(m, taskID, prefix) })
+		if usable {
+			return scope, scopeBuilder{Resolver: r, scope: scope}.allowVersion(ctx, prefix)
+		}
+	}
+	return scope, nil
+}
+
+// mayServe reports whether the deployment of a task may load an exported version. It keeps the versions that it has deployed,
+// even after their owner has stopped sharing them.
+func mayServe(m *state.Machine, taskID, prefix string) bool {
+	o, err := m.FindTask(taskID)
+	if err != nil {
+		return false
+	}
+	if slices.ContainsFunc(deploy.VersionsOf(o.Deployment), func(v *weirv1.ServedVersion) bool { return v.GetPrefix() == prefix }) {
+		return true
+	}
+	name := access.ModelOfPrefix(prefix)
+	isRegistered := slices.ContainsFunc(m.ModelVersions(name), func(v *weirv1.ModelVersion) bool { return v.Prefix == prefix })
+	return isRegistered && m.MayUseModel(&weirv1.Run{Team: o.Deployment.Team}, name)
+}
