@@ -8,7 +8,7 @@ import (
 
 func TestDiskLimitRequestsEphemeralStorage(t *testing.T) {
 	for bytes, want := range map[uint64]any{0: nil, 1 << 30: "1073741824"} {
-		if got := resources(&weirv1.Resources{DiskBytes: bytes}, nil)["requests"].(object)["ephemeral-storage"]; got != want {
+		if got := resources(&weirv1.Resources{DiskBytes: bytes}, nil).Requests["ephemeral-storage"]; got != want {
 			t.Errorf("a limit of %d requests %v, want %v", bytes, got, want)
 		}
 	}

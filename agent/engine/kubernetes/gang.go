@@ -28,7 +28,7 @@ type gang struct {
 type member struct {
 	taskID   string
 	name     string
-	manifest object
+	manifest podManifest
 	secret   map[string][]byte // the data of its Secret
 	uid      string            // empty while the pod does not exist
 }

@@ -37,9 +37,9 @@ const SpoolVariable = "WEIR_SPOOL_BYTES"
 func proxyVolumes(secret string) []any {
 	return []any{
 		secretVolume(settingsVolume, secret, settingsFile),
-		object{"name": socketVolume, "emptyDir": object{}},
-		object{"name": spoolVolume, "emptyDir": object{}},
-		object{"name": maskVolume, "emptyDir": object{}},
+		emptyVolume(socketVolume),
+		emptyVolume(spoolVolume),
+		emptyVolume(maskVolume),
 	}
 }
 
@@ -53,26 +53,25 @@ func (c Config) proxy(t template) object {
 			requests[name], limits[name] = "0", limit
 		}
 	}
-	return merge(object{
-		"name": proxyContainer, "image": c.Image, "restartPolicy": "Always",
-		"args": []any{"task", "proxy", "--order=" + orderDir + "/" + orderFile, "--settings=" + settingsDir + "/" + settingsFile, "--socket=" + proxySocket},
-		"env": slices.Concat(list(t.container, "env"), list(t.proxy, "env"), []any{
-			object{"name": "TMPDIR", "value": spoolDir},
-			object{"name": "GOMEMLIMIT", "value": fmt.Sprint(proxyMemoryLimit / 4 * 3)},
-			object{"name": SpoolVariable, "valueFrom": object{"resourceFieldRef": object{"resource": "limits.ephemeral-storage"}}},
+	fixed := containerSpec{
+		Name: proxyContainer, Image: c.Image, RestartPolicy: "Always",
+		Args: []string{"task", "proxy", "--order=" + orderDir + "/" + orderFile, "--settings=" + settingsDir + "/" + settingsFile, "--socket=" + proxySocket},
+		Env: slices.Concat(list(t.container, "env"), list(t.proxy, "env"), []any{
+			envVar{Name: "TMPDIR", Value: spoolDir},
+			envVar{Name: "GOMEMLIMIT", Value: fmt.Sprint(proxyMemoryLimit / 4 * 3)},
+			downwardVar{Name: SpoolVariable, ValueFrom: valueSource{Resource: resourceRef{Name: "limits.ephemeral-storage"}}},
 		}),
-		"envFrom": slices.Concat(list(t.container, "envFrom"), list(t.proxy, "envFrom")),
-		"volumeMounts": slices.Concat(list(t.container, "volumeMounts"), list(t.proxy, "volumeMounts"), []any{
-			object{"name": orderVolume, "mountPath": orderDir, "readOnly": true},
-			object{"name": settingsVolume, "mountPath": settingsDir, "readOnly": true},
-			object{"name": socketVolume, "mountPath": socketDir},
-			object{"name": spoolVolume, "mountPath": spoolDir},
+		EnvFrom: slices.Concat(list(t.container, "envFrom"), list(t.proxy, "envFrom")),
+		VolumeMounts: slices.Concat(list(t.container, "volumeMounts"), list(t.proxy, "volumeMounts"), []any{
+			volumeMount{Name: orderVolume, Path: orderDir, ReadOnly: true},
+			volumeMount{Name: settingsVolume, Path: settingsDir, ReadOnly: true},
+			volumeMount{Name: socketVolume, Path: socketDir},
+			volumeMount{Name: spoolVolume, Path: spoolDir},
 		}),
-	}, merge(t.proxy, object{
-		"resources":                object{"requests": requests, "limits": limits},
-		"securityContext":          merge(section(t.container, "securityContext"), restrictedContext()), // A store's volume may need the task's user.
-		"terminationMessagePolicy": "FallbackToLogsOnError",
-	}))
+	}
+	defaults := containerSpec{Resources: requirements{Requests: requests, Limits: limits}, SecurityContext: restricted, TerminationMessagePolicy: logsOnError}
+	inherited := object{"securityContext": section(t.container, "securityContext")} // A store's volume may need the task's user.
+	return withTemplate(fixed, merge(t.proxy, inherited), defaults)
 }
 
 // taskVariables returns the template's variables without those of the cloud SDKs. The contents of envFrom are unknown
@@ -81,7 +80,7 @@ func taskVariables(t template) []any {
 	variables := slices.DeleteFunc(slices.Clone(list(t.container, "env")), func(v any) bool { return bucket.IsVariable(field(v, "name")) })
 	if len(list(t.container, "envFrom")) > 0 {
 		for _, name := range append(bucket.SecretVariables(), "WEIR_TOKEN") {
-			variables = append(variables, object{"name": name, "value": ""})
+			variables = append(variables, envVar{Name: name, Value: ""})
 		}
 	}
 	return variables
@@ -103,7 +102,7 @@ func (c Config) taskMounts(t template) []any {
 		needsMask = needsMask || isDirectory && isWithin(store, dir)
 	}
 	if needsMask {
-		mounts = append(mounts, object{"name": maskVolume, "mountPath": path.Clean(store), "readOnly": true})
+		mounts = append(mounts, volumeMount{Name: maskVolume, Path: path.Clean(store), ReadOnly: true})
 	}
 	return mounts
 }

@@ -31,8 +31,13 @@ const (
 	orderFile  = "order.json"
 )
 
-// orderVolume is the name of the volume at orderDir.
-const orderVolume = "weir-order"
+// Volumes of the task's container.
+const (
+	orderVolume   = "weir-order"
+	workVolume    = "weir-work"
+	programVolume = "weir-program"
+	memoryVolume  = "weir-shared-memory"
+)
 
 const (
 	// nonRootID is the user and group id of tasks, unless the template sets others.
@@ -75,105 +80,105 @@ func podName(gang, taskID string) string {
 }
 
 // manifest returns the pod of a task.
-func (c Config) manifest(t template, gang engine.Gang, gangID string, task engine.Task, devices deviceNames) object {
+func (c Config) manifest(t template, gang engine.Gang, gangID string, task engine.Task, devices deviceNames) podManifest {
 	name := podName(gang.Name, task.Spec.GetTaskId())
 	labels := object{"app.kubernetes.io/managed-by": "weir", nodeLabel: labelValue(c.Node), gangLabel: gangID}
 	annotations := merge(object{taskAnnotation: task.Spec.GetTaskId(), sizeAnnotation: fmt.Sprint(len(gang.Tasks))}, withoutIdentity(t))
 	if t.labels[queueLabel] != nil && len(gang.Tasks) > 1 {
 		labels[groupLabel], annotations[groupSizeAnnotation] = gangID, fmt.Sprint(len(gang.Tasks))
 	}
-	volumes := append([]any{
+	volumes := concat(list(t.spec, "volumes"),
 		secretVolume(orderVolume, name, orderFile),
-		object{"name": "weir-work", "emptyDir": object{}},
-		object{"name": "weir-shared-memory", "emptyDir": object{"medium": "Memory"}}, // the default of 64 MB is too small for PyTorch
-	}, proxyVolumes(name)...)
+		emptyVolume(workVolume),
+		volume{Name: memoryVolume, EmptyDir: &emptyDir{Medium: "Memory"}}, // the default of 64 MB is too small for PyTorch
+	)
+	volumes = append(volumes, proxyVolumes(name)...)
 	container, initContainers := c.container(t, task.Spec, devices)
 	if initContainers != nil {
-		volumes = append(volumes, object{"name": "weir-program", "emptyDir": object{}})
+		volumes = append(volumes, emptyVolume(programVolume))
 	}
-	spec := merge(object{
-		"restartPolicy":                 "Never", // the leader decides about restarts
-		"terminationGracePeriodSeconds": int(task.Spec.GetGraceMs()/1000) + runnerGrace,
-		"containers":                    concat(t.sidecars, container),
-		"initContainers":                slices.Concat([]any{c.proxy(t)}, initContainers, t.init),
-		"volumes":                       concat(list(t.spec, "volumes"), volumes...),
-	}, merge(t.spec, object{
-		"automountServiceAccountToken": false, "enableServiceLinks": false,
-		"securityContext": object{
-			"runAsNonRoot": true, "runAsUser": nonRootID, "runAsGroup": nonRootID, "fsGroup": nonRootID, "seccompProfile": object{"type": "RuntimeDefault"},
+	fixed := podSpec{
+		RestartPolicy:                 "Never", // the leader decides about restarts
+		TerminationGracePeriodSeconds: int(task.Spec.GetGraceMs()/1000) + runnerGrace,
+		Containers:                    concat(t.sidecars, container),
+		InitContainers:                slices.Concat([]any{c.proxy(t)}, initContainers, t.init),
+		Volumes:                       volumes,
+	}
+	defaults := podSpec{
+		AutomountServiceAccountToken: new(false),
+		EnableServiceLinks:           new(false),
+		SecurityContext: podSecurity{
+			RunAsNonRoot: true, RunAsUser: nonRootID, RunAsGroup: nonRootID, FSGroup: nonRootID, SeccompProfile: seccompProfile{Type: "RuntimeDefault"},
 		},
-	}))
-	return object{
-		"apiVersion": "v1", "kind": "Pod", "spec": spec,
-		"metadata": object{"name": name, "labels": merge(labels, t.labels), "annotations": merge(annotations, t.annotations)},
+	}
+	return podManifest{
+		APIVersion: "v1", Kind: "Pod",
+		Metadata: podMetadata{Name: name, Labels: merge(labels, t.labels), Annotations: merge(annotations, t.annotations)},
+		Spec:     withTemplate(fixed, t.spec, defaults),
 	}
 }
 
-// secretVolume returns a volume with one file of a Secret.
-func secretVolume(name, secret, file string) object {
-	return object{"name": name, "secret": object{"secretName": secret, "items": []any{object{"key": file, "path": file}}}}
-}
+// restricted is the default security context of containers.
+var restricted = &containerSecurity{AllowPrivilegeEscalation: false, Capabilities: capabilities{Drop: []string{"ALL"}}}
 
-// restrictedContext returns the default security context of containers.
-func restrictedContext() object {
-	return object{"allowPrivilegeEscalation": false, "capabilities": object{"drop": []any{"ALL"}}}
-}
+// logsOnError puts the end of a failed container's log into the pod's status.
+const logsOnError = "FallbackToLogsOnError"
 
 // container returns a task's container, and the init containers that it needs.
 func (c Config) container(t template, spec *weirv1.TaskSpec, devices deviceNames) (task object, initContainers []any) {
-	image, _ := t.container["image"].(string)
-	image = cmp.Or(spec.GetImage(), image, c.Image)
-	mounts := []any{
-		object{"name": orderVolume, "mountPath": orderDir, "readOnly": true},
-		object{"name": socketVolume, "mountPath": socketDir, "readOnly": true},
-		object{"name": "weir-work", "mountPath": workDir},
-		object{"name": "weir-shared-memory", "mountPath": "/dev/shm"},
+	fixed := containerSpec{
+		Name:      taskContainer,
+		Image:     cmp.Or(spec.GetImage(), field(t.container, "image"), c.Image),
+		Args:      []string{"task", "run", "--order=" + orderDir + "/" + orderFile, "--host=$(WEIR_HOST)"},
+		Resources: resources(spec.GetResources(), devices),
+		Env: concat(taskVariables(t),
+			downwardVar{Name: "WEIR_HOST", ValueFrom: valueSource{Field: fieldRef{Path: "status.podIP"}}},
+			envVar{Name: "TMPDIR", Value: workDir},
+			envVar{Name: "HOME", Value: workDir},
+		),
+		VolumeMounts: concat(c.taskMounts(t),
+			volumeMount{Name: orderVolume, Path: orderDir, ReadOnly: true},
+			volumeMount{Name: socketVolume, Path: socketDir, ReadOnly: true},
+			volumeMount{Name: workVolume, Path: workDir},
+			volumeMount{Name: memoryVolume, Path: "/dev/shm"},
+		),
 	}
-	task = object{"args": []any{"task", "run", "--order=" + orderDir + "/" + orderFile, "--host=$(WEIR_HOST)"}}
-	program := object{"name": "weir-program", "mountPath": programDir}
-	if image != c.Image {
-		task["command"] = []any{programDir + "/weir"}
-		mounts = append(mounts, program)
+	defaults := containerSpec{SecurityContext: restricted, TerminationMessagePolicy: logsOnError}
+	if fixed.Image == c.Image {
+		return withTemplate(fixed, t.container, defaults), nil
 	}
-	task["name"], task["image"] = taskContainer, image
-	task["resources"] = resources(spec.GetResources(), devices)
-	task["volumeMounts"] = concat(c.taskMounts(t), mounts...)
-	task["env"] = concat(taskVariables(t),
-		object{"name": "WEIR_HOST", "valueFrom": object{"fieldRef": object{"fieldPath": "status.podIP"}}},
-		object{"name": "TMPDIR", "value": workDir}, object{"name": "HOME", "value": workDir},
+
+	// The image lacks Weir, so an init container copies the binary into a volume.
+	program := volumeMount{Name: programVolume, Path: programDir}
+	fixed.Command = []string{programDir + "/weir"}
+	fixed.VolumeMounts = append(fixed.VolumeMounts, program)
+	task = withTemplate(fixed, t.container, defaults)
+	installer := withTemplate(
+		containerSpec{Name: programContainer, Args: []string{"task", "install", programDir + "/weir"}, VolumeMounts: []any{program}},
+		t.program,
+		containerSpec{Image: c.Image, SecurityContext: restricted, Resources: initResources(section(task, "resources"))},
 	)
-	task = merge(task, merge(t.container, object{
-		"securityContext": restrictedContext(), "terminationMessagePolicy": "FallbackToLogsOnError",
-	}))
-	if image == c.Image {
-		return task, nil
-	}
-	return task, []any{merge(object{
-		"name": programContainer, "args": []any{"task", "install", programDir + "/weir"}, "volumeMounts": []any{program},
-	}, merge(t.program, object{
-		"image": c.Image, "securityContext": restrictedContext(), "resources": initResources(section(task, "resources")),
-	}))}
+	return task, []any{installer}
 }
 
 // initResources returns the task's requests and limits without its devices. A ResourceQuota requires them of init
 // containers too. They cost nothing: a pod is charged the maximum of its init containers and its other containers.
-func initResources(task object) object {
-	resources := object{}
-	for _, kind := range []string{"requests", "limits"} {
+func initResources(task object) requirements {
+	withoutDevices := func(all object) object {
 		amounts := object{}
 		for _, name := range []string{"cpu", "memory", "ephemeral-storage"} {
-			if amount, ok := section(task, kind)[name]; ok {
+			if amount, ok := all[name]; ok {
 				amounts[name] = amount
 			}
 		}
-		resources[kind] = amounts
+		return amounts
 	}
-	return resources
+	return requirements{Requests: withoutDevices(section(task, "requests")), Limits: withoutDevices(section(task, "limits"))}
 }
 
 // resources returns a container's requests and limits. There is no CPU limit, so a task can use idle CPUs, as on Weir's
 // own nodes.
-func resources(r *weirv1.Resources, devices deviceNames) object {
+func resources(r *weirv1.Resources, devices deviceNames) requirements {
 	requests, limits := object{}, object{}
 	if millis := r.GetCpuMillis(); millis > 0 {
 		requests["cpu"] = fmt.Sprintf("%dm", millis)
@@ -191,5 +196,5 @@ func resources(r *weirv1.Resources, devices deviceNames) object {
 	for kind, n := range r.GetDevices() {
 		limits[devices.name(kind)] = fmt.Sprint(n)
 	}
-	return object{"requests": requests, "limits": limits}
+	return requirements{Requests: requests, Limits: limits}
 }

@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -34,6 +35,9 @@ type template struct {
 func parseTemplate(text []byte) (template, error) {
 	var pod object
 	if err := yaml.Unmarshal(text, &pod); err != nil {
+		return template{}, fmt.Errorf("pod template: %w", err)
+	}
+	if _, err := json.Marshal(pod); err != nil { // YAML has values that JSON lacks, such as .inf.
 		return template{}, fmt.Errorf("pod template: %w", err)
 	}
 	if kind := pod["kind"]; kind != nil && kind != "Pod" {
