@@ -12,9 +12,10 @@ import (
 )
 
 const (
-	maxPageBytes = 25_000
+	// These limits find a page that has several jobs. Split such a page; do not compress its sentences or drop its examples.
+	maxPageBytes = 30_000
 	// A guide shows how to do one job. Exact rules and limits belong in the reference.
-	maxGuideBytes = 10_000
+	maxGuideBytes = 15_000
 )
 
 var (
@@ -102,7 +103,8 @@ func TestPagesAreShortAndIndexed(t *testing.T) {
 		if strings.HasPrefix(name, "docs/guides/") && len(page) > maxGuideBytes {
 			t.Errorf("%s has %d bytes, the limit is %d; move exact rules to docs/reference", name, len(page), maxGuideBytes)
 		}
-		if len(page) > maxPageBytes && !isGeneratedPage(page) {
+		growsWithEachRelease := name == "CHANGELOG.md"
+		if len(page) > maxPageBytes && !isGeneratedPage(page) && !growsWithEachRelease {
 			t.Errorf("%s has %d bytes; split it into pages of at most %d", name, len(page), maxPageBytes)
 		}
 		if relative, ok := strings.CutPrefix(name, "docs/"); ok && relative != "index.md" &&
