@@ -30,6 +30,13 @@ func followPythonGuide(t *testing.T, interpreter string, c *cluster) {
 	}
 }
 
+// The other guides have examples that run as scripts, among them a fork, an approval and a search.
+func TestPythonExamplesOfTheGuidesRun(t *testing.T) {
+	t.Parallel()
+	interpreter := python.With(t, "pandas")
+	newPythonCluster(t, interpreter).runPython(t, interpreter, t.TempDir(), absPath(t, "testdata", "guides.py"))
+}
+
 // The client alone works without a clone of the project, whether it is installed from source or from a git URL. The test
 // runs the example in its README on an existing cluster.
 func TestPythonPackageIsInstalled(t *testing.T) {
