@@ -6,6 +6,14 @@ import (
 	"slices"
 )
 
+// In a pipeline of a built-in model, each shard is one stage: a range of consecutive layers. A batch is cut into
+// micro-batches, so that the stages can work on different ones at the same time. Each stage sends its outputs to the next,
+// and the gradient of its inputs to the previous one. Once the pipeline is full, a stage alternates forward and backward
+// passes, so it keeps the activations of at most as many micro-batches as there are stages (G5).
+//
+// Messages are identified by their phase. With n micro-batches, phase k has the outputs of micro-batch k, phase n+k has
+// their gradients, and phase 2n has the loss, which the last stage sends to all others.
+
 // stage is the position of a shard in a pipeline.
 type stage struct{ index, last int }
 

@@ -6,18 +6,28 @@ import (
 	"time"
 )
 
+// A worker pushes to all servers at once, over connections that share its link. TCP divides the link unevenly, but a
+// partition advances only as fast as its slowest push (C10). A connection that runs ahead therefore gains nothing, and
+// takes bandwidth from those that the step waits for. The pacer prevents this by limiting the rate of each connection (W8).
+//
+// It measures one rate per training step: the bytes pushed, divided by the time from the complete gradient to the last
+// response, less an allowance for latency. At the start of the next step, it has the kernel limit the connection to twice
+// the best of the last four rates. That cuts off bursts, but lets the rate grow if the link has capacity to spare. It sets
+// no limit after a step whose pushes were small or were not streamed, because the time of such a step does not measure the
+// link.
+
 const (
-	// paceGain is by how much a connection may exceed the mean rate of its fastest recent step. It can thus double that
-	// rate from step to step.
+	// paceGain is the factor by which a connection may exceed the mean rate of its fastest recent step. It can thus
+	// double that rate from step to step.
 	paceGain = 2
-	// pacedRoundTrips is the most round trips of a step, which no rate could shorten.
+	// pacedRoundTrips is the allowance for latency. A step waits for up to this many round trips at any rate, so they
+	// do not count as time spent sending.
 	pacedRoundTrips = 3
 	// minPacedBytes is the size of a connection's pushes below which a burst is faster than any steady rate.
 	minPacedBytes = 256 << 10
 )
 
-// pacer chooses a limit for the rate of the pushes over one connection (W8). TCP shares a link unevenly, and a partition
-// advances only as fast as its slowest push, so a faster one takes what the others need. It is safe for concurrent use.
+// pacer chooses a limit for the rate of the pushes over one connection. It is safe for concurrent use.
 type pacer struct {
 	mu      sync.Mutex // guards the fields below
 	current pacedStep

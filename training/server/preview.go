@@ -9,6 +9,17 @@ import (
 	"github.com/weir-ml/weir/training/shard"
 )
 
+// Previews keep a slow link busy in both directions (C10). Without them, a step has two phases: gradients flow to the
+// server, and only then do parameters flow back. But the first values of the next version depend only on the first values
+// of the gradients. So once every replica's push has arrived or begun to arrive, the primary adds the prefix that all of
+// them have delivered, and streams that sum to its followers. It applies the optimizer to a copy of that range, and sends
+// the new values to the viewers: the workers that accept previews. Each such message is a preview.
+//
+// A preview commits nothing. When the pushes are complete, the partition applies the whole step as usual. Its response to a
+// pull then omits the values that the viewer already has, and carries a checksum; a worker whose values do not match pulls
+// again. If one of the pushes is aborted or replaced, or the followers change, the primary forgets its previews and sends
+// everything.
+
 // preview is the part of the next version that a primary has sent while the last pushes were still arriving (C10). It is
 // void unless exactly those pushes complete the step, under the same followers.
 type preview struct {

@@ -9,6 +9,17 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
+// A pipeline trains a module that is too large for one worker. The module is a sequence of stages, and a shard is a range
+// of consecutive stages. In each training step, a replica's batch is cut into micro-batches, so that its shards can work on
+// different ones at the same time. What crosses between neighboring shards is called a boundary: the outputs of a
+// micro-batch on the way forward, and their gradients on the way back. A parameter server relays the boundaries (G3).
+//
+// The program only computes; this file does the scheduling and all the waiting. A pass is the work of one shard in one
+// training step: a "begin" request, a "forward" and a "backward" request per micro-batch in the order of model.Schedule,
+// and an "end" request. Because the program never waits for a boundary, one process can interleave several shards without a
+// deadlock. Each stage computes the same bits wherever its neighbors run, so the gradient does not depend on the number of
+// shards (G10).
+
 const (
 	// receivedOffset and sentOffset are the positions of the boundaries in a program's memory. A pipeline has no other use for them.
 	receivedOffset, sentOffset = startOffset, baseOffset

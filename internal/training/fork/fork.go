@@ -1,6 +1,13 @@
 // Package fork derives the settings of a training job that continues another from one of its steps. The new settings
 // describe the whole history, so the fork has the same result whether it restores a checkpoint of its parent or starts
 // at step 0. Start with Plan.
+//
+// A synchronous job is a function of its settings, data and seed, and a fork is an ordinary job in this sense. Suppose that
+// the parent trains with a learning rate of 0.1, and a fork at step 100 sets 0.01. The fork's own rate is then 0.01, and
+// its setting "fork" (workflow.Fork) records an earlier phase: until step 100, the rate is 0.1. Skipped steps and records
+// are listed there too, and a fork of a fork extends the same history. The parent's checkpoint only saves the time of
+// computing the shared steps again. A change that would alter those steps and that no phase can express, such as another
+// batch size, is refused.
 package fork
 
 import (

@@ -1,6 +1,15 @@
 // Package relay adds the gradients of a node's workers, so that the node pushes and pulls each partition once (C9).
 // Start with Route, which stands between those workers and one server on another machine.
 //
+// Without a relay, each worker of a node would send its own gradient over the node's link, and receive its own copy of the
+// same parameters. Instead, the first worker hosts a relay, which looks like a local server to all of them. For each
+// partition, the relay holds the pushes of a training step until every worker that pushed in the previous step has pushed
+// again. It adds them, sends the sum with a single pull, and copies the response to each worker.
+//
+// The result does not change, because the relay performs only additions that the server would have performed: it adds
+// complete subtrees of the fixed tree over the replicas (C2). If the node's replicas form several subtrees, it sends one
+// sum for each. A push that the relay did not wait for is sent separately, which only costs bandwidth.
+//
 // A route has no part in recovery. Whatever goes wrong, its connections are closed, and each worker resends its own
 // gradient directly (C4). The package is a pure state machine: package paramserver performs its I/O, and package sim
 // drives it in simulations.
