@@ -66,6 +66,10 @@ type Config struct {
 	Labels map[string]string
 	// Storage is the URL of the blob store that tasks open.
 	Storage string
+	// ClusterID returns the identity that tasks require of the blob store. Default: they accept any store.
+	ClusterID func() string
+	// StoreFault returns, without blocking, why this machine lacks the cluster's blob store, or nil. Default: no probe.
+	StoreFault func() error
 	// ServePorts is the port range for serving processes; see servePort. If Serving is set, the first port is the
 	// gateway's. The zero value lets the OS choose.
 	ServePorts PortRange
@@ -134,6 +138,13 @@ type Config struct {
 	Registry prometheus.Registerer
 	// Faults is the fault injection plan for this process. Default: none.
 	Faults *fault.Plan
+}
+
+func (c *Config) clusterID() string {
+	if c.ClusterID == nil {
+		return ""
+	}
+	return c.ClusterID()
 }
 
 func (c *Config) validate() error {

@@ -33,6 +33,9 @@ const (
 // probes returns the health probes of this node, the most severe first.
 func (a *Agent) probes() []nodehealth.Probe {
 	probes := []nodehealth.Probe{{Name: diskProbe, Run: nodehealth.Writable(a.cfg.Directory)}}
+	if a.cfg.StoreFault != nil {
+		probes = append(probes, nodehealth.Probe{Name: "store", Run: func(bool) error { return a.cfg.StoreFault() }})
+	}
 	processes, isLocal := a.launcher.(process.Local)
 	if !isLocal {
 		return probes

@@ -32,6 +32,8 @@ type Settings struct {
 	// Authority is the certificate authority by which tasks authenticate the coordinators.
 	Authority string `json:"authority,omitempty"`
 	Storage   string `json:"storage"`
+	// ClusterID is the identity that the blob store must carry.
+	ClusterID string `json:"cluster_id,omitempty"`
 	// TaskPorts is the port range on which tasks listen.
 	TaskPorts PortRange `json:"task_ports,omitzero"`
 	LogLevel  string    `json:"log_level"`
@@ -56,7 +58,7 @@ func (r *runner) newEngineTask(spec *weirv1.TaskSpec, statusRoot, proxy string) 
 	settings := Settings{
 		Node: r.cfg.Node, Coordinators: r.addresses(), Authority: r.authority(), Storage: r.cfg.Storage,
 		LogLevel: r.cfg.TaskLogLevel, LogFormat: r.cfg.TaskLogFormat, Reports: statusRoot, TaskPorts: r.cfg.TaskPorts,
-		LogLimitBytes: r.cfg.LogLimitBytes,
+		LogLimitBytes: r.cfg.LogLimitBytes, ClusterID: r.cfg.clusterID(),
 	}
 	store := ProxySettings{Storage: r.cfg.Storage}
 	for _, variable := range r.cfg.Environment {

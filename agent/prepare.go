@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob/identity"
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
@@ -131,6 +132,7 @@ func (r *runner) platformEnvironment(spec *weirv1.TaskSpec, port int) []string {
 		"WEIR_COORDINATORS="+strings.Join(r.addresses(), ","),
 		"WEIR_AUTHORITY="+r.authority(),
 		"WEIR_STORAGE="+r.cfg.Storage,
+		identity.Variable+"="+r.cfg.clusterID(),
 		"WEIR_CACHE="+r.cfg.Cache,
 		pyenv.CacheVariable+"="+r.cfg.environments().Dir,
 		r.cfg.privateVariable(),

@@ -84,6 +84,7 @@ func RunOrders(ctx context.Context, orders []Order, store blob.Store, allocation
 			Environment:  append(slices.Clone(allocation.Environment), settings.Environment...),
 			TaskLogLevel: settings.LogLevel, TaskLogFormat: settings.LogFormat,
 			PassVariables: engineVariables, LogLimitBytes: settings.LogLimitBytes,
+			ClusterID: func() string { return settings.ClusterID },
 		},
 		addresses: func() []string { return settings.Coordinators },
 		authority: func() string { return settings.Authority },

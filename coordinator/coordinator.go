@@ -44,6 +44,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/service/admin"
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/identity"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/security/oidc"
@@ -196,6 +197,10 @@ type Coordinator struct {
 	opened       atomic.Bool    // set once node and runs are open
 	serveGRPC    func()         // set by Run; starts the gRPC server at its first call
 
+	guardedBlobs    *identity.Store        // the store within blobs; nil in tests that pass a plain one
+	cachedClusterID atomic.Pointer[string] // see clusterID
+	inTerm          atomic.Bool            // set during runTerm, when the state has all committed entries
+
 	readers sync.WaitGroup // stream readers started by receive
 
 	mu          sync.Mutex   // guards leaderState
@@ -243,6 +248,10 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 		return nil, err
 	}
 	c.store = fsm.New(c.feed, cfg.Faults)
+	if guarded, ok := blobs.(*identity.Store); ok {
+		guarded.Bind(identity.Owner{ID: c.clusterID, Adopt: c.adoptStore})
+		c.guardedBlobs = guarded
+	}
 	nodeCfg := consensus.Config{
 		Self: c.self, Peers: cfg.Peers, Join: cfg.Join, Directory: cfg.Directory, Profile: cfg.Profile, Faults: cfg.Faults, Dial: network.Dial,
 	}
@@ -347,6 +356,12 @@ func (c *Coordinator) run(ctx context.Context) error {
 
 // bootstrap implements consensus.Config.Bootstrap.
 func (c *Coordinator) bootstrap(ctx context.Context, storage *Storage) (create bool, err error) {
+	if c.guardedBlobs != nil {
+		// Without a state there is no identity to require, so this creates the directory of a new cluster's store.
+		if err := c.guardedBlobs.Check(ctx); err != nil {
+			return false, err
+		}
+	}
 	b := restore.Bootstrap{
 		Mode: c.cfg.Bootstrap, ID: c.cfg.ID, Directory: c.cfg.Directory, Peers: c.cfg.Peers, AnyAddress: c.cfg.Development,
 		Node: c.node, Ring: c.ring, Blobs: c.blobs, Logger: c.logger,

@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/identity"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/state"
@@ -169,6 +170,9 @@ func (c *Coordinator) statusOf(ctx context.Context, err error) error {
 	}
 	if cause := context.Cause(ctx); errors.Is(cause, gc.ErrUnavailable) {
 		err = cause
+	}
+	if missing, ok := errors.AsType[*identity.MissingError](err); ok {
+		return control.StoreUnavailable(c.blobs.URL, missing)
 	}
 	if errors.Is(err, gc.ErrUnavailable) {
 		return control.StoreUnavailable(c.blobs.URL, err)
@@ -328,12 +332,15 @@ func (c *Coordinator) encodeError(err error) error {
 	return status.Error(code, err.Error())
 }
 
-// responseHeader returns the metadata for the leader's responses: the coordinators' addresses, the store marker and,
-// during a secret rotation, the current authority.
+// responseHeader returns the metadata for the leader's responses: the coordinators' addresses, the cluster's ID, the store
+// marker and, during a secret rotation, the current authority.
 func (c *Coordinator) responseHeader() metadata.MD {
 	var addresses []string
 	c.store.View(func(m *state.Machine) { addresses = fsm.AddressesOf(m.Coordinators()) })
 	header := metadata.MD{control.CoordinatorsKey: addresses, control.ObstaclesKey: {"1"}}
+	if id := c.announcedClusterID(); id != "" {
+		header.Set(identity.Header, id)
+	}
 	if c.ring.IsRotating() {
 		header.Set(control.AuthorityKey, string(c.certs.Pins()[0]))
 	}

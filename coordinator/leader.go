@@ -81,6 +81,8 @@ type leaderState struct {
 func (c *Coordinator) runTerm(ctx context.Context) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	c.inTerm.Store(true)
+	defer c.inTerm.Store(false)
 	l := &leaderState{progress: progress.NewTracker(c.feed.NoteProgress)}
 	deps := leader.Deps{Node: c.node, Store: c.store, Keyring: c.ring, Blobs: c.blobs, Archive: c.runs, Progress: l.progress, Logger: c.logger}
 	if c.blobs.Store != nil { // nil in some tests
@@ -150,6 +152,9 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	}
 	if t.Blobs().Store != nil {
 		loops = append(loops, l.utilization.Run, l.profiler.Run)
+	}
+	if c.guardedBlobs != nil && c.announcedClusterID() == "" {
+		loops = append(loops, func(ctx context.Context) { c.announceClusterID(ctx, l) })
 	}
 	return loops
 }

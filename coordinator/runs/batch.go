@@ -37,9 +37,10 @@ type Head struct {
 	Digest string
 }
 
-func (h Head) key() string { return fmt.Sprintf("%s%012d-%s", keyPrefix, h.Number, h.Digest) }
+// Key returns the key of the batch in the blob store.
+func (h Head) Key() string { return fmt.Sprintf("%s%012d-%s", keyPrefix, h.Number, h.Digest) }
 
-// parseKey is the inverse of Head.key.
+// parseKey is the inverse of Head.Key.
 func parseKey(key string) (h Head, ok bool) {
 	number, digest, ok := strings.Cut(strings.TrimPrefix(key, keyPrefix), "-")
 	n, err := strconv.ParseUint(number, 10, 64)
@@ -68,7 +69,7 @@ func (a *Archive) append(ctx context.Context, prev Head, batch *weirv1.RunBatch)
 	content = encoder.EncodeAll(content, nil)
 	sum := sha256.Sum256(content)
 	head := Head{prev.Number + 1, hex.EncodeToString(sum[:])}
-	if _, err := a.store.Create(ctx, head.key(), content); err != nil {
+	if _, err := a.store.Create(ctx, head.Key(), content); err != nil {
 		return Head{}, fmt.Errorf("runs: %w", err)
 	}
 	return head, nil
@@ -76,7 +77,7 @@ func (a *Archive) append(ctx context.Context, prev Head, batch *weirv1.RunBatch)
 
 // read reads a batch and verifies its digest.
 func (a *Archive) read(ctx context.Context, h Head) (*weirv1.RunBatch, error) {
-	content, err := a.store.Get(ctx, h.key(), maxBatchBytes)
+	content, err := a.store.Get(ctx, h.Key(), maxBatchBytes)
 	if errors.Is(err, blob.ErrNotFound) {
 		return nil, fmt.Errorf("runs: %w: %w", errLost, err)
 	}
@@ -84,7 +85,7 @@ func (a *Archive) read(ctx context.Context, h Head) (*weirv1.RunBatch, error) {
 		return nil, fmt.Errorf("runs: %w", err)
 	}
 	if sum := sha256.Sum256(content); hex.EncodeToString(sum[:]) != h.Digest {
-		return nil, fmt.Errorf("runs: %w: digest mismatch in %s", errLost, h.key())
+		return nil, fmt.Errorf("runs: %w: digest mismatch in %s", errLost, h.Key())
 	}
 	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(maxBatchBytes))
 	if err != nil {
@@ -92,14 +93,14 @@ func (a *Archive) read(ctx context.Context, h Head) (*weirv1.RunBatch, error) {
 	}
 	defer decoder.Close()
 	if content, err = decoder.DecodeAll(content, nil); err != nil {
-		return nil, fmt.Errorf("runs: %s: %w", h.key(), err)
+		return nil, fmt.Errorf("runs: %s: %w", h.Key(), err)
 	}
 	batch := new(weirv1.RunBatch)
 	if err := proto.Unmarshal(content, batch); err != nil {
-		return nil, fmt.Errorf("runs: %s: %w", h.key(), err)
+		return nil, fmt.Errorf("runs: %s: %w", h.Key(), err)
 	}
 	if batch.Number != h.Number {
-		return nil, fmt.Errorf("runs: %s has batch %d", h.key(), batch.Number)
+		return nil, fmt.Errorf("runs: %s has batch %d", h.Key(), batch.Number)
 	}
 	return batch, nil
 }

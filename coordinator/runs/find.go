@@ -152,7 +152,7 @@ func (a *Archive) records(ctx context.Context, ids []string, cache bool) (map[st
 		}
 		for id, offset := range byID {
 			if offset >= len(batch.Records) || batch.Records[offset].GetRun().GetId() != id {
-				return nil, fmt.Errorf("runs: %s does not contain run %s at the position recorded in the index", h.key(), id)
+				return nil, fmt.Errorf("runs: %s does not contain run %s at the position recorded in the index", h.Key(), id)
 			}
 			records[id] = batch.Records[offset]
 			if cache {

@@ -74,7 +74,7 @@ func (a *Archive) follow(ctx context.Context, indexed, head Head) error {
 			if indexed == first && indexed.Number > 0 {
 				return errOtherCluster
 			}
-			return fmt.Errorf("runs: archive batches are out of sequence: got %s after %s", next.head.key(), indexed.key())
+			return fmt.Errorf("runs: archive batches are out of sequence: got %s after %s", next.head.Key(), indexed.Key())
 		}
 		indexed = next.head
 		pending = append(pending, next)

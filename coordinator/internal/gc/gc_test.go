@@ -150,7 +150,7 @@ func TestEveryPrefixHasARule(t *testing.T) {
 		c.state.Pools = []*weirv1.Deployment{{Pool: "shared"}}
 		kept := []string{
 			"audit/1.jsonl", "raft/log/1", "runs/1-a", "removed/3", "mlflow/experiments/1/1", "holders/a/team", "trials/1/sums/1",
-			"traffic/1/1", "engine/n/1", "letters/job/1", "cluster/c1/mark", "somebody/else", "top", "objects/README", "logs/notes",
+			"traffic/1/1", "engine/n/1", "letters/job/1", "cluster/c1/mark", "cluster/identity.k3xq7hbm2a", "somebody/else", "top", "objects/README", "logs/notes",
 			"logs/not-a-run/a/b", "artifacts/m-1/file", "models/m/registered/model.json", "models/m/rollback/model.json", "models/README",
 			"trainings/101/train/1/model.json", "trainings/x/y",
 			"checkpoints/" + runID(5) + "/train/a",                   // lost, but the state names it

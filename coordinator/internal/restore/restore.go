@@ -18,6 +18,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/coordinator/backup"
+	"github.com/weir-ml/weir/coordinator/internal/adoption"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
@@ -25,6 +26,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/internal/reconcile"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/identity"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
 	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/internal/security/pki"
@@ -141,6 +143,16 @@ func (r *Options) restore(ctx context.Context, storage *consensus.Storage, check
 		return nil, err
 	}
 	restored.FromStore, restored.Problems = r.FromStore, problems
+	isOwn, err := r.hasOwnStore(ctx, machine, listing)
+	if err != nil {
+		return nil, fmt.Errorf("check the blob store: %w", err)
+	}
+	if !isOwn { // Compared with an empty mount point, all checkpoints would seem to be deleted.
+		r.Blobs = nil
+		restored.Problems = append(restored.Problems, fmt.Sprintf("the blob store is missing or not this cluster's, so later changes and revocations "+
+			"were not looked up; mount it or correct --storage and restore again, or if it is lost, run 'weir store adopt URL --cluster %s'",
+			adoption.ClusterID(machine)))
+	}
 	recovery := &weirv1.Recovery{Coordinator: self, WithoutSecret: r.Backup != nil && r.Backup.Secret == "", Streams: make(map[string]*weirv1.Stream)}
 	if r.Blobs != nil {
 		if err := r.compareWithStore(ctx, machine, last.time, recovery, restored); err != nil {
@@ -156,6 +168,19 @@ func (r *Options) restore(ctx context.Context, storage *consensus.Storage, check
 		return nil, err
 	}
 	return restored, writeSnapshot(machine, storage, max(last.term, 1), raft.Server{ID: raft.ServerID(self.Id), Address: raft.ServerAddress(self.RaftAddress)})
+}
+
+// hasOwnStore reports whether Blobs is the store of the cluster with the state m, as any store is for a cluster that has
+// used none. Unlike a leader, it does not require the referenced data, because an old backup may refer to collected files.
+func (r *Options) hasOwnStore(ctx context.Context, m *state.Machine, listing *logarchive.Listing) (bool, error) {
+	cluster := adoption.ClusterID(m)
+	if !adoption.HasUsedStore(m) || listing.HasCluster(cluster) {
+		return true, nil
+	}
+	if r.Blobs == nil {
+		return false, nil
+	}
+	return identity.IsMarked(ctx, r.Blobs, cluster)
 }
 
 // logPosition is the position of a log entry.
@@ -414,6 +439,9 @@ func (r *Options) startTimeline(
 	}
 	if r.Blobs == nil {
 		return nil
+	}
+	if err := identity.Mark(ctx, r.Blobs, reservation.Timeline.Cluster()); err != nil {
+		return err
 	}
 	return reservation.Write(ctx, r.Blobs)
 }

@@ -32,6 +32,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/cmd/weir/internal/bootstrap"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/security/login"
@@ -122,7 +123,10 @@ func Run(ctx context.Context, options Options, out io.Writer, ready func(login.C
 	if cluster.metricsPorts, err = cluster.chooseMetricsPorts(); err != nil {
 		return err
 	}
-	if cluster.Storage != "" {
+	// The directory of an existing cluster may not be mounted yet. Its coordinators check it before they write.
+	_, isDirectory := blob.DirectoryOf(cluster.Storage)
+	mayBeUnmounted := isDirectory && bootstrap.HasRaftLog(filepath.Join(directory, "c1"))
+	if cluster.Storage != "" && !mayBeUnmounted {
 		if err := bootstrap.CheckStorage(ctx, cluster.Storage); err != nil {
 			return fmt.Errorf("cannot use the blob store %s: %w", cluster.Storage, err)
 		}

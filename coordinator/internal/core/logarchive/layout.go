@@ -214,6 +214,12 @@ func (l *Listing) HasSnapshot(keyName string) bool {
 	return slices.ContainsFunc(l.objects, func(o object) bool { return o.kind == kindSnapshot && o.stream.KeyName == keyName })
 }
 
+// HasCluster reports whether a cluster has written to the archive.
+func (l *Listing) HasCluster(cluster string) bool {
+	return slices.ContainsFunc(l.reservations, func(r Reservation) bool { return r.Timeline.Cluster() == cluster }) ||
+		slices.ContainsFunc(l.objects, func(o object) bool { return o.stream.Timeline.Cluster() == cluster })
+}
+
 // Reserved returns the highest numbers that any timeline but the given one has reserved. Other clusters count, because
 // run numbers name objects in the store that they share.
 func (l *Listing) Reserved(except Timeline) (runs, versions uint64) {

@@ -24,7 +24,7 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/bootstrap"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/blob/identity"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/host/portrange"
@@ -194,7 +194,7 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	if cfg.UserIDs, err = userIDs(opts.ids, opts.identity.Joined, cfg.Logger); err != nil {
 		return err
 	}
-	store, err := bucket.Open(ctx, cfg.Storage)
+	store, err := openUnboundStore(ctx, cfg.Storage, cfg.Logger)
 	if err != nil {
 		return err
 	}
@@ -224,7 +224,10 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	var fatalErr error // the reason why the agent aborted, if it did
 	check := &storeCheck{url: cfg.Storage, store: store, mark: client.StoreMark, abort: func(err error) { fatalErr = err; abort(err) }}
 	cfg.Admit = check.check
-	a, err := agent.New(cfg, removalWatcher{client, check.abort}, store, agent.ProcessLauncher{Groups: cgroups})
+	cfg.ClusterID, cfg.StoreFault = store.ClusterID, store.Missing
+	go store.Watch(ctx) // Not awaited: a hung network file system ignores the context.
+	coordinators := storeBinder{removalWatcher{client, check.abort}, store}
+	a, err := agent.New(cfg, coordinators, store, agent.ProcessLauncher{Groups: cgroups})
 	if err != nil {
 		return err
 	}
@@ -242,6 +245,9 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 			drainOnSIGTERM(ctx, stopRequest.Done(), a, opts.drainGrace)
 			abort(nil)
 		})
+	}
+	if cfg.Engine != nil { // It reads the statuses of its tasks from the store before it registers.
+		coordinators.awaitLeader(ctx, cfg.Logger)
 	}
 	err = a.Run(ctx)
 	return errors.Join(err, fatalErr)
@@ -371,7 +377,7 @@ func (s *storeCheck) check(ctx context.Context) error {
 	case err == nil:
 		s.found = true
 		return nil
-	case !errors.Is(err, blob.ErrNotFound):
+	case !errors.Is(err, blob.ErrNotFound) && !identity.IsMissing(err):
 		return nil // Other store errors are reported by the code that uses the store.
 	}
 	if s.missingSince.IsZero() {

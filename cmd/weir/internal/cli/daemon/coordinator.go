@@ -21,7 +21,6 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/coordinator"
-	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/security/oidc"
@@ -129,7 +128,7 @@ func (opts *coordinatorOptions) run(cmd *cobra.Command, _ []string) error {
 	if dir := os.Getenv("WEIR_CONSOLE_FILES"); dir != "" {
 		cfg.Console = os.DirFS(dir) // for console development
 	}
-	store, err := bucket.Open(ctx, cfg.Storage)
+	store, err := openUnboundStore(ctx, cfg.Storage, logger)
 	if err != nil {
 		return err
 	}

@@ -59,7 +59,7 @@ func (opts *engineTaskOptions) run(cmd *cobra.Command, _ []string) error {
 	if err := setEnvironment(settings.Environment); err != nil {
 		return err
 	}
-	store, err := openTaskStore(cmd.Context(), settings.Storage)
+	store, err := openTaskStore(cmd.Context(), settings.Storage, settings.ClusterID, opts.cfg.Logger)
 	if err != nil {
 		return err
 	}

@@ -21,11 +21,11 @@ import (
 )
 
 // openTaskStore opens the store of a task process, which may be a proxy.
-func openTaskStore(ctx context.Context, url string) (blob.Store, error) {
+func openTaskStore(ctx context.Context, url, cluster string, logger *slog.Logger) (blob.Store, error) {
 	if client, ok := proxy.Open(url); ok {
 		return client, nil
 	}
-	return bucket.Open(ctx, url)
+	return openClusterStore(ctx, url, cluster, logger)
 }
 
 // newProxyCommand returns the command that holds the store's credentials for the task of a pod.
@@ -63,7 +63,7 @@ func (opts *proxyOptions) run(cmd *cobra.Command, _ []string) error {
 		return err
 	}
 	bucket.WaitOutOutages()
-	store, err := bucket.Open(ctx, settings.Storage)
+	store, err := openClusterStore(ctx, settings.Storage, order.Settings.ClusterID, logger)
 	if err != nil {
 		return err
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/cache"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/blob/identity"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/fault/inject"
@@ -59,6 +60,7 @@ The agent starts this process and configures it through environment variables:
   WEIR_TASK_ID       ID of this task
   WEIR_TASK_TOKEN    token that authenticates only this task
   WEIR_STORAGE       URL of the blob store
+  WEIR_CLUSTER_ID    ID that the blob store must carry; empty accepts any store
   WEIR_CACHE         directory for cached datasets, and for embedding rows that are served or spill to disk; empty for none
   WEIR_CACHE_BYTES   maximum size of the cache; 0 for half of the free disk space
   WEIR_FOLDER        empty directory for the code of a worker's model (default: a temporary one)
@@ -106,7 +108,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 		faults.At(fault.WorkerStarted, fault.LatestVersion)
 	}
 	bucket.WaitOutOutages()
-	bucketStore, err := openTaskStore(ctx, os.Getenv("WEIR_STORAGE"))
+	bucketStore, err := openTaskStore(ctx, os.Getenv("WEIR_STORAGE"), os.Getenv(identity.Variable), logger)
 	if err != nil {
 		return fmt.Errorf("WEIR_STORAGE: %w", err)
 	}

@@ -1,0 +1,68 @@
+package daemon
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/weir-ml/weir/agent"
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/blob/identity"
+	"github.com/weir-ml/weir/internal/wait"
+)
+
+// taskStoreTimeout is how long a task's call waits for a missing store: as long as for a bucket in an outage.
+const taskStoreTimeout = 90 * time.Second
+
+// openUnboundStore opens the store of a coordinator or an agent, which learn the cluster's ID later.
+func openUnboundStore(ctx context.Context, url string, logger *slog.Logger) (*identity.Store, error) {
+	return identity.Open(ctx, identity.Config{URL: url, Open: bucket.Open, Logger: logger})
+}
+
+// openClusterStore opens the store for a task, which has received the cluster's ID from its agent.
+func openClusterStore(ctx context.Context, url, cluster string, logger *slog.Logger) (blob.Store, error) {
+	store, err := identity.Open(ctx, identity.Config{URL: url, Open: bucket.Open, Timeout: taskStoreTimeout, Logger: logger})
+	if err != nil {
+		return nil, err
+	}
+	store.Bind(identity.Cluster(cluster))
+	return store, nil
+}
+
+// storeBinder is a client that binds an agent's store to the cluster ID that the leader sends on each new stream.
+type storeBinder struct {
+	agent.Coordinators
+	store *identity.Store
+}
+
+func (b storeBinder) Node(ctx context.Context) (weirv1.NodeService_ConnectClient, error) {
+	stream, err := b.Coordinators.Node(ctx)
+	if err != nil {
+		return nil, err
+	}
+	header, err := stream.Header()
+	if err != nil {
+		return nil, err
+	}
+	// A leader of release 1.0.0 sends no ID. That does not lift the check that a newer leader has started.
+	if id := strings.Join(header.Get(identity.Header), ""); id != "" || b.store.ClusterID() == "" {
+		b.store.Bind(identity.Cluster(id))
+	}
+	return stream, nil
+}
+
+// awaitLeader returns when the store is bound, or ctx is canceled. It does not register the node.
+func (b storeBinder) awaitLeader(ctx context.Context, logger *slog.Logger) {
+	ctx, closeStream := context.WithCancel(ctx)
+	defer closeStream()
+	for {
+		_, err := b.Node(ctx)
+		if err == nil || !wait.Sleep(ctx, time.Second) {
+			return
+		}
+		logger.Warn("no leader; tasks keep running", "error", err)
+	}
+}
