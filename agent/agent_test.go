@@ -151,7 +151,7 @@ func TestCommandProducesOutputsAndLog(t *testing.T) {
 
 func TestPlatformTaskGetsItsEnvironment(t *testing.T) {
 	t.Parallel()
-	l, store, _ := startAgent(t, nil)
+	l, store, _ := startAgent(t, func(cfg *Config) { cfg.ClusterID = func() string { return "ours" } })
 	s, _ := l.accept(t)
 	const id = "r/train/1/worker/0/1"
 	s.sendOrder(t, nil, &weirv1.TaskSpec{TaskId: id, Role: weirv1.Role_ROLE_WORKER, Token: "t", Fault: "version=3"})
@@ -161,7 +161,7 @@ func TestPlatformTaskGetsItsEnvironment(t *testing.T) {
 	log := store.logLines(id)
 	for _, variable := range []string{
 		"WEIR_COORDINATORS=127.0.0.1:1,127.0.0.1:2", "WEIR_TASK_ID=" + id, "WEIR_TASK_TOKEN=t", "WEIR_STORAGE=file:///srv", "WEIR_HOST=127.0.0.1",
-		"WEIR_FAULT=version=3", "WEIR_PORT=0", "WEIR_LOG_LEVEL=info", "WEIR_CPU=portable", "WEIR_PYTHON=python3.12", "CREDENTIAL=x",
+		"WEIR_FAULT=version=3", "WEIR_PORT=0", "WEIR_LOG_LEVEL=info", "WEIR_CPU=portable", "WEIR_PYTHON=python3.12", "CREDENTIAL=x", "WEIR_CLUSTER_ID=ours",
 	} {
 		if !slices.Contains(log, "stdout: "+variable) {
 			t.Errorf("the task has no %s:\n%s", variable, strings.Join(log, "\n"))

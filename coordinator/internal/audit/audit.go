@@ -257,7 +257,8 @@ func (l *Log) read(ctx context.Context, batch uint64) (records []storedRecord, l
 	return records, last, nil
 }
 
-const prefix = "audit/"
+// Prefix is the blob key prefix of the audit log.
+const Prefix = "audit/"
 
 // key returns the blob key of a batch. Numbers are zero-padded, so keys sort chronologically.
-func key(batch uint64) string { return fmt.Sprintf("%s%016d.jsonl", prefix, batch) }
+func key(batch uint64) string { return fmt.Sprintf("%s%016d.jsonl", Prefix, batch) }

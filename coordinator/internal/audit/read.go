@@ -129,13 +129,13 @@ func (q Query) matches(record *weirv1.AuditRecord) bool {
 // Scan visits the records in all batches after the given one, oldest first. Unlike Log.Read it needs no leader, and
 // continues past missing and damaged batches, which it reports as problems.
 func Scan(ctx context.Context, store blob.Store, after uint64, visit func(*weirv1.AuditRecord)) (problems []string, err error) {
-	objects, err := store.List(ctx, prefix)
+	objects, err := store.List(ctx, Prefix)
 	if err != nil {
 		return nil, fmt.Errorf("audit: %w", err)
 	}
 	var batches []uint64
 	for _, object := range objects {
-		batch, err := strconv.ParseUint(strings.TrimSuffix(strings.TrimPrefix(object.Key, prefix), ".jsonl"), 10, 64)
+		batch, err := strconv.ParseUint(strings.TrimSuffix(strings.TrimPrefix(object.Key, Prefix), ".jsonl"), 10, 64)
 		if err == nil && batch > after {
 			batches = append(batches, batch)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/coordinator/backup"
 	"github.com/weir-ml/weir/coordinator/internal/adoption"
+	"github.com/weir-ml/weir/coordinator/internal/audit"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
@@ -180,7 +181,14 @@ func (r *Options) hasOwnStore(ctx context.Context, m *state.Machine, listing *lo
 	if r.Blobs == nil {
 		return false, nil
 	}
-	return identity.IsMarked(ctx, r.Blobs, cluster)
+	marked, err := identity.IsMarked(ctx, r.Blobs, cluster)
+	hasOtherArchive := listing.Incarnation() > 0
+	if err != nil || marked || hasOtherArchive {
+		return marked, err
+	}
+	// An unmarked store that has lost its archive still has the audit log, with the revocations to apply again.
+	records, err := r.Blobs.List(ctx, audit.Prefix)
+	return len(records) > 0, err
 }
 
 // logPosition is the position of a log entry.
