@@ -40,6 +40,9 @@ func TestFailedRunShowsCauseAndNextCommand(t *testing.T) {
 			t.Errorf("weir submit --watch lacks the %s, %q:\n%s", name, text, submitted.stdout)
 		}
 	}
+	if count := strings.Count(shown.stdout, "no such table"); count != 1 {
+		t.Errorf("weir run show prints the error %d times", count)
+	}
 	nodes := c.weir(t, "node", "ls", "-o", "json")
 	var node []struct{ Name string }
 	if err := json.Unmarshal([]byte(nodes.stdout), &node); err != nil || len(node) != 1 {

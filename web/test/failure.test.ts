@@ -10,6 +10,8 @@ test('a failed run shows its cause and can be rerun with another learning rate',
 
   const status = page.getByRole('region', { name: 'Run status' })
   await expect(status).toContainText('a learning rate of 3.0 is too high')
+  await expect(status.getByText('a learning rate of 3.0 is too high').filter({ visible: true })).toHaveCount(1)
+  await status.getByText('Log lines before the failure').click()
   await expect(status.getByRole('listitem').filter({ hasText: 'Cause of the failure' })).toContainText('ValueError')
   await expect(page.getByRole('region', { name: 'Logs' })).toContainText('step 19: loss 19.90')
 

@@ -106,6 +106,7 @@ test('a spike leads to its record, and to a fork without it', async ({ page, che
   await page.getByRole('button', { name: 'Start fork' }).click()
   await expect(page.getByText(`This run is a fork of run ${parent} at step 108.`)).toBeVisible()
   await expect(page.getByRole('region', { name: 'Run status' })).toContainText('Succeeded')
+  await expect(page.getByRole('region', { name: 'Steps' }).getByRole('button').first()).toContainText('split')
   await expect(lossChart(page).getByRole('row').nth(1)).toContainText('at step 203')
   await expect(lossChart(page).getByRole('row').nth(1)).not.toContainText('at step 109') // no longer the maximum
   await expect(selection(page)).not.toContainText('Spikes')

@@ -68,6 +68,24 @@ func Blamed(run *weirv1.Run) *weirv1.Task {
 	return blamed
 }
 
+// QuotedError returns the error message of a failed run if its explanation shows that message, and otherwise "". The
+// explanation paraphrases kills and lost nodes, and quotes a child run's own error.
+func QuotedError(run *weirv1.Run) string {
+	step := proc.FindStep(run, run.GetFailure().GetStep())
+	if run.GetState() != weirv1.RunState_RUN_STATE_FAILED || step.GetChildren() != nil {
+		return ""
+	}
+	task := Blamed(run)
+	if task == nil {
+		return run.GetFailure().GetMessage()
+	}
+	exit := task.GetExit()
+	if exit.GetOutOfMemory() || exit.GetWithNode() || exit.GetSignal() != "" {
+		return ""
+	}
+	return exit.GetMessage()
+}
+
 // LogTask returns the task whose log best explains a run's failure: the blamed task, or else the first task of the
 // failed step.
 func LogTask(run *weirv1.Run) *weirv1.Task {

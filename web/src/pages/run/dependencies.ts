@@ -1,4 +1,4 @@
-import type { Run } from './types'
+import type { Run, Step, Times } from './types'
 
 /** needsOf returns each step's dependencies, without those implied by others (the transitive reduction). */
 export function needsOf(run: Run): Map<string, string[]> {
@@ -20,6 +20,25 @@ export function needsOf(run: Run): Map<string, string[]> {
       return [step.name ?? '', needs.filter((need) => !needs.some((other) => other !== need && ancestors(other).has(need)))]
     }),
   )
+}
+
+/**
+ * orderedSteps returns the steps by their start time, and each after its dependencies. The latter places the steps that a fork or the
+ * cache has supplied, which have no start time.
+ */
+export function orderedSteps(run: Run, times?: Times): Step[] {
+  const steps = run.steps ?? []
+  const byName = new Map(steps.map((step) => [step.name, step]))
+  const ordered = new Set<Step>()
+  const add = (name?: string) => {
+    const step = byName.get(name)
+    if (!step || ordered.has(step)) return
+    for (const need of step.needs ?? []) add(need)
+    ordered.add(step)
+  }
+  for (const timing of times?.steps ?? []) add(timing.step)
+  for (const step of steps) add(step.name)
+  return [...ordered]
 }
 
 /** A graph with more steps than this is unreadable and is not shown. */

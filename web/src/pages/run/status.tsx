@@ -38,7 +38,7 @@ export function RunStatus({ explanation, onChange }: { explanation: Explanation;
   )
 }
 
-/** Evidence shows the last log lines before a failure and highlights the root cause. */
+/** Evidence has the last log lines before a failure and highlights the root cause. It starts closed, because it repeats the error. */
 function Evidence({ explanation }: { explanation: Explanation }) {
   const { lines = [], guilty: causeIndex = -1, run, step = '' } = explanation.cause ?? {}
   if (lines.length === 0) return null
@@ -46,19 +46,22 @@ function Evidence({ explanation }: { explanation: Explanation }) {
     adviceLink({ kind: 'log', step, line: number, run: run || explanation.number }, explanation.number ?? 0) ??
     `/runs/${explanation.number}`
   return (
-    <ol className="run-evidence" aria-label="Log lines before the failure">
-      {lines.map((line, i) => (
-        <li key={line.number} data-root-cause={i === causeIndex || undefined}>
-          <Link className="run-line" href={href(line.number)} title={`Open the log at line ${line.number}`}>
-            {line.number}
-          </Link>
-          <span className="run-line-text">
-            {i === causeIndex && <span className="sr-only">Cause of the failure: </span>}
-            {renderLine(line.text ?? '')}
-          </span>
-        </li>
-      ))}
-    </ol>
+    <details className="run-excerpt">
+      <summary>Log lines before the failure</summary>
+      <ol className="run-evidence" aria-label="Log lines before the failure">
+        {lines.map((line, i) => (
+          <li key={line.number} data-root-cause={i === causeIndex || undefined}>
+            <Link className="run-line" href={href(line.number)} title={`Open the log at line ${line.number}`}>
+              {line.number}
+            </Link>
+            <span className="run-line-text">
+              {i === causeIndex && <span className="sr-only">Cause of the failure: </span>}
+              {renderLine(line.text ?? '')}
+            </span>
+          </li>
+        ))}
+      </ol>
+    </details>
   )
 }
 

@@ -4,6 +4,7 @@ import { type CSSProperties, useEffect, useState } from 'react'
 import { Link } from 'wouter'
 import { formatDuration, formatNumber, MiddleEllipsis, Notice, StateMark, stateLabel } from '../../ui'
 import { Axis, type Span } from './axis'
+import { orderedSteps } from './dependencies'
 import { type Item, LoopItems } from './items'
 import { Segments } from './segments'
 import type { Run, Step, Times } from './types'
@@ -21,9 +22,7 @@ export function Steps({ run, times, fetchedAt, selected, onSelect }: StepsProps)
   const isActive = run.state === 'running' || run.state === 'pending'
   const now = useNow(isActive)
   const axis = times?.begin ? new Axis(times, isActive ? Math.max(0, now - fetchedAt) : 0) : undefined
-  const order = new Map(times?.steps?.map((step, i) => [step.step, i]))
-  const last = order.size
-  const steps = [...(run.steps ?? [])].sort((a, b) => (order.get(a.name) ?? last) - (order.get(b.name) ?? last))
+  const steps = orderedSteps(run, times)
   const longestName = Math.max(0, ...steps.map(({ name = '' }) => name.length))
   return (
     <section className="run-steps" aria-label="Steps" style={{ '--name': `min(${Math.max(8, longestName)}ch, 50%)` } as CSSProperties}>
@@ -32,6 +31,8 @@ export function Steps({ run, times, fetchedAt, selected, onSelect }: StepsProps)
           const timing = times?.steps?.find((item) => item.step === step.name)
           const { name = '', state } = step
           const open = selected === name
+          const isExplained = run.state === 'failed' && run.failure?.step === name && !step.children
+          const shown = isExplained ? { ...step, reason: '' } : step // The status panel has the error.
           return (
             <li key={name}>
               <button
@@ -46,7 +47,7 @@ export function Steps({ run, times, fetchedAt, selected, onSelect }: StepsProps)
                 {axis && timing && !step.reused_from ? (
                   <Bars spans={timing.spans ?? []} marks={timing.marks ?? []} axis={axis} state={state} />
                 ) : (
-                  <Idle step={step} />
+                  <Idle step={shown} />
                 )}
                 <span className="run-length">
                   {axis &&
@@ -55,7 +56,7 @@ export function Steps({ run, times, fetchedAt, selected, onSelect }: StepsProps)
                     formatDuration(activeTime(timing.spans ?? [], axis))}
                 </span>
               </button>
-              {open && <Detail run={run.id ?? ''} step={step} />}
+              {open && <Detail run={run.id ?? ''} step={shown} />}
               {open && <Segments step={step} run={run.number} />}
             </li>
           )

@@ -281,7 +281,7 @@ func PrintExplanation(ctx context.Context, client weirv1.ControlClient, w io.Wri
 			if int32(i) == explanation.GetCause().GetGuilty() {
 				mark = ">"
 			}
-			fmt.Fprintf(w, "%s %6d  %s\n", mark, line.GetNumber(), line.GetText())
+			fmt.Fprintf(w, "%s %6d  %s\n", mark, line.GetNumber(), excerptLine(explanation, i))
 		}
 	}
 	return printAdvice(w, explanation)

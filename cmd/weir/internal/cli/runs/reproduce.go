@@ -64,6 +64,9 @@ func reproduceRun(ctx context.Context, cmd *cobra.Command, client weirv1.Control
 		return err
 	}
 	if reproduced.GetState() != weirv1.RunState_RUN_STATE_SUCCEEDED {
+		if err := PrintExplanation(ctx, client, out, reproduced); err != nil {
+			return err
+		}
 		return runExit(reproduced)
 	}
 	results, err := metricResults(ctx, client, "", original.GetRun().GetId(), reproduced.GetId())

@@ -65,10 +65,16 @@ func (opts *showOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 		fetchLargeOutputs(ctx, client, run, cmd.ErrOrStderr())
 	}
 	return opts.format.Write(cmd.OutOrStdout(), run, func(w io.Writer) error {
-		for _, line := range DescribeRun(run, response.GetProgress(), time.Now()) {
+		var explanation strings.Builder
+		shown := run
+		explainErr := PrintExplanation(ctx, client, &explanation, run) // The rest is useful without it.
+		if explainErr == nil && !cmdline.IsVerbose(cmd) {
+			shown = withoutError(run)
+		}
+		for _, line := range DescribeRun(shown, response.GetProgress(), time.Now()) {
 			fmt.Fprintln(w, line)
 		}
-		explainErr := PrintExplanation(ctx, client, w, run) // The rest is useful without it.
+		fmt.Fprint(w, &explanation)
 		printPendingApprovals(w, run)
 		printWarnings(w, run)
 		printChildren(w, run)

@@ -28,12 +28,16 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// watchRun follows a run until it has finished and returns its last state.
+// watchRun follows a run until it has finished and returns its last state. If it has failed, the caller must call
+// PrintExplanation, which shows the error.
 func watchRun(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, run string) (*weirv1.Run, error) {
 	out := cmd.OutOrStdout()
 	view, stopLogs := NewWatcher(out, cmdline.IsVerbose(cmd)), func() {}
 	if terminal, ok := view.(*terminalWatcher); ok {
 		stopLogs = terminal.followLogs(ctx, client, run)
+	}
+	if !cmdline.IsVerbose(cmd) {
+		view = explainedWatcher{view}
 	}
 	last, err := Follow(ctx, client, run, view)
 	stopLogs()
