@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -70,6 +71,17 @@ func (a *Agent) startServing() (stop func(), err error) {
 		cancel() // only now, because the gateway's last requests need current routes, and its last journals must be uploaded
 		wg.Wait()
 	}), nil
+}
+
+// checkGateway is the readiness check that fails while the cluster has deployments and the node's gateway is missing.
+func (a *Agent) checkGateway() error {
+	if !a.connected.Load() { // Until the first connection, startServing may still be setting the fields below.
+		return nil
+	}
+	if a.gateway != nil && a.gateway.IsMissing() && a.routes.HaveDeployments() {
+		return errors.New("the node's gateway does not respond")
+	}
+	return nil
 }
 
 // These limit how long a stopping gateway may take to finish its requests. After Config.Linger, it has as long as a

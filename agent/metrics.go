@@ -98,5 +98,5 @@ func (a *Agent) Checks() []telemetry.Check {
 			return errors.New("not connected to a leader; tasks keep running")
 		}
 		return nil
-	}}, {Name: "health", Fails: a.checkHealth}}
+	}}, {Name: "health", Fails: a.checkHealth}, {Name: "gateway", Fails: a.checkGateway}}
 }

@@ -178,10 +178,22 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 			if recent := next.message.GetUsage(); recent != nil {
 				t.utilization.RecordNode(node.Name, recent)
 			}
-			if applied := next.message.GetRoutesApplied(); applied != nil && gateway != nil {
-				gateway.Applied(applied.GetIndex())
+			if gateway != nil {
+				recordGatewayReport(gateway, next.message)
 			}
 		}
+	}
+}
+
+// recordGatewayReport records what an agent's report shows about its gateway.
+func recordGatewayReport(gateway *routesync.Gateway, report *weirv1.NodeReport) {
+	switch r := report.GetReport().(type) {
+	case *weirv1.NodeReport_RoutesApplied:
+		gateway.Applied(r.RoutesApplied.GetIndex())
+	case *weirv1.NodeReport_ServingLoad:
+		gateway.RecordResponse()
+	case *weirv1.NodeReport_Heartbeat:
+		gateway.RecordMiss()
 	}
 }
 

@@ -137,7 +137,8 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	l.modelService = models.New(l.finder, l.owners, retentionManager, l.routing, l.rollout, l.liveness, l.blockedReasons)
 	l.monitoringService = monitoring.New(l.finder, l.utilization, dismissals, l.rollout, api.modelHandler)
 	l.jobService = jobs.New(l.finder, l.owners, retentionManager, queue)
-	l.adminService = admin.New(c.node, l.leadership, c.store, c.certs, l.auditor, rotator, l.liveness, queue, l.blockedReasons, retentionManager, l.diagnostics)
+	l.adminService = admin.New(c.node, l.leadership, c.store, c.certs, l.auditor, rotator, l.liveness, queue, l.blockedReasons,
+		retentionManager, l.diagnostics, l.routing)
 
 	loops = append(loops,
 		l.leadership.Run, l.auditor.Run, l.liveness.Run, l.checkpoints.Run, l.routing.Run, l.rollout.Run, l.owners.Run,

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/metrics"
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
 	"github.com/weir-ml/weir/coordinator/internal/profiler"
+	"github.com/weir-ml/weir/internal/health"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/telemetry"
 )
@@ -42,7 +43,7 @@ type stateCollector struct{ *Coordinator }
 func (c stateCollector) Describe(descriptions chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		isLeaderDesc, runsDesc, stepsDesc, nodesDesc, desiredReplicasDesc, readyReplicasDesc,
-		logWritableDesc, archiveLagDesc, blockedTasksDesc, nodeFaultDesc, labelEventsDesc,
+		logWritableDesc, archiveLagDesc, blockedTasksDesc, nodeFaultDesc, labelEventsDesc, availableGatewaysDesc, missingGatewayDesc,
 	} {
 		descriptions <- d
 	}
@@ -79,6 +80,7 @@ func (c stateCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(nodesDesc, census.Connected, "connected")
 	gauge(nodesDesc, census.Lost, "lost")
 	collectNodeFaults(ch, census.Unhealthy)
+	collectGateways(ch, t.routing.Gateways())
 	notifier.Collect(ch, t.Term)
 	t.profiler.Collect(ch)
 	gauge(blockedTasksDesc, len(t.blockedReasons.Current().Tasks))
@@ -144,5 +146,22 @@ func collectNodeFaults(ch chan<- prometheus.Metric, unhealthy []*weirv1.Node) {
 	for _, node := range unhealthy {
 		ch <- prometheus.MustNewConstMetric(nodeFaultDesc, prometheus.GaugeValue, 1,
 			node.Name, node.Fault.Probe, strconv.FormatBool(node.Quarantined), node.Fault.Reason)
+	}
+}
+
+var (
+	availableGatewaysDesc = prometheus.NewDesc("weir_gateways_available",
+		"Gateways of connected nodes, except missing ones. Absent without deployments. Reported by the leader only.", nil, nil)
+	missingGatewayDesc = prometheus.NewDesc("weir_node_gateway_missing",
+		"1 for each connected node whose gateway does not respond. Absent without deployments. Reported by the leader only.", []string{"node"}, nil)
+)
+
+func collectGateways(ch chan<- prometheus.Metric, gateways health.Gateways) {
+	if !gateways.AreNeeded {
+		return
+	}
+	ch <- prometheus.MustNewConstMetric(availableGatewaysDesc, prometheus.GaugeValue, float64(len(gateways.Available)))
+	for _, gateway := range gateways.Missing {
+		ch <- prometheus.MustNewConstMetric(missingGatewayDesc, prometheus.GaugeValue, 1, gateway.Node)
 	}
 }

@@ -100,6 +100,22 @@ groups:
           summary: "Notifications to {{ $labels.destination }} were not delivered"
           description: "'weir notify log' shows which ones, and why."
 
+      - alert: WeirNoGateway
+        expr: max(weir_gateways_available) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster has deployments, but no connected node has a gateway that responds"
+          description: "Prediction requests probably fail. Run 'weir doctor' for the cause."
+
+      - alert: WeirGatewayMissing
+        expr: max by (node) (weir_node_gateway_missing) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The gateway of node {{ $labels.node }} does not respond"
+          description: "Start 'weir gateway' (systemd: weir-gateway) on the node, or read gateway.log in the agent's --serving directory."
+
       - alert: WeirReplicasMissing
         expr: weir_deployment_replicas_ready < weir_deployment_replicas_wanted
         for: 5m

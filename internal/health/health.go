@@ -23,6 +23,7 @@ const (
 // Subjects of findings.
 const (
 	topicCoordinators = "coordinators"
+	topicGateways     = "gateways"
 	topicNodes        = "nodes"
 	topicStore        = "store"
 	topicWork         = "work"
@@ -123,10 +124,18 @@ func NodeState(n *weirv1.Node, now time.Time) string {
 		return "drained"
 	case n.GetQuarantined():
 		return "quarantined"
-	case n.GetFault() != nil:
+	case n.GetFault() != nil, n.GetGatewayMissing():
 		return "degraded"
 	}
 	return "ready"
+}
+
+// Fault returns why a node is quarantined or degraded, or "".
+func Fault(n *weirv1.Node) string {
+	if n.GetFault() == nil && n.GetGatewayMissing() {
+		return "its gateway does not respond"
+	}
+	return n.GetFault().GetReason()
 }
 
 // Describe explains why a node is not ready, or returns "" if it is.
@@ -136,7 +145,7 @@ func Describe(n *weirv1.Node, now time.Time) string {
 	case state == "ready":
 		return ""
 	case state == "quarantined", state == "degraded":
-		return fmt.Sprintf("%s is %s: %s", n.GetName(), state, n.GetFault().GetReason())
+		return fmt.Sprintf("%s is %s: %s", n.GetName(), state, Fault(n))
 	case state == "drained" && n.GetTasks() == 0:
 		return n.GetName() + " is drained and can be stopped"
 	case state == "drained":

@@ -126,7 +126,7 @@ func (c change) deployStep(d *weirv1.Deploying, id string) error {
 	run := c.run(d.RunId)
 	step := proc.FindStep(run, d.Step)
 	if step != nil && step.Attempt == d.Attempt && c.Has(rules.GatewayWait) && deploy.IsSwitching(step) {
-		return c.finishSwitch(run, step, d.Problem)
+		return c.finishSwitch(run, step, d.Problem, d.Gateway)
 	}
 	if step == nil || step.Attempt != d.Attempt || !deploy.IsQueued(step) {
 		return nil // The step has finished in the meantime.

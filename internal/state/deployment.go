@@ -292,10 +292,13 @@ func (m *Machine) Switching() (steps []*weirv1.Deploying) {
 	return steps
 }
 
-// finishSwitch finishes a step that waited for the gateways.
-func (c change) finishSwitch(run *weirv1.Run, step *weirv1.Step, warning string) error {
+// finishSwitch finishes a step that waited for the gateways. If gateway is not empty, it becomes the step's endpoint.
+func (c change) finishSwitch(run *weirv1.Run, step *weirv1.Step, warning, gateway string) error {
 	return c.update(run, func() error {
 		outputs := maps.Clone(step.Outputs)
+		if gateway != "" && c.Has(rules.AvailableEndpoint) {
+			outputs["endpoint"] = strconv.Quote(c.GatewayURL(gateway))
+		}
 		if warning != "" {
 			var notes []string
 			_ = json.Unmarshal([]byte(outputs["notes"]), &notes) // There may be none.

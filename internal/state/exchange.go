@@ -236,13 +236,9 @@ func (m *Machine) endpoint(d *weirv1.Deployment) string {
 	return ""
 }
 
-// GatewayURL returns the base URL at which clients reach a connected gateway, or "" if there is none.
-func (m *Machine) GatewayURL() string {
-	addresses := m.Gateways(1)
-	if len(addresses) == 0 {
-		return ""
-	}
-	return cmp.Or(m.ServeURL(), m.schemeOf(addresses[0])+addresses[0])
+// GatewayURL returns the base URL at which clients reach the gateway with this host:port.
+func (m *Machine) GatewayURL(address string) string {
+	return cmp.Or(m.ServeURL(), m.schemeOf(address)+address)
 }
 
 // schemeOf returns the URL scheme for an address: HTTPS in a TLS-only cluster, except on loopback.

@@ -57,3 +57,16 @@ func TestCancellingTheWaitForGatewaysKeepsTheVersion(t *testing.T) {
 		t.Errorf("step: %v", step)
 	}
 }
+
+func TestLeaderReplacesTheEndpointOfADeployStep(t *testing.T) {
+	l := priceCluster(t)
+	l.lagging = true
+	l.mustApply(t, submit("T", stepDeploying(2, "")))
+	l.serve(t, 2)
+	steps := l.Switching()
+	steps[0].Gateway = "other:8000"
+	l.mustApply(t, deployEntry("", steps...))
+	if got := l.run(t, "T").Steps[0].Outputs["endpoint"]; got != `"http://other:8000"` {
+		t.Errorf("the endpoint is %s", got)
+	}
+}

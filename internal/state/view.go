@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strconv"
 	"strings"
@@ -70,14 +71,19 @@ func (m *Machine) Revision(runID string) uint64 {
 	return m.revisions[runID]
 }
 
-// Gateways returns the addresses of up to limit connected gateways. Each of them serves all deployments.
-func (m *Machine) Gateways(limit int) (addresses []string) {
-	for _, node := range m.state.Nodes {
-		if node.Gateway != "" && node.Connected && len(addresses) < limit {
-			addresses = append(addresses, node.Gateway)
+// Gateways yields the name and the gateway address of each connected node that has one. Every gateway serves all
+// deployments.
+func (m *Machine) Gateways() iter.Seq2[string, string] {
+	return func(yield func(node, address string) bool) {
+		for _, node := range m.state.Nodes {
+			if node.Gateway == "" || !node.Connected {
+				continue
+			}
+			if !yield(node.Name, node.Gateway) {
+				return
+			}
 		}
 	}
-	return addresses
 }
 
 // ServeURL returns the URL that operators have set for the first connected gateway that has one, or "".

@@ -85,6 +85,8 @@ def _await_change(cluster: API, change: int) -> None:
         if not status["total"]:  # The coordinator has already waited a few seconds for the gateways.
             lagging = status.get("lagging_gateways")
             if not lagging:
+                if problem := status.get("gateway_problem"):
+                    warnings.warn(problem, stacklevel=4)
                 return
             deadline = deadline or requested_at + GATEWAY_TIMEOUT
             now = time.monotonic()

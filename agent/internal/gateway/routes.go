@@ -65,6 +65,13 @@ func (r *Routes) Exist() bool {
 	return err == nil
 }
 
+// HaveDeployments reports whether the current leader's table has a deployment.
+func (r *Routes) HaveDeployments() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.table.GetRoutes()) > 0
+}
+
 // Reset discards the table in memory. It is called for each new stream, on which the leader sends the full table.
 func (r *Routes) Reset() {
 	r.mu.Lock()

@@ -20,6 +20,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -61,6 +62,7 @@ type Supervisor struct {
 	cfg     Config
 	address string // host:port
 	client  *http.Client
+	misses  atomic.Int64 // polls since the gateway last responded
 
 	// The fields below are used only by Open, Run, Detach and Stop, which do not run concurrently.
 	child           process.Detached // started by this or an earlier agent, or nil
@@ -130,6 +132,9 @@ var gatewaySpec = &weirv1.TaskSpec{TaskId: "gateway", Role: weirv1.Role_ROLE_SER
 // Address returns the host:port at which the node serves predictions.
 func (s *Supervisor) Address() string { return s.address }
 
+// IsMissing reports whether the gateway has not responded for longer than a restart takes. It may be called during Run.
+func (s *Supervisor) IsMissing() bool { return s.misses.Load() >= discovery.MaxMisses }
+
 func (s *Supervisor) childFile() string { return filepath.Join(s.cfg.Dir, "gateway.child") }
 
 // adopt makes child the supervised process, and waits for it in the background.
@@ -164,7 +169,10 @@ func (s *Supervisor) Run(ctx context.Context, onLoad func(*weirv1.ServingLoad)) 
 		s.updateCertificate()
 		load, err := s.fetchLoad(ctx)
 		if err == nil {
+			s.misses.Store(0)
 			onLoad(load)
+		} else {
+			s.misses.Add(1)
 		}
 		// A response does not prove that the gateway is alive: its serving child keeps running for a while after the
 		// process that owns the port has died.

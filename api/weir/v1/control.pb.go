@@ -2407,8 +2407,10 @@ type ListDeploymentsResponse struct {
 	// "deploying" and there are none, the response waits up to 3 seconds for all connected gateways to apply the routes.
 	// Clients repeat the call until this list is empty; the CLI and the Python package give up after 10 seconds.
 	LaggingGateways []string `protobuf:"bytes,51,rep,name=lagging_gateways,json=laggingGateways,proto3" json:"lagging_gateways,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// In a response that has waited for the gateways: see Deployment.gateway_problem.
+	GatewayProblem string `protobuf:"bytes,52,opt,name=gateway_problem,json=gatewayProblem,proto3" json:"gateway_problem,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListDeploymentsResponse) Reset() {
@@ -2467,6 +2469,13 @@ func (x *ListDeploymentsResponse) GetLaggingGateways() []string {
 		return x.LaggingGateways
 	}
 	return nil
+}
+
+func (x *ListDeploymentsResponse) GetGatewayProblem() string {
+	if x != nil {
+		return x.GatewayProblem
+	}
+	return ""
 }
 
 type DeleteDeploymentRequest struct {
@@ -5760,12 +5769,13 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x04what\x18\x1a \x01(\tR\x04what\x12\x14\n" +
 	"\x05limit\x18\x1b \x01(\rR\x05limit\x12\x14\n" +
 	"\x05after\x18\x1c \x01(\tR\x05after\x12\x14\n" +
-	"\x05shown\x182 \x01(\bR\x05shown\"\xc8\x01\n" +
+	"\x05shown\x182 \x01(\bR\x05shown\"\xf1\x01\n" +
 	"\x17ListDeploymentsResponse\x125\n" +
 	"\vdeployments\x18\x01 \x03(\v2\x13.weir.v1.DeploymentR\vdeployments\x12\x14\n" +
 	"\x05total\x18\x19 \x01(\x04R\x05total\x125\n" +
 	"\x05shown\x182 \x03(\v2\x1f.weir.v1.ShowDeploymentResponseR\x05shown\x12)\n" +
-	"\x10lagging_gateways\x183 \x03(\tR\x0flaggingGateways\"L\n" +
+	"\x10lagging_gateways\x183 \x03(\tR\x0flaggingGateways\x12'\n" +
+	"\x0fgateway_problem\x184 \x01(\tR\x0egatewayProblem\"L\n" +
 	"\x17DeleteDeploymentRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +

@@ -1487,7 +1487,10 @@ type Deploying struct {
 	// See ServedVersion. Since log format 6.
 	Layout *Layout `protobuf:"bytes,9,opt,name=layout,proto3" json:"layout,omitempty"`
 	// A doubt about the settings, for the deployment's history. Since log format 7.
-	Warning       string `protobuf:"bytes,10,opt,name=warning,proto3" json:"warning,omitempty"`
+	Warning string `protobuf:"bytes,10,opt,name=warning,proto3" json:"warning,omitempty"`
+	// For a step that finishes: host:port of the gateway that its endpoint names; empty to keep the endpoint. Since log
+	// format 9.
+	Gateway       string `protobuf:"bytes,1840,opt,name=gateway,proto3" json:"gateway,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1588,6 +1591,13 @@ func (x *Deploying) GetLayout() *Layout {
 func (x *Deploying) GetWarning() string {
 	if x != nil {
 		return x.Warning
+	}
+	return ""
+}
+
+func (x *Deploying) GetGateway() string {
+	if x != nil {
+		return x.Gateway
 	}
 	return ""
 }
@@ -4277,7 +4287,7 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x0f.weir.v1.StreamR\x05value:\x028\x01\"S\n" +
 	"\aDeploys\x124\n" +
 	"\vdeployments\x18\x01 \x03(\v2\x12.weir.v1.DeployingR\vdeployments\x12\x12\n" +
-	"\x04user\x18\x02 \x01(\tR\x04user\"\x8f\x02\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\"\xaa\x02\n" +
 	"\tDeploying\x12\x16\n" +
 	"\x06config\x18\x01 \x01(\tR\x06config\x12\x15\n" +
 	"\x06run_id\x18\x02 \x01(\tR\x05runId\x12\x12\n" +
@@ -4289,7 +4299,8 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x06secret\x18\b \x01(\fR\x06secret\x12'\n" +
 	"\x06layout\x18\t \x01(\v2\x0f.weir.v1.LayoutR\x06layout\x12\x18\n" +
 	"\awarning\x18\n" +
-	" \x01(\tR\awarning\"c\n" +
+	" \x01(\tR\awarning\x12\x19\n" +
+	"\agateway\x18\xb0\x0e \x01(\tR\agateway\"c\n" +
 	"\x11DeploymentChanges\x12:\n" +
 	"\achanges\x18\x01 \x03(\v2 .weir.v1.ChangeDeploymentRequestR\achanges\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\".\n" +

@@ -4908,6 +4908,10 @@ type Deployment struct {
 	// Output only. The base URL that clients should call instead of addresses, such as that of a load balancer. Empty
 	// unless a connected agent has --serve-url.
 	Url string `protobuf:"bytes,33,opt,name=url,proto3" json:"url,omitempty"`
+	// Output only. Why requests may not get through; empty if a gateway is available.
+	GatewayProblem string `protobuf:"bytes,1840,opt,name=gateway_problem,json=gatewayProblem,proto3" json:"gateway_problem,omitempty"`
+	// Output only. None of the gateways responds to its agent. addresses then lists them nevertheless.
+	GatewaysMissing bool `protobuf:"varint,1841,opt,name=gateways_missing,json=gatewaysMissing,proto3" json:"gateways_missing,omitempty"`
 	// Output only. Why the next version is waiting.
 	Reason string `protobuf:"bytes,30,opt,name=reason,proto3" json:"reason,omitempty"`
 	// See ServedVersion.
@@ -5122,6 +5126,20 @@ func (x *Deployment) GetUrl() string {
 		return x.Url
 	}
 	return ""
+}
+
+func (x *Deployment) GetGatewayProblem() string {
+	if x != nil {
+		return x.GatewayProblem
+	}
+	return ""
+}
+
+func (x *Deployment) GetGatewaysMissing() bool {
+	if x != nil {
+		return x.GatewaysMissing
+	}
+	return false
 }
 
 func (x *Deployment) GetReason() string {
@@ -5626,6 +5644,8 @@ type Node struct {
 	Stopped bool `protobuf:"varint,13,opt,name=stopped,proto3" json:"stopped,omitempty"`
 	// host:port of the node's gateway; empty if it has none. Since log format 3.
 	Gateway string `protobuf:"bytes,20,opt,name=gateway,proto3" json:"gateway,omitempty"`
+	// Output only. The cluster has deployments, and the node's gateway does not respond to its agent.
+	GatewayMissing bool `protobuf:"varint,1840,opt,name=gateway_missing,json=gatewayMissing,proto3" json:"gateway_missing,omitempty"`
 	// When the node was drained. It gets no new tasks, and its work moves elsewhere. Since log format 3.
 	DrainedAt *timestamppb.Timestamp `protobuf:"bytes,21,opt,name=drained_at,json=drainedAt,proto3" json:"drained_at,omitempty"`
 	// Deadline for commands on a drained node; unset for none. Since log format 3.
@@ -5782,6 +5802,13 @@ func (x *Node) GetGateway() string {
 		return x.Gateway
 	}
 	return ""
+}
+
+func (x *Node) GetGatewayMissing() bool {
+	if x != nil {
+		return x.GatewayMissing
+	}
+	return false
 }
 
 func (x *Node) GetDrainedAt() *timestamppb.Timestamp {
@@ -6990,7 +7017,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x0flower_is_better\x185 \x01(\bR\rlowerIsBetter\x12+\n" +
 	"\x11direction_unknown\x186 \x01(\bR\x10directionUnknown\x12\x19\n" +
 	"\brefit_of\x187 \x01(\tR\arefitOf\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x97\b\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\xed\b\n" +
 	"\n" +
 	"Deployment\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -7019,7 +7046,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05notes\x18\x1b \x03(\v2\x17.weir.v1.DeploymentNoteR\x05notes\x127\n" +
 	"\bsettings\x18\x1c \x01(\v2\x1b.weir.v1.DeploymentSettingsR\bsettings\x12\x1c\n" +
 	"\taddresses\x18\x1d \x03(\tR\taddresses\x12\x10\n" +
-	"\x03url\x18! \x01(\tR\x03url\x12\x16\n" +
+	"\x03url\x18! \x01(\tR\x03url\x12(\n" +
+	"\x0fgateway_problem\x18\xb0\x0e \x01(\tR\x0egatewayProblem\x12*\n" +
+	"\x10gateways_missing\x18\xb1\x0e \x01(\bR\x0fgatewaysMissing\x12\x16\n" +
 	"\x06reason\x18\x1e \x01(\tR\x06reason\x12\x14\n" +
 	"\x05point\x18\x1f \x01(\tR\x05point\x12'\n" +
 	"\x06layout\x18  \x01(\v2\x0f.weir.v1.LayoutR\x06layout\x12\x17\n" +
@@ -7067,7 +7096,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	" \x01(\rR\x06losses\x12\x12\n" +
 	"\x04back\x18\x19 \x01(\bR\x04back\x12\x17\n" +
 	"\x06shards\x18\xbc\x05 \x01(\rR\x06shards\x12%\n" +
-	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\"\xe0\b\n" +
+	"\x05where\x18\x96\x01 \x03(\v2\x0e.weir.v1.WhereR\x05where\"\x8a\t\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12.\n" +
@@ -7084,7 +7113,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"away_since\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\tawaySince\x12\x18\n" +
 	"\astopped\x18\r \x01(\bR\astopped\x12\x18\n" +
-	"\agateway\x18\x14 \x01(\tR\agateway\x129\n" +
+	"\agateway\x18\x14 \x01(\tR\agateway\x12(\n" +
+	"\x0fgateway_missing\x18\xb0\x0e \x01(\bR\x0egatewayMissing\x129\n" +
 	"\n" +
 	"drained_at\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\tdrainedAt\x12?\n" +
 	"\rdrained_until\x18\x16 \x01(\v2\x1a.google.protobuf.TimestampR\fdrainedUntil\x12!\n" +

@@ -45,6 +45,7 @@ func (ctl *Controller) finishDeploySteps(ctx context.Context) {
 		if len(steps) == 0 || ctx.Err() != nil {
 			continue
 		}
+		ctl.noteMissingGateways(steps)
 		if err := ctl.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Deploys{Deploys: &weirv1.Deploys{Deployments: steps}}}); err != nil {
 			ctl.term.Logger().Debug("cannot finish deploy steps", "error", err)
 			wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))

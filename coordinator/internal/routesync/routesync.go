@@ -1,6 +1,6 @@
 // Package routesync tracks which routing table each connected gateway uses, so that a client can wait until a change of
-// a deployment has reached all of them. It is leader state: nothing goes through the log, and agents report again to a
-// new leader. Start with Tracker, whose methods are safe for concurrent use.
+// a deployment has reached all of them. It also tracks which gateways are missing. It is leader state: nothing goes
+// through the log, and agents report again to a new leader. Start with Tracker, whose methods are safe for concurrent use.
 package routesync
 
 import (
@@ -23,6 +23,8 @@ type Tracker struct {
 	table       uint64
 	publishedAt time.Time
 	gateways    map[*Gateway]bool
+	// verdicts advances whenever a gateway responds, becomes missing or disconnects.
+	verdicts progress
 }
 
 // Gateway is the gateway of one connected node.
@@ -32,9 +34,13 @@ type Gateway struct {
 	applied progress
 	// hasConfirmed is set once the agent has sent a confirmation.
 	hasConfirmed bool
+	// isResponding is set if the agent's latest report shows that the gateway runs.
+	isResponding bool
+	// misses counts the heartbeats since the gateway last responded.
+	misses int
 }
 
-// progress is a log index that callers can wait for.
+// progress is a log index or a count that callers can wait for.
 type progress struct {
 	index   uint64
 	changed chan struct{} // closed when index changes; nil while there is no waiter
@@ -47,6 +53,8 @@ func (p *progress) set(index uint64) {
 		p.changed = nil
 	}
 }
+
+func (p *progress) advance() { p.set(p.index + 1) }
 
 // New returns a tracker without gateways.
 func New() *Tracker { return &Tracker{gateways: make(map[*Gateway]bool)} }
@@ -76,6 +84,10 @@ func (g *Gateway) Applied(index uint64) {
 	g.tracker.mu.Lock()
 	defer g.tracker.mu.Unlock()
 	g.hasConfirmed = true
+	if time.Since(g.tracker.publishedAt) >= Grace {
+		// After this time, an agent also confirms for a gateway that is not running. Its next heartbeat shows which it was.
+		g.isResponding = false
+	}
 	g.applied.set(index)
 }
 
@@ -84,6 +96,7 @@ func (g *Gateway) Disconnect() {
 	g.tracker.mu.Lock()
 	defer g.tracker.mu.Unlock()
 	delete(g.tracker.gateways, g)
+	g.tracker.verdicts.advance()
 	g.applied.set(^uint64(0))
 }
 

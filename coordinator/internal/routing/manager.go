@@ -183,13 +183,16 @@ func (s *Manager) applyChanges(m *state.Machine, changes fsm.ServingChanges) {
 // gatewayWait bounds one call of AwaitGateways. It is below the time after which clients try another coordinator.
 const gatewayWait = 3 * time.Second
 
-// AwaitGateways waits until the connected gateways route according to the entry with this index. It returns the nodes
-// whose gateways have not confirmed in time.
+// AwaitGateways waits until the connected gateways route according to the entry with this index, and it is known
+// whether any of them responds. It returns the nodes whose gateways have not confirmed in time.
 func (s *Manager) AwaitGateways(ctx context.Context, index uint64) []string {
 	ctx, cancel := context.WithTimeout(ctx, gatewayWait)
 	defer cancel()
 	wait.Notify(s.wake) // The last entry may not affect serving, in which case nothing else wakes Run.
-	return s.gateways.Await(ctx, index)
+	if lagging := s.gateways.Await(ctx, index); len(lagging) > 0 {
+		return lagging
+	}
+	return s.gateways.AwaitVerdict(ctx)
 }
 
 // Register adds a stream to a serving process that supports the framed protocol. updates is signaled whenever Orders

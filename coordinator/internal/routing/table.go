@@ -177,6 +177,8 @@ func Summarize(d *weirv1.Deployment) string {
 		return d.Name + " is not serving: it has no version yet."
 	case d.Reason != "" && d.Replicas > 0 && !slices.Contains(d.ReadyVersions, d.Version):
 		return fmt.Sprintf("%s is not serving %s: %s.", d.Name, version(current), strings.TrimSuffix(d.Reason, "."))
+	case d.GatewaysMissing:
+		return fmt.Sprintf("%s is deployed with %s, but no gateway responds.", d.Name, version(current))
 	case next != nil && (next.Model != current.Model || next.Version != current.Version):
 		return fmt.Sprintf("%s is serving %s until %s is loaded and replaces it.", d.Name, version(current), version(next))
 	case rollout == nil:

@@ -175,3 +175,7 @@ func replaceFile(path string, content []byte) error {
 	}
 	return os.Rename(temp, path)
 }
+
+// MaxMisses is the number of consecutive polls, one per second, after which a gateway that has not responded to its agent
+// is missing. It leaves time for a restart, and is well below the 10 seconds for which a deploy waits for gateways.
+const MaxMisses = 5

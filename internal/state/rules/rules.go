@@ -288,6 +288,8 @@ const (
 const (
 	// Deadlocks: the loss of a process records whether it ended a deadlock. It added Exit.deadlock.
 	Deadlocks Rule = 9
+	// AvailableEndpoint: the endpoint of a deploy step avoids gateways that do not respond. It added Deploying.gateway.
+	AvailableEndpoint Rule = 9
 	// ForkReplays: a fork returns to step 0 if its best model precedes the checkpoint that it inherited, and was not kept. It
 	// added CheckpointDamage.replay_lineage.
 	ForkReplays Rule = 9

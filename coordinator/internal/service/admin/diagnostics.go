@@ -43,6 +43,7 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 		}
 	}
 	var examineWG sync.WaitGroup
+	examineWG.Go(func() { report(c.routing.Gateways().Examine()...) })
 	for _, member := range coordinators {
 		examineWG.Go(func() { report(c.examineCoordinator(ctx, member)...) })
 	}

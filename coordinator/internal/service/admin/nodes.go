@@ -147,6 +147,7 @@ func (h Handler) ListNodes(ctx context.Context, _ *weirv1.ListNodesRequest) (*we
 	response := new(weirv1.ListNodesResponse)
 	c := h.newCall(ctx)
 	err := c.Read(ctx, func(m *state.Machine) { response.Nodes, response.Closed = m.Nodes(), m.Access().GetTlsOnly() })
+	c.routing.Gateways().Mark(response.Nodes)
 	for _, node := range response.Nodes {
 		node.AwaySince = liveness.AwaySince(node, c.liveness.Heartbeats().Silence(node.Name), time.Now())
 	}

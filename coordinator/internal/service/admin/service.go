@@ -24,6 +24,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/progress"
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
 	"github.com/weir-ml/weir/coordinator/internal/retention"
+	"github.com/weir-ml/weir/coordinator/internal/routing"
 	"github.com/weir-ml/weir/coordinator/internal/scheduler"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/coordinator/schedule"
@@ -57,6 +58,7 @@ type Service struct {
 	blockedReasons *progress.BlockedReasons
 	retention      *retention.Manager
 	diagnostics    *broker.Diagnostics
+	routing        *routing.Manager
 
 	logins       *loginCodes
 	terminals    *terminalLogins
@@ -67,12 +69,12 @@ type Service struct {
 func New(
 	node *consensus.Node, leadership *consensus.Leadership, store *fsm.Store, certs *keyring.Certificates, auditor *auth.Auditor,
 	rotator *secrets.Rotator, monitor *liveness.Monitor, queue *scheduler.Scheduler, blockedReasons *progress.BlockedReasons,
-	retentionManager *retention.Manager, diagnostics *broker.Diagnostics,
+	retentionManager *retention.Manager, diagnostics *broker.Diagnostics, routes *routing.Manager,
 ) *Service {
 	return &Service{
 		node: node, leadership: leadership, store: store, certs: certs, auditor: auditor, rotator: rotator, liveness: monitor,
 		scheduler: queue, blockedReasons: blockedReasons, retention: retentionManager, diagnostics: diagnostics, logins: newLoginCodes(),
-		terminals: newTerminalLogins(), clusterViews: newCoalescer[clusterViewKey, *weirv1.ShowClusterResponse](),
+		terminals: newTerminalLogins(), clusterViews: newCoalescer[clusterViewKey, *weirv1.ShowClusterResponse](), routing: routes,
 	}
 }
 
@@ -129,6 +131,8 @@ func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*we
 	for _, node := range nodes {
 		node.AwaySince = liveness.AwaySince(node, c.liveness.Heartbeats().Silence(node.Name), now)
 	}
+	gateways := c.routing.Gateways()
+	gateways.Mark(nodes)
 	slices.SortStableFunc(nodes, func(a, b *weirv1.Node) int {
 		rank := func(n *weirv1.Node) int {
 			if health.Describe(n, now) != "" {
@@ -146,7 +150,7 @@ func (h Handler) showCluster(ctx context.Context, limit int, now time.Time) (*we
 		}
 	})
 	c.addExpectedStarts(response.Queue, plan, last, now)
-	response.Findings = health.Check(response, nodes, now, c.notificationFindings(now)...)
+	response.Findings = health.Check(response, nodes, now, slices.Concat(gateways.Findings(), c.notificationFindings(now))...)
 	response.Summary = health.Summarize(response.Findings, nodes, runs, int(response.TotalWaiting))
 	return response, nil
 }

@@ -82,7 +82,9 @@ func (h Handler) DescribeModel(ctx context.Context, request *weirv1.DescribeMode
 		response.Truth = record[schema.Label]
 	}
 	base := ""
-	c.View(func(m *state.Machine) { base = m.GatewayURL() })
+	if addresses := c.routing.Gateways().Addresses(1); len(addresses) > 0 {
+		c.View(func(m *state.Machine) { base = m.GatewayURL(addresses[0]) })
+	}
 	needsToken := ownership.HasSeveralTeams(c.Term) || strings.HasPrefix(base, "https://")
 	sample.AddCommands(response, request.GetModel(), base, sample.ModelPath(request.GetModel()), needsToken)
 	return response, nil
@@ -372,9 +374,9 @@ var errTooLong = status.Errorf(codes.OutOfRange,
 // predictions are idempotent. An Unavailable error always names this coordinator as the leader, or clients would look
 // for another.
 func (c *call) callGateway(ctx context.Context, method, path string, header http.Header, body []byte) (*gatewayResponse, error) {
-	var addresses []string
+	addresses := c.routing.Gateways().Addresses(maxGatewayAttempts)
 	tlsOnly := false
-	c.View(func(m *state.Machine) { addresses, tlsOnly = m.Gateways(maxGatewayAttempts), m.Access().GetTlsOnly() })
+	c.View(func(m *state.Machine) { tlsOnly = m.Access().GetTlsOnly() })
 	if len(addresses) == 0 {
 		return nil, status.Error(codes.FailedPrecondition, "no connected node runs a gateway; start one with 'weir agent'")
 	}

@@ -81,6 +81,7 @@ func (h Handler) ListDeployments(
 	})
 	if err == nil && request.GetChange() != 0 && request.GetWhat() == "deploying" && response.Total == 0 {
 		response.LaggingGateways = c.routing.AwaitGateways(ctx, index)
+		response.GatewayProblem = c.routing.Gateways().Problem()
 	}
 	c.fillDeployments(response.Deployments...)
 	if request.GetShown() {
@@ -132,10 +133,13 @@ const shownGateways = 3
 // fillDeployments adds the leader's in-memory information to deployments.
 func (c *call) fillDeployments(deployments ...*weirv1.Deployment) {
 	blocked := c.blockedReasons.Current()
+	gateways := c.routing.Gateways()
+	problem := gateways.Problem()
 	c.View(func(m *state.Machine) {
-		gateways, url := m.Gateways(shownGateways), m.ServeURL()
+		addresses, url := gateways.Addresses(shownGateways), m.ServeURL()
 		for _, d := range deployments {
-			d.Addresses, d.Url, d.Closed, d.Reason = gateways, url, m.Access().GetTlsOnly(), stateview.ExplainDeployment(d, blocked)
+			d.Addresses, d.Url, d.Closed, d.Reason = addresses, url, m.Access().GetTlsOnly(), stateview.ExplainDeployment(d, blocked)
+			d.GatewayProblem, d.GatewaysMissing = problem, gateways.AreAllMissing()
 		}
 	})
 	for _, d := range deployments {

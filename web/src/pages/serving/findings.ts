@@ -17,7 +17,9 @@ export interface Finding {
 export function findingsOf(summary: Summary, records?: Records): Finding[] {
   const found: Finding[] = []
   const add = (state: Finding['state'], text: string) => found.push({ state, text })
-  if (stateOf(summary) === 'failed') add('failed', summary.summary ?? 'The deployment is unavailable.')
+  const { gateway_problem: problem, gateways_missing: areMissing } = summary.deployment ?? {}
+  if (stateOf(summary) === 'failed' && !areMissing) add('failed', summary.summary ?? 'The deployment is unavailable.')
+  if (problem) add(areMissing ? 'failed' : 'warning', `${problem.charAt(0).toUpperCase()}${problem.slice(1)}.`)
   for (const v of summary.versions ?? []) {
     const share = (value?: number | string) => `${formatPercent(Number(value))} of its recent requests`
     if (Number(v.failed) > 0) add('failed', `Version ${v.version} failed on ${share(v.failed)}.`)

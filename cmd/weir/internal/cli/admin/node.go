@@ -50,10 +50,10 @@ func listNodes(nodes []*weirv1.Node) output.List {
 			usedDevices(n), strings.Join(labelsOf(n), " "), n.GetHost(), n.GetNumerics(), n.GetVersion(),
 		})
 	}
-	if slices.ContainsFunc(nodes, func(n *weirv1.Node) bool { return n.GetFault() != nil }) {
+	if slices.ContainsFunc(nodes, func(n *weirv1.Node) bool { return health.Fault(n) != "" }) {
 		l.Header = slices.Insert(l.Header, l.DefaultColumns, "REASON")
 		for i, n := range nodes {
-			l.Rows[i] = slices.Insert(l.Rows[i], l.DefaultColumns, output.OrDash(n.GetFault().GetReason()))
+			l.Rows[i] = slices.Insert(l.Rows[i], l.DefaultColumns, output.OrDash(health.Fault(n)))
 		}
 		l.DefaultColumns++
 	}

@@ -344,6 +344,9 @@ func awaitDeployments(ctx context.Context, client weirv1.ControlClient, change u
 			}
 			lagging := loading.GetLaggingGateways()
 			if len(lagging) == 0 {
+				if problem := loading.GetGatewayProblem(); problem != "" {
+					fmt.Fprintln(os.Stderr, "warning:", problem)
+				}
 				break
 			}
 			if time.Since(loadedAt)+time.Since(polledAt) > gatewayTimeout {

@@ -126,6 +126,9 @@ func newDeploymentShowCommand() *cobra.Command {
 func printDeployment(w io.Writer, status *weirv1.ShowDeploymentResponse, records *weirv1.ShowRecordsResponse, now time.Time) error {
 	d := status.GetDeployment()
 	fmt.Fprintln(w, status.GetSummary())
+	if problem := d.GetGatewayProblem(); problem != "" {
+		fmt.Fprintln(w, "warning:", problem)
+	}
 	if status.GetVerdict() != "" {
 		fmt.Fprintln(w, status.GetVerdict())
 	}
@@ -349,6 +352,9 @@ func ListDeployments(deployments []*weirv1.Deployment) output.List {
 		}
 		if urls := baseURLs(d); len(urls) > 0 {
 			address = urls[0]
+		}
+		if d.GetGatewaysMissing() {
+			ready, address = 0, "(no gateway)"
 		}
 		candidate := "-"
 		if rollout := d.GetTrial(); rollout != nil {

@@ -1,0 +1,21 @@
+package rollout
+
+import (
+	"cmp"
+
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/rules"
+)
+
+// noteMissingGateways gives finishing deploy steps a warning if no gateway is available. If only some are missing, it
+// selects an available one for their endpoint, because the replicated state may have selected a missing one.
+func (ctl *Controller) noteMissingGateways(steps []*weirv1.Deploying) {
+	gateways := ctl.routing.Gateways()
+	replacesEndpoint := len(gateways.Missing) > 0 && len(gateways.Available) > 0 && ctl.term.Has(rules.AvailableEndpoint)
+	for _, step := range steps {
+		step.Problem = cmp.Or(gateways.Problem(), step.Problem)
+		if replacesEndpoint {
+			step.Gateway = gateways.Available[0].Address
+		}
+	}
+}

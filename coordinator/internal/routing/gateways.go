@@ -1,0 +1,24 @@
+package routing
+
+import (
+	"github.com/weir-ml/weir/internal/health"
+	"github.com/weir-ml/weir/internal/state"
+)
+
+// Gateways returns the health of the connected nodes' gateways. One whose agent has not reported to this leader yet
+// counts as available. The caller must not be inside a view of the state.
+func (s *Manager) Gateways() (gateways health.Gateways) {
+	missing := s.gateways.Missing()
+	s.term.View(func(m *state.Machine) {
+		gateways.AreNeeded = len(m.VisibleDeployments()) > 0
+		for node, address := range m.Gateways() {
+			gateway := health.Gateway{Node: node, Address: address}
+			if missing[node] {
+				gateways.Missing = append(gateways.Missing, gateway)
+			} else {
+				gateways.Available = append(gateways.Available, gateway)
+			}
+		}
+	})
+	return gateways
+}

@@ -1,0 +1,86 @@
+package health
+
+import weirv1 "github.com/weir-ml/weir/api/weir/v1"
+
+// gatewayFix covers both supervisors, because the leader does not know which one a node uses.
+const gatewayFix = "start 'weir gateway' (systemd: weir-gateway), or read gateway.log in the agent's --serving directory"
+
+// Gateways is the leader's knowledge about the gateways of the connected nodes.
+type Gateways struct {
+	// AreNeeded is set if the cluster has a deployment. Without one, a missing gateway is not reported.
+	AreNeeded bool
+	// Missing lists the gateways that do not respond to their agents, and Available all others.
+	Available, Missing []Gateway
+}
+
+// Gateway is the gateway of a node, and its host:port.
+type Gateway struct{ Node, Address string }
+
+// AreAllMissing reports whether connected nodes should have gateways, but none responds.
+func (g Gateways) AreAllMissing() bool { return len(g.Available) == 0 && len(g.Missing) > 0 }
+
+// Addresses returns up to limit addresses for clients. Missing gateways are the last resort, because one that its agent
+// cannot reach may still serve.
+func (g Gateways) Addresses(limit int) (addresses []string) {
+	gateways := g.Available
+	if len(gateways) == 0 {
+		gateways = g.Missing
+	}
+	for _, gateway := range gateways[:min(limit, len(gateways))] {
+		addresses = append(addresses, gateway.Address)
+	}
+	return addresses
+}
+
+// Problem explains why requests may not reach any deployment. It returns "" if a gateway is available or none is needed.
+func (g Gateways) Problem() string {
+	if !g.AreNeeded || len(g.Available) > 0 {
+		return ""
+	}
+	if len(g.Missing) == 0 {
+		return "no connected node has a gateway, so requests may not get through; start one with 'weir agent'"
+	}
+	var nodes []string
+	for _, gateway := range g.Missing {
+		nodes = append(nodes, gateway.Node)
+	}
+	return "no gateway responds on " + joinTruncated(nodes, ", ") + "; " + gatewayFix
+}
+
+// Findings returns Problem as a finding, if there is one. It is only a warning if no agent can confirm it: a gateway
+// keeps serving while its agent is down.
+func (g Gateways) Findings() []*weirv1.Finding {
+	f := &weirv1.Finding{About: topicGateways, State: Warning, Text: g.Problem()}
+	if f.Text == "" {
+		return nil
+	}
+	if g.AreAllMissing() {
+		f.State = Error
+	}
+	return []*weirv1.Finding{f}
+}
+
+// Examine returns the results for 'weir doctor --cluster': those of Findings, or else one for each missing gateway.
+func (g Gateways) Examine() (results []*weirv1.Examined) {
+	for _, f := range g.Findings() {
+		results = append(results, &weirv1.Examined{About: "cluster", Check: f.About, State: f.State, Text: f.Text})
+	}
+	if !g.AreNeeded || len(results) > 0 {
+		return results
+	}
+	for _, gateway := range g.Missing {
+		results = append(results, &weirv1.Examined{About: "node " + gateway.Node, Check: "gateway", State: Warning, Text: "does not respond; " + gatewayFix})
+	}
+	return results
+}
+
+// Mark sets GatewayMissing of each node.
+func (g Gateways) Mark(nodes []*weirv1.Node) {
+	missing := make(map[string]bool)
+	for _, gateway := range g.Missing {
+		missing[gateway.Node] = true
+	}
+	for _, node := range nodes {
+		node.GatewayMissing = g.AreNeeded && missing[node.Name]
+	}
+}
