@@ -139,6 +139,8 @@ var jobs = []job{
 		TestNoisyNeighbor TestSpeedOfJobs`)},
 	{name: "serving", minutes: 2, contents: "kills and rollouts under load, and the Triton client", tests: e2e(`TestSwapsUnderLoad TestTritonClient
 		TestNoRequestFailsWhenProcessesAreKilled TestGatewayRecoversFromKills TestChallengerReplacesLightGBMModel`)},
+	{name: "prometheus", minutes: 4, contents: "real Prometheus with the shipped rules and dashboard, and missing gateways", tests: e2e(`
+		TestPrometheusEvaluatesTheShippedRulesAndDashboard TestMissingGatewayIsReported`)},
 	{name: "pipelines", minutes: 2, contents: "backfills and notifications with leader kills", tests: e2e(`TestBackfillSurvivesLeaderKills
 		TestNotificationsArriveDespiteReceiversAndLeaderKills`)},
 	{name: "online-learning", minutes: 3, contents: "the recommender example, and a counted closed loop, with kills", tests: e2e(`
