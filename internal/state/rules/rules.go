@@ -292,6 +292,8 @@ const (
 	// Serving processes can hand over to their successors. It added Access.isolates_deployments, the generations of
 	// processes, Servings.user_code and Servings.successors.
 	DeploymentIsolation Rule = 9
+	// AvailableEndpoint: the endpoint of a deploy step avoids gateways that do not respond. It added Deploying.gateway.
+	AvailableEndpoint Rule = 9
 	// ForkReplays: a fork returns to step 0 if its best model precedes the checkpoint that it inherited, and was not kept. It
 	// added CheckpointDamage.replay_lineage.
 	ForkReplays Rule = 9
